@@ -4,7 +4,7 @@ Errors after which the work can simply be retried are also `TransientError`s, wh
 package and Zope's publishers retry automatically.
 """
 from transaction.interfaces import TransientError
-from ZODB.POSException import (ReadConflictError, ReadOnlyError, StorageError,
+from ZODB.POSException import (POSKeyError, ReadConflictError, ReadOnlyError, StorageError,
                                StorageTransactionError)
 
 from ..protocol.types import ErrorCode
@@ -74,6 +74,14 @@ class MissingObject(NEOStorageError):
 
 class BucketForgotten(MissingObject):
     """The blob is in a prefix that an operator has declared gone for good."""
+
+
+class NoBlobFile(POSKeyError):
+    """This revision exists, but has no blob file.  The argument is its oid."""
+
+    def __str__(self) -> str:
+        return ('object %s has no blob file. If it is a blob, its file was lost, and it was'
+                ' restored or migrated with --lost-blobs: replace it' % super().__str__())
 
 
 class ClusterRefused(NEOStorageError):

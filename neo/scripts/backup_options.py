@@ -2,6 +2,7 @@
 import argparse
 import os
 import re
+import shlex
 import sys
 
 from .. import __version__
@@ -44,7 +45,8 @@ TAKES = {
     '--standby': (*CLUSTER, 'restore', 'standby', 'at', 'branch'),
     '--to-filestorage': ('restore', 'to_filestorage', 'blob_dir', 'at', 'branch', 'no_history',
                          'no_blobs', 'lost_blobs', *LOCATION),
-    '--object': (*CLUSTER, 'restore', 'object', 'dry_run', 'at', 'branch', 'compress', *LOCATION)}
+    '--object': (*CLUSTER, 'restore', 'object', 'dry_run', 'at', 'branch', 'compress',
+                 'lost_blobs', *LOCATION)}
 
 
 def points(text: str) -> Span:
@@ -110,7 +112,7 @@ def parser() -> Parser:
     choose_one('--include-blobs', action='store_true', help='end --reference-blobs: download new'
                ' blobs, and with --full all of them')
     add('--lost-blobs', action='store_true', help='back up or restore objects whose blob file is'
-        ' missing or corrupt in the bucket (default: fail)')
+        ' missing or corrupt, and list them (default: fail)')
     add('--list', action='store_true', help='show which points in time can be restored')
     add('--check', action='store_true', help='read all files, and report any damage; with -f, -m or'
         ' -c, also compare the backup with that cluster')
@@ -176,6 +178,7 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
     check_state_options(reader, options)
     if options.no_blobs and options.to_filestorage and options.blob_dir is None:
         options.blob_dir = options.to_filestorage + '.blobs'
+    options.words = sys.argv[1:] if arguments is None else arguments
     return job, options
 
 
@@ -197,6 +200,16 @@ def locate_buckets(options: argparse.Namespace) -> None:
         raise ValueError('--blob-endpoint is an option of --blob-store')
     elif options.endpoint and not options.bucket:
         raise ValueError('--endpoint is an option of --blob-store, or of a backup in a bucket')
+
+
+def with_point(words: list[str], point: int, branch: int) -> str:
+    """Return these arguments for a shell, with another point in time."""
+    replaced = '--at', '--branch'
+    kept = [word for before, word in zip(['', *words], words)
+            if before not in replaced and word.partition('=')[0] not in replaced]
+    end = kept.index('--') if '--' in kept else len(kept)
+    kept[end:end] = '--at', '%#018x' % point, '--branch', str(branch)
+    return shlex.join(kept)
 
 
 def settings_of(job: str, options: argparse.Namespace) -> Settings:

@@ -16,6 +16,9 @@ from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
 from ..backup.backup import Backup
+from ..backup.restoring.blob_search import BlobSearch
+from ..backup.restoring.bucket_search import BucketSearch
+from ..backup.restoring.intact_points import latest_intact
 from ..backup.restoring.into_cluster import ClusterRestore
 from ..backup.restoring.objects import ObjectRestore
 from ..backup.restoring.restore import BackupSide, ClusterSide, FileSide, Restore
@@ -27,7 +30,7 @@ from ..backup.saving.appending import Copying
 from ..backup.source.source import Source
 from ..backup.store.branches import Branch, choose
 from ..backup.store.directory import Directory
-from ..backup.store.errors import BackupError, Damaged
+from ..backup.store.errors import BackupError, Damaged, DamagedContent
 from ..backup.store.keys import key_for
 from ..backup.verifying import checking, report
 from ..backup.verifying.comparison import Comparison
@@ -44,9 +47,10 @@ from ..migrate.migration import Interrupted
 from ..migrate.progress import MB, Progress
 from ..migrate.sides import MigrationError, reason
 from ..migrate.without_history import check_has_history
+from ..protocol.types import MAX_TID
 from ..runtime.system import journal
 from .arguments import keep_private
-from .backup_options import COMPARE, oid, parse, parser, show_config, time_to_keep
+from .backup_options import COMPARE, oid, parse, parser, show_config, time_to_keep, with_point
 from .neomigrate import INTERRUPTED, Stop, writing
 
 __all__ = ['Command', 'main', 'oid', 'parse', 'parser', 'time_to_keep']
@@ -57,12 +61,14 @@ GRACE = 2.0                     # seconds in which a backup can finish its file 
 class Command:
 
     referenced: ReferencedBlobs         # while a directory is being read
+    blobs: BlobSearch                   # during a restore
 
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
         self.progress, self.stop = Progress(sys.stderr), Stop()
         self.share = options.background_share and options.background_share / 100
         self._source: Source | None = None
+        self._reached = 0               # the last tid that a restore has written before a failure
 
     def run(self, job: str) -> int:
         if self.options.bucket:
@@ -78,11 +84,7 @@ class Command:
                 return self.show(directory)
             if job == 'a backup':
                 return self.preview(directory)
-            read_merged(directory)
-            branch, point = choose(directory.branches, self.options.at, self.options.branch)
-            with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
-                restore = self.restore_object if job == '--object' else self.restore
-                return restore(directory, branch, point, spool)
+            return self.restore_what_is_left(directory)
 
     def directory(self) -> Directory:
         path, key = self.options.directory, self.options.encryption_key
@@ -95,11 +97,9 @@ class Command:
 
     def referenced_blobs(self, directory: Directory) -> ReferencedBlobs:
         moved = self.options.blob_bucket
-        found = ReferencedBlobs(
+        return ReferencedBlobs(
             directory, [moved] if moved else [],
-            lambda: self._source.read_state().buckets if self._source else ())
-        directory.contents.read_referenced = found.read
-        return found
+            lambda: self._source.read_state() if self._source else None)
 
     def notify(self, text: str, level: int = logging.WARNING) -> None:
         self.progress.clear()
@@ -241,17 +241,63 @@ class Command:
                               ' directory')
         return 0
 
+    def restore_what_is_left(self, directory: Directory) -> int:
+        options = self.options
+        read_merged(directory)
+        try:
+            branch, point = choose(directory.branches, options.at, options.branch)
+        except BackupError as error:
+            if not any(branch.problem for branch in directory.branches):
+                raise
+            raise BackupError('%s. %s' % (error, self.latest_intact(directory)))
+        self.blobs = BlobSearch(directory, BucketSearch(self.referenced, self.notify),
+                                options.lost_blobs, options.standby)
+        restore = self.restore if options.object is None else self.restore_object
+        while True:
+            try:
+                with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
+                    return restore(directory, branch, point, spool)
+            except DamagedContent as error:
+                if not self.blobs.can_retry(error):
+                    raise BackupError('the restore is incomplete: %s' % error)
+                self.notify('%s. Looking for another copy' % error)
+            except Damaged as error:
+                raise BackupError('the restore is incomplete: %s. %s' % (
+                    error, self.latest_intact(directory, branch)))
+
+    def latest_intact(self, directory: Directory, begun: Branch | None = None) -> str:
+        """Return the advice for a damaged or missing file of transactions."""
+        options = self.options
+        self.inform('the backup is damaged: reading it to find the latest intact point')
+        branches = [branch for branch in directory.branches
+                    if options.branch in (None, branch.number)]
+        found = latest_intact(directory, branches, options.at[1] if options.at else MAX_TID)
+        if found is None:
+            return 'No earlier point is intact: --check names the files to replace'
+        branch, point = found
+        advice = 'The latest intact point is %s. To restore it, run `neobackup %s`' % (
+            tid_text(point), with_point(options.words, point, branch.number))
+        if self._reached > point or self._reached and branch is not begun:
+            advice += ('. First remove the FileStorage and its blobs' if options.to_filestorage else
+                       '. First empty the cluster with `neoctl truncate 0x0`')
+        return advice
+
+    def report_losses(self, name: str) -> str:
+        """List the lost blobs, and return what the last line has to add."""
+        for text in self.blobs.warnings():
+            self.notify(text)
+        if not self.blobs.lost:
+            return ''
+        lost = count(len(self.blobs.lost), 'blob')
+        self.notify('%s has %s without a file: that data is lost' % (name, lost))
+        return ', except for the lost data of %s' % lost
+
     def restore(self, directory: Directory, branch: Branch, point: int, spool: str) -> int:
-        if not self.options.no_history:
-            checking.require_contents(directory, branch, point)
-        referenced = self.referenced
-        referenced.may_lack = self.options.lost_blobs
-        source = BackupSide(directory, branch, point, spool,
-                            iter if self.options.standby else referenced.available)
+        source = BackupSide(directory, branch, point, spool, self.blobs.available)
         again = '--at %#018x --branch %d' % (point, branch.number)
         with self.destination(directory, branch, source, spool) as destination:
-            if not (self.options.no_history or self.options.standby):
-                referenced.require(branch, point)
+            if not self.options.no_blobs:
+                self.blobs.begin(branch, point, destination, not self.options.no_history)
             self.inform('restoring %s from branch %d' % (tid_text(point), branch.number))
             if len(directory.branches) > 1 and not (self.options.at or self.options.branch):
                 self.notify('that is the newest of %d branches: --list shows the others'
@@ -259,10 +305,11 @@ class Command:
             if not (self.options.no_blobs or self.options.standby) and (notice := copy_notice(
                     source.facts().policies, destination.facts().policies, destination.name)):
                 self.notify(notice)
+            was_empty = not destination.last_tid()       # never advise removing other data
             self.stop.listen()
             restore: Any = Restore(source, destination, self.progress, self.stop)
             history = BackupHistory(directory, branch, point, spool, not self.options.no_blobs,
-                                    referenced.available)
+                                    self.blobs.available)
             if self.options.no_history:
                 restore = StateRestore(history, spool, destination, self.progress, self.stop,
                                        self.options.compress)
@@ -279,23 +326,20 @@ class Command:
             except Interrupted:
                 raise BackupError('interrupted: %s is incomplete. To resume, run the command with'
                                   ' %s' % (destination.name, again))
-            except Damaged as error:
-                raise BackupError('%s is incomplete: %s. --check shows what can be restored' % (
-                    destination.name, error))
+            except Damaged:
+                if was_empty or self._reached:
+                    self._reached = destination.last_tid()
+                raise
             for text in () if self.options.standby else report.suspensions(destination.facts()):
                 self.notify(text)
         for tid, lost in sorted(destination.shortened.items()):
             self.notify('%s cannot keep all metadata of transaction %#018x: %s' % (
                 destination.name, tid, lost))
-        if referenced.lost:
-            tid, number = min(referenced.lost)
-            self.notify('%s has %s without a file (%#x in %#018x, for example). Their objects were'
-                        ' restored, but their data is lost' % (
-                            destination.name, count(len(referenced.lost), 'blob'), number, tid))
         for dropped in restore.dropped:
             self.notify('%s does not keep %s' % (destination.name, dropped))
-        print('%s is restored and compared: %s' % (
-            printable(destination.name), restore.description() if self.options.no_history else
+        print('%s is restored and compared%s: %s' % (
+            printable(destination.name), self.report_losses(destination.name),
+            restore.description() if self.options.no_history else
             '%s, up to %s' % (count(restore.total, 'transaction'), tid_text(restore.last))))
         if self.options.standby:
             print('it is now a read-only standby of cluster %s. `neoctl print summary` shows how it'
@@ -346,7 +390,7 @@ class Command:
             cluster.read_state()              # before the long part
             self.progress.start('reading', 0, None, False)
             restore = ObjectRestore(directory, branch, point, cluster, spool,
-                                    lambda done: self.progress.update(done, done))
+                                    lambda done: self.progress.update(done, done), self.blobs)
             restore.plan(self.options.object)
             self.progress.clear()
             for number, wanted in restore.wanted.items():
@@ -356,8 +400,11 @@ class Command:
             for number in restore.lost:
                 self.notify('object %#x is referenced, but did not exist then either' % number)
             objects = count(len(restore.wanted), 'object')
-            print('%s would be restored' % objects if self.options.dry_run else
-                  '%s restored by transaction %s' % (objects, tid_text(restore.commit())))
+            if self.options.dry_run:
+                result = '%s would be restored' % objects
+            else:
+                result = '%s restored by transaction %s' % (objects, tid_text(restore.commit()))
+            print(result + self.report_losses('this restore'))
         return 0
 
 

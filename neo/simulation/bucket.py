@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from random import Random
 from typing import Any
 
+from ..client.blobs.bucket.names import Reference
 from ..client.blobs.bucket.prefix import BucketClient, Listed, Unfinished
 from ..client.exception import BucketRefused, BucketUnavailable, MissingObject
 from ..protocol.types import Bucket
@@ -77,6 +78,10 @@ class SimulatedClient(BucketClient):
         self._perform()
         found = self._store.objects.get(key)
         return None if found is None else len(found[0])
+
+    def is_readable(self, reference: Reference, size: int, completely: bool = False,
+                    scope: Any = None) -> bool:
+        return self.size(reference.key) == size
 
     def list(self, start: str = '', after: str = '', scope: Any = None,
              page: int = PAGE) -> Iterator[Listed]:

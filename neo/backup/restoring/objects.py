@@ -25,7 +25,7 @@ from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import BLOB, CHUNK, METADATA, RECORD, REMOVED, TRANSACTION, Entry, logical
 from ..store.errors import BackupError
-from ..store.file_format import Summary
+from .blob_search import BlobSearch
 
 USER = 'neobackup'              # of the transactions that restore objects
 PROBED = 1000                   # transactions, to recognize a pruned database
@@ -45,7 +45,8 @@ class ObjectRestore:
     objects to write, and `lost` the referenced ones that the backup lacks too."""
 
     def __init__(self, directory: Directory, branch: Branch, point: int, source: Source, spool: str,
-                 update: Callable[[int], None]) -> None:
+                 update: Callable[[int], None], blobs: BlobSearch) -> None:
+        self._blobs = blobs
         self._directory, self._branch, self._point = directory, branch, point
         self._source, self._storage = source, source.storage
         self._spool, self._update = spool, update
@@ -71,6 +72,12 @@ class ObjectRestore:
         except sqlite3.OperationalError as error:
             raise BackupError('%s: %s. Set TMPDIR to a directory with enough space'
                               % (self._spool, error))
+        self._blobs.verifies_first = True
+        deque(self._blobs.available(self._wanted_entries()), 0)
+        wanted = self.wanted[oid]
+        if wanted.exists and (why := self._blobs.lost.get((wanted.tid, oid))):
+            raise BackupError('blob %#x keeps its current file, because that of transaction %#018x'
+                              ' is lost: %s' % (oid, wanted.tid, why))
 
     def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None, int]]:
         """Yield the rows of the index.  No tid means deleted; no references means unreadable."""
@@ -212,16 +219,15 @@ class ObjectRestore:
     def _records(self) -> Iterator[tuple[int, bytes, str | None]]:
         """Yield `(oid, data, blob path)`.  A blob file is complete once the next item is
         yielded."""
-        tids = sorted({wanted.tid for wanted in self.wanted.values()})
-        chain = [(file, last) for file, last in self._branch.chain
-                 if bisect_right(tids, file.name.after) < bisect_right(tids, last)]
         path = None
-        for entry in logical(self._wanted_entries(chain, tids[-1]),
+        for entry in logical(self._blobs.available(self._wanted_entries()),
                              self._directory.contents.read_blob):
             if entry[0] == CHUNK:
                 assert path is not None
                 with open(path, 'ab') as file:
                     file.write(entry[1])
+                continue
+            if entry[0] == TRANSACTION:
                 continue
             path = None
             if entry[0] == BLOB:
@@ -229,12 +235,15 @@ class ObjectRestore:
                 os.close(handle)
             yield entry[1], entry[2], path
 
-    def _wanted_entries(self, chain: list[tuple[Summary, int]], last: int) -> Iterator[Entry]:
+    def _wanted_entries(self) -> Iterator[Entry]:
         """Yield the stored entries of the wanted revisions, so that no other blob is read."""
+        tids = sorted({wanted.tid for wanted in self.wanted.values()})
+        chain = [(file, last) for file, last in self._branch.chain
+                 if bisect_right(tids, file.name.after) < bisect_right(tids, last)]
         tid, is_wanted = 0, False
-        for entry in self._directory.stored_entries(chain, last):
+        for entry in self._directory.stored_entries(chain, tids[-1]):
             if entry[0] == METADATA:
-                tid, is_wanted = entry[1], False
+                tid, is_wanted = entry[1], True
             elif entry[0] != CHUNK:
                 is_wanted = entry[1] in self.wanted and self.wanted[entry[1]].tid == tid
             if is_wanted:

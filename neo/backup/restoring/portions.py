@@ -10,6 +10,8 @@ from ZODB.POSException import POSKeyError
 
 from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.buckets import target_of
+from ...client.blobs.bucket.content import measure
+from ...client.blobs.bucket.names import Reference
 from ...client.blobs.uploads import Uploads
 from ...client.core.client import Client
 from ...client.core.commit.part import RECORD_OVERHEAD
@@ -85,7 +87,7 @@ class Portions:
         self._removals, self._has_them = removals, has_them
         self._compress = None if rules.compress is None else compressor(rules.compress)
         self._table = destination.storage._history.table()
-        self._uploader = Uploads(destination.storage._blobs)
+        self._uploader = Uploads(destination.storage._blobs, verifies=True)
         self._uploads: list[Callable[[], Record]] = []
         self._records: list[Record] = []        # of this portion
         self._described: list[tuple[StoredMetadata, Imported]] = []     # of this batch
@@ -237,6 +239,7 @@ class Portions:
         if self._has_them:
             blob = self._find(pickle, content)
             if blob.reference is not None:
+                self._repair(blob.reference, content)
                 yield blob_record.wrap_reference(pickle, size, blob.reference)
                 return
             oids = list(blob_record.oids_of(blob))
@@ -250,6 +253,13 @@ class Portions:
             oids = [CHUNKS + access.run(Client.new_oid) for _ in range(0, size, BLOB_CHUNK)]
         yield from _chunks(pickle.tid, oids, BLOB_CHUNK, content)
         yield blob_record.wrap(pickle, size, BLOB_CHUNK, oids)
+
+    def _repair(self, reference: Reference, content: Content) -> None:
+        """Verify an object that the destination names already, and replace it if necessary."""
+        client = self._destination.storage._blobs.buckets.client(reference.bucket)
+        if not client.is_readable(reference, content.size, completely=True):
+            with self._open(content) as file:
+                client.upload(reference, file, measure(file))
 
     @contextmanager
     def _open(self, content: Content) -> Iterator[IO[bytes]]:

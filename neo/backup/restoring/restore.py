@@ -6,10 +6,12 @@ from functools import cached_property, partial
 from itertools import accumulate, chain, groupby, islice, pairwise
 from typing import Any
 
-from ZODB.utils import u64
+from ZODB.POSException import POSKeyError
+from ZODB.utils import p64, u64
 
 from ...client.blobs.imports import ForeignBlob
 from ...client.copying.facts import ClusterFacts
+from ...client.exception import NoBlobFile
 from ...client.packing.deletions import is_of_pack
 from ...cluster.table.facts import Facts, beyond
 from ...cluster.table.policies import for_restore
@@ -27,6 +29,7 @@ from ..store.directory import Directory
 from ..store.entries import (BLOB, CHUNK, METADATA, RECORD, STORED_BLOB, TRANSACTION, Entry,
                              logical, transactions)
 from ..store.file_format import Summary
+from .blob_search import blobs_of
 from .removals import Removals
 
 
@@ -50,6 +53,8 @@ class BackupSide(Side):
         self._starts = [hole.start for hole in holes]
         self._stops = list(accumulate([hole.stop for hole in holes], max))
         self._facts = facts_at(directory, branch, point)
+        self.packed_later = max(file.facts.packed if file.facts else file.packed
+                                for file in directory.intact.values())
         # Restores with the same identity store the same, as far as both go.
         first = branch.chain[0][0]
         self.rewrite = max(file.name.rewrite for file, _ in branch.chain)
@@ -117,8 +122,8 @@ class BackupSide(Side):
         directory = self._directory
         return [0, *accumulate([
             directory.size([file.name])
-            + (file.blobs and sum(blob.size for blob in directory.blobs(file.name)))
-            for file, _ in self._chain])]
+            + sum(blob.size for blob in blobs_of(directory, file, min(last, self.point)))
+            for file, last in self._chain])]
 
     def is_packed(self, tid: int) -> bool:
         at = bisect_right(self._starts, tid)
@@ -164,6 +169,14 @@ class ClusterSide(NEOSide):
     def read_state(self) -> State:
         return self._retry(lambda _: self._source.read_state())
 
+    def lacks_file(self, oid: int, tid: int) -> bool:
+        """Return whether the cluster has this revision, but not as a blob."""
+        try:
+            self._retry(lambda _: self.storage._reads.blob(oid, tid))
+        except POSKeyError as error:
+            return isinstance(error, NoBlobFile)
+        return False
+
     def upstream(self) -> Upstream | None:
         """Return the cluster that this one follows, if it is a standby."""
         table = self.storage._history.table()
@@ -195,6 +208,15 @@ class FileSide(NewFileSide):
     def transactions(self, start: int = 0) -> Iterator[Past]:
         for past, _ in transactions(self._entries(start), self._spool):
             yield past
+
+    def lacks_file(self, oid: int, tid: int) -> bool:
+        """Return whether the FileStorage has this revision, but no blob file for it."""
+        if os.path.exists(self.storage.fshelper.getBlobFilename(p64(oid), p64(tid))):
+            return False
+        try:
+            return bool(self.storage.loadSerial(p64(oid), p64(tid)))
+        except POSKeyError:
+            return False
 
     def _entries(self, start: int) -> Iterator[Entry]:
         for transaction in self._iterate(start):
@@ -228,6 +250,12 @@ class Restore(Migration):
                          % self.destination.name)
         self.finish()
         self._mark(False)
+
+    def comparable(self, ours: Past, theirs: Past) -> Any:
+        """Accept the status that an attempt to restore a later point, after a pack, has given."""
+        if theirs.status == PACKED and theirs.tid <= self.source.packed_later:
+            theirs = theirs._replace(status=ours.status)
+        return super().comparable(ours, theirs)
 
     def _copy(self, transactions: Iterator[Past]) -> None:
         self._mark(True)                # the comparison has shown that this is the right cluster

@@ -14,7 +14,7 @@ from ...protocol.limits import MiB
 from ..medium.interface import UNFINISHED, Medium, NewFile
 from .checksums_and_encryption import TAG, Encryption, content_name, seal_of
 from .entries import LOST, REFERENCED, Entry
-from .errors import BackupError, Damaged
+from .errors import BackupError, Damaged, DamagedContent
 from .workers import Workers
 
 BLOBS = 'blobs'                 # a subdirectory
@@ -104,7 +104,7 @@ class Contents:
             yield held
 
     def damage(self, name: str, what: str) -> Damaged:
-        return Damaged('%s/%s/%s %s' % (BLOBS, name[:2], name, what))
+        return DamagedContent('%s/%s/%s %s' % (BLOBS, name[:2], name, what), name)
 
     def open(self, digest: bytes, size: int) -> BinaryIO:
         """Return the same as a file that cannot seek."""

@@ -32,5 +32,13 @@ class Damaged(BackupError):
     """One file is corrupt.  Others may be intact."""
 
 
+class DamagedContent(Damaged):
+    """The bytes of a blob cannot be read.  `name` is that of their content file."""
+
+    def __init__(self, message: str, name: str) -> None:
+        super().__init__(message)
+        self.name = name
+
+
 class LostObjects(BackupError):
     """An older backup has live objects that the cluster has lost."""

@@ -8,7 +8,6 @@ from functools import partial
 
 from ...migrate.progress import Progress
 from ...protocol.limits import MiB
-from ..store.branches import Branch
 from ..store.contents import Contents
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged
@@ -62,15 +61,6 @@ def find_missing(directory: Directory, damage: Mapping[bytes, str],
         directory.set_damaged(name, '%s needs %s%s' % (
             name, first, ' (and %d more)' % (count - 1) * (count > 1)))
     return [directory.damaged[name] for name in found]
-
-
-def require_contents(directory: Directory, branch: Branch, point: int) -> None:
-    """Raise BackupError if a restore would miss a content.  This reads none."""
-    for file, last in branch.chain:
-        for _, blob in included(directory, [file.name] * (file.name.after < point)):
-            if blob.tid <= min(last, point) and (text := _absence(directory.contents, blob)):
-                raise BackupError('the backup is damaged: it needs %s. --check shows what can be'
-                                  ' restored' % _described(blob, text))
 
 
 def _absence(contents: Contents, blob: IndexedBlob) -> str | None:

@@ -1,24 +1,21 @@
-"""Reading and verifying the blobs that a directory only references, or has recorded as lost."""
+"""Locating and verifying the blobs that a directory only references, or has recorded as lost."""
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 from threading import Lock
 
-from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import Scope, in_order
 from ...client.blobs.deletion import ownership, pins
-from ...client.exception import BrokenData, MissingObject
+from ...client.exception import BrokenData, BucketForgotten, BucketRefused, MissingObject
 from ...cluster.formatting import count
-from ...cluster.table.blob_settings import location_of, url_of
+from ...cluster.table.blob_settings import forgotten_buckets, location_of, url_of
 from ...migrate.progress import MB, Progress
-from ...protocol.checksum import checksum
 from ...protocol.types import Bucket
 from ..source.downloads import read_object
-from ..store.branches import Branch
+from ..source.source import State
 from ..store.directory import Directory
-from ..store.entries import LOST, METADATA, REFERENCED, STORED, Entry
 from ..store.errors import BackupError, Damaged
 from ..store.file_format import IndexedBlob, Name
 from .losses import NAMED
@@ -47,21 +44,15 @@ def references(directory: Directory, files: Iterable[Name]) -> Iterator[IndexedB
 
 class ReferencedBlobs:
     """Finds each bucket at the location that the user has `given`, whatever the id of that, or else
-    among those that `known()` returns, or else where the directory has recorded it.
-
-    With `may_lack`, a restore does without the files that cannot be had.  `lost` has the tid and
-    oid of their blobs."""
+    in the cluster's `state()`, or else where the directory has recorded it."""
 
     def __init__(self, directory: Directory, given: Iterable[Bucket] = (),
-                 known: Callable[[], Iterable[Bucket]] = tuple) -> None:
-        self._directory, self._known = directory, known
+                 state: Callable[[], State | None] = lambda: None) -> None:
+        self._directory, self._state = directory, state
         self._recorded = buckets_of(directory)
         self._given = dict(map(self._identified, given))
         self._clients: dict[bytes, BucketClient] = {}
         self._lock = Lock()
-        self.may_lack = False
-        self.lost: set[tuple[int, int]] = set()
-        self._absences: dict[Reference, str | None] = {}
 
     def _identified(self, location: Bucket) -> tuple[bytes, Bucket]:
         with closing(BucketClient(location)) as client:
@@ -71,13 +62,34 @@ class ReferencedBlobs:
                               ' include its object `owner`' % location_of(location))
         return owner.bucket, location._replace(id=owner.bucket)
 
-    def _client(self, id: bytes) -> BucketClient:
+    def all(self) -> dict[bytes, Bucket]:
+        """Return each bucket by its id."""
+        state = self._state()
+        known = (*state.forgotten, *state.buckets) if state else ()
+        return {**self._recorded, **{bucket.id: bucket for bucket in known}, **self._given}
+
+    def forgotten(self) -> set[bytes]:
+        """Return the ids of the buckets that were declared gone.  They are not contacted."""
+        recorded = [file.facts.policies.blobs for branch in self._directory.branches
+                    for file in branch.files if file.facts and file.facts.policies]
+        ids = {bucket.id for latest in recorded[-1:] for bucket in forgotten_buckets(latest)}
+        if state := self._state():
+            ids -= {bucket.id for bucket in state.buckets}
+            ids |= {bucket.id for bucket in state.forgotten}
+        return ids - self._given.keys()
+
+    def name(self, id: bytes) -> str:
+        bucket = self.all().get(id)
+        return location_of(bucket) if bucket else 'bucket ' + id.hex()
+
+    def client(self, id: bytes) -> BucketClient:
         with self._lock:
             if id not in self._clients:
-                bucket = {**self._recorded, **{known.id: known for known in self._known()},
-                          **self._given}.get(id)
+                bucket = self.all().get(id)
                 if bucket is None:
-                    raise BackupError('the backup does not say where bucket %s is' % id.hex())
+                    raise BucketRefused('the backup does not say where bucket %s is' % id.hex())
+                if id in self.forgotten():
+                    raise BucketForgotten('%s was declared gone for good' % location_of(bucket))
                 self._clients[id] = BucketClient(bucket)
                 self._clients[id].prepare()
             return self._clients[id]
@@ -86,61 +98,9 @@ class ReferencedBlobs:
         for client in self._clients.values():
             client.close()
 
-    def read(self, entry: Entry) -> Iterator[bytes]:
-        """Yield the verified bytes of a REFERENCED or LOST entry.  Raises Damaged."""
-        size, digest = entry[6:]
-        if self._directory.contents.is_intact(digest, size):
-            return self._directory.contents.read(digest, size)
-        return self._read(entry[1], blob_record.parse(entry[4]).reference, size)
-
-    def require(self, branch: Branch, point: int) -> None:
-        """Look for the files of the lost blobs before a restore begins.  Raises BackupError."""
-        for file, last in branch.chain:
-            if file.blobs and file.name.after < point:
-                for blob in self._directory.blobs(file.name):
-                    if blob.reference and blob.lost and blob.tid <= min(last, point):
-                        self._lacks(blob.tid, blob.oid, blob.reference, blob.size)
-
-    def available(self, entries: Iterable[Entry]) -> Iterator[Entry]:
-        """Yield stored entries.  A blob whose file cannot be had becomes a plain record, as in a
-        migration.  Raises BackupError instead, unless `may_lack`."""
-        tid = 0
-        for entry in entries:
-            if entry[0] == METADATA:
-                tid = entry[1]
-            elif entry[0] == LOST or entry[0] == REFERENCED and self.may_lack:
-                blob = blob_record.parse(entry[4])
-                if self._lacks(tid, entry[1], blob.reference, blob.size):
-                    entry = (STORED, entry[1], blob.encoding, checksum(blob.data), blob.data,
-                             entry[5])
-            yield entry
-
-    def _lacks(self, tid: int, oid: int, reference: Reference, size: int) -> bool:
-        if reference not in self._absences:     # a restore reads twice, and must find the same
-            # The object may have been damaged only on the way.
-            self._absences[reference] = (self._absence(reference, size)
-                                         and self._absence(reference, size))
-        if absence := self._absences[reference]:
-            if not self.may_lack:
-                raise BackupError('the backup lacks the file of blob %#x of transaction %#018x, and'
-                                  ' %s. Repair it; if the file is lost, use --lost-blobs'
-                                  % (oid, tid, absence))
-            self.lost.add((tid, oid))
-        return bool(absence)
-
-    def _absence(self, reference: Reference, size: int) -> str | None:
-        """Return why a content cannot be had.  Raises any other error of the bucket."""
-        if not self._directory.contents.is_intact(reference.digest, size):
-            try:
-                for _ in read_object(self._client(reference.bucket), reference, size):
-                    pass
-            except (MissingObject, BrokenData) as error:
-                return str(error)
-        return None
-
     def _read(self, oid: int, reference: Reference, size: int) -> Iterator[bytes]:
         try:
-            yield from read_object(self._client(reference.bucket), reference, size)
+            yield from read_object(self.client(reference.bucket), reference, size)
         except (MissingObject, BrokenData) as error:
             raise Damaged('blob %#x is only referenced, and %s%s' % (
                 oid, error, '. ' + MOVED if isinstance(error, MissingObject) else ''))
@@ -148,11 +108,13 @@ class ReferencedBlobs:
     def _all(self, lost: bool = False) -> Iterator[IndexedBlob]:
         """Yield the referenced or else the `lost` blobs of the files in use.  Damaged files are
         reported elsewhere."""
+        forgotten = self.forgotten()
         for branch in self._directory.branches if self._recorded else ():
             for file in branch.files:
                 with suppress(Damaged):
                     for blob in self._directory.blobs(file.name) if file.blobs else ():
-                        if not blob.included and blob.lost == lost:
+                        is_gone = blob.reference is not None and blob.reference.bucket in forgotten
+                        if not blob.included and (blob.lost or is_gone) == lost:
                             yield blob
 
     def lines(self) -> Iterator[str]:
@@ -197,7 +159,7 @@ class ReferencedBlobs:
         progress.clear()
         if failed > NAMED:
             problems.append('%d referenced blobs are missing or corrupt in all' % failed)
-        for client in map(self._client, sizes):
+        for client in map(self.client, sizes):
             if not any(pins.read(client, name) for name in pin_names(self._directory)):
                 problems.append('the backup has no pin in %s, so its blobs may be deleted there.'
                                 ' The next backup pins it again' % url_of(client.bucket))

@@ -4,7 +4,6 @@ An object is safe from deletion only if its record is committed by a transaction
 Target under which the object was found or uploaded (docs/design/buckets.md)."""
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from functools import partial
 from typing import IO, Any
 
 from ...protocol.types import Record
@@ -18,14 +17,19 @@ from .bucket.tasks import Scope, Task
 from .record import wrap_reference
 
 BLOBS_AT_ONCE = 8
+REMEMBERED = 50_000             # objects that need not be verified again
 
 Opener = Callable[[], AbstractContextManager[IO[bytes]]]    # of a regular file
 
 
 class Uploads:
-    """`blobs` is the storage's Blobs.  `tick` is called now and then during a wait."""
+    """`blobs` is the storage's Blobs.  `tick` is called now and then during a wait.  If it
+    `verifies`, an existing object is read completely before it is reused: the source of a copy is
+    often discarded afterwards."""
 
-    def __init__(self, blobs: Any, tick: Callable[[], object] = int) -> None:
+    def __init__(self, blobs: Any, tick: Callable[[], object] = int,
+                 verifies: bool = False) -> None:
+        self._verified = set[Reference]() if verifies else None
         self._blobs, self._tick = blobs, tick
         self._scope = Scope()
         self._last: dict[tuple[Target, bytes], Task[Reference]] = {}    # oldest first
@@ -47,11 +51,17 @@ class Uploads:
                     client.upload(reference, file, found, scope)
             except OSError as error:
                 raise NEOStorageError('the blob file cannot be read: %s' % error) from error
+
+        def store() -> Reference:
+            reference: Reference = client.store(digest, size, target.generation, upload, scope,
+                                                self._verified)
+            if self._verified is not None and len(self._verified) < REMEMBERED:
+                self._verified.add(reference)
+            return reference
         if len(self._last) >= BLOBS_AT_ONCE:
             oldest = next(iter(self._last))
             self.result(oldest[0], self._last.pop(oldest))
-        task = self._last[target, digest] = Task(
-            partial(client.store, digest, size, target.generation, upload, scope))
+        task = self._last[target, digest] = Task(store)
         return task
 
     def result(self, target: Target, task: Task[Reference]) -> Reference:
@@ -87,7 +97,7 @@ class TransactionUploads:
 
     def __init__(self, blobs: Any, pending: Any) -> None:
         self._pending = pending
-        self._uploads = Uploads(blobs, self._keep_alive)
+        self._uploads = Uploads(blobs, self._keep_alive, verifies=bool(pending.core.imposed))
         self._blobs: list[StoredBlob] = []
 
     def _keep_alive(self) -> None:

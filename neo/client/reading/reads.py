@@ -17,7 +17,7 @@ from ..core.reads.cache import MAX_USES
 from ..core.reads.loads import LoadObject
 from ..encoding.compression import decompress
 from ..encoding.ids import SIZE, bound, oid_to_read, serial_to_read
-from ..exception import BrokenData, NoObject, NoRevision
+from ..exception import BrokenData, NoBlobFile, NoObject, NoRevision
 from .reader_loads import ReaderLoads
 
 from_bytes = int.from_bytes
@@ -132,8 +132,10 @@ class Reads:
             found, _, kind, _, data, _ = self._access.repeat(stored, oid, tid + 1)
         except (NoObject, NoRevision):
             raise POSKeyError(p64(oid))
-        if found != tid or kind != Encoding.BLOB:
+        if found != tid or data is None:
             raise POSKeyError(p64(oid))
+        if kind != Encoding.BLOB:
+            raise NoBlobFile(p64(oid))
         return blob_record.parse(data)
 
     def is_packed_away(self, oid, tid):

@@ -80,7 +80,7 @@ class Imports:
             yield self._wait(session, past, under_way)
 
     def _uploads(self):
-        return closing(ImportUploads(self._blobs))
+        return closing(ImportUploads(self._blobs, verifies=True))
 
     def _begin(self, session, past, transactions, under_way, placed):
         """The Batch that follows those that are `under_way`.  One that can not begin has failed:

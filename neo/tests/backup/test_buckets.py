@@ -62,6 +62,7 @@ def test_each_content_is_downloaded_once_and_in_parallel(single: Site, store: St
     key = '--encryption-key', site.directory / 'key'
     site.commit({0: b'root'}, {1: large, 2: b'small'})
     site.commit({}, {3: large})
+    store.requests.clear()              # a commit reads the beginning of what it reuses
     hold = Hold()
 
     def await_the_other(exchange: Exchange) -> None:
@@ -70,10 +71,12 @@ def test_each_content_is_downloaded_once_and_in_parallel(single: Site, store: St
         hold(exchange)
     store.inject(await_the_other, 'GET', '/blobs/')
     site.back_up(*key)
+    assert store.downloads() == 2
     site.commit({}, {4: b'small'})
+    store.requests.clear()
     site.back_up(*key, '--full')
     succeeds('--check', site.folder, *key, *address(site.cluster))
-    assert store.downloads() == 2 and not any(
+    assert not store.downloads() and not any(
         name.startswith('backup') for name in pins.names(store.client))
     then = site.contents()
     store.inject(away)
@@ -167,7 +170,7 @@ def test_lost_blobs_are_backed_up_and_restored_on_request(single: Site, store: S
         restore = '--restore', site.folder, *address(other)
         assert 'use --lost-blobs' in fails(*restore)
         store.inject(refused)
-        assert 'without a file' not in fails(*restore, '--lost-blobs')
+        assert 'InvalidAccessKeyId' in fails(*restore)
         store.heal()
         assert 'has 2 blobs without a file' in succeeds(*restore, '--lost-blobs')
         assert files(other.client()) == {**left, 3: b'corrupt'}

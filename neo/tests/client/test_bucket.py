@@ -91,8 +91,22 @@ def test_content_is_stored_once_unless_it_is_condemned(client: Client, store: Fa
     client.put(first.key + CONDEMNED, b'')
     second = client.write(SMALL, 1)     # as on a trial site, whose upstream has condemned it
     assert second.generation == 2
-    store.inject(lambda _: client.delete([second.key]), 'HEAD', times=1)        # after the listing
+    store.inject(lambda _: client.delete([second.key]), 'GET', '/blobs/', 1)    # after the listing
     assert client.write(SMALL, 3).generation == 3
+
+
+@pytest.mark.parametrize('size', [0, 9, MiB])
+def test_an_archived_object_is_not_reused(client: Client, store: FaultyStore, size: int) -> None:
+    reference = client.write(bytes(size))
+    store.requests.clear()
+    assert client.write(bytes(size), 2) == reference and len(store.requests) == 2
+    store.inject(faults.error(403, 'InvalidObjectState'), 'GET', '/' + reference.key)
+    assert client.load(client.write(bytes(size), 2), size) == bytes(size)
+
+
+def test_a_commit_verifies_a_small_object(client: Client) -> None:
+    client.put(client.write(b'small').key, b'SMALL')
+    assert client.load(client.write(b'small'), 5) == b'small'
 
 
 @pytest.mark.parametrize('damaged', [SMALL[::-1], SMALL[1:], SMALL + b'!'], ids='same < >'.split())

@@ -1,7 +1,7 @@
 """Access to one prefix of an S3 bucket (docs/design/client.md, "Transfers to a bucket")."""
 from base64 import b64encode
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from functools import partial
 from hashlib import sha256
@@ -20,6 +20,7 @@ from .tasks import Scope, Task, in_order
 PARTS_AT_ONCE = 8               # of one object
 PAGE = 1000                     # keys in a listing or a batch deletion: the limit of S3
 ABORT_WAIT = 2.0                # seconds that a failed upload waits for its abort
+VERIFIED = 64 * 1024            # bytes up to which even a commit verifies an object that it reuses
 REPAIR = 'upload an intact file with that SHA-256 under the same name'
 
 
@@ -170,8 +171,10 @@ class BucketClient:
 
     # -- storing blobs ----------------------------------------------------------------------------
     def store(self, digest: bytes, size: int, generation: int,
-              upload: Callable[[Reference], None], scope: Scope | None = None) -> Reference:
+              upload: Callable[[Reference], None], scope: Scope | None = None,
+              verified: Container[Reference] | None = None) -> Reference:
         """Return an object with this content; `upload` is called unless one can be reused.
+        With `verified`, an object that is not among those is read completely before it is reused.
 
         Only a transaction whose table has this `generation` may commit the result."""
         listed = {entry.key: entry.size for entry in self.list(keys_of(digest), scope=scope)}
@@ -185,12 +188,26 @@ class BucketClient:
                 continue
             if found in self._corrupt or listed[key] != size:
                 continue
+            completely = verified is not None and found not in verified
             # A listing is not atomic: the object and its marker may have been deleted during it.
-            if self.size(key) == size:
+            if self.is_readable(found, size, completely, scope):
                 self.counters['reused'] += 1
                 return found
         upload(own)
         return own
+
+    def is_readable(self, reference: Reference, size: int, completely: bool = False,
+                    scope: Scope | None = None) -> bool:
+        """Read the beginning of an object in one request, and verify it if that is all of it.
+        HEAD would also succeed for an object that is archived, or whose data the store has lost."""
+        span, digest = range(size if completely or size <= VERIFIED else 1), sha256()
+        try:
+            self._fetch(reference, size, lambda data, _: digest.update(data), span, Scope(scope))
+            if len(span) == size and digest.digest() != reference.digest:
+                raise self._broken(reference, 'its content does not match its name')
+        except (MissingObject, BrokenData, Refused, BucketUnavailable):
+            return False                # if the whole store fails, the upload reports that
+        return True
 
     def upload(self, reference: Reference, file: IO[bytes], content: Content,
                scope: Scope | None = None) -> None:

@@ -24,6 +24,7 @@ from ...reading.iteration import Revisions, chunks
 from .. import record as blob_record
 from ..bucket.buckets import Target, target_of
 from ..bucket.content import measure
+from ..bucket.names import Reference
 from ..bucket.prefix import BucketClient
 from ..bucket.tasks import Scope, Task
 from ..directory import discard
@@ -210,15 +211,16 @@ def _upload(client: BucketClient, target: Target, path: str, scope: Scope) -> No
     with open(path, 'rb', 0) as file:
         content = measure(file, scope.check)
 
-        def attempt() -> None:
-            for _ in client.read(client.store(
-                    content.digest, content.size, target.generation,
-                    lambda reference: client.upload(reference, file, content, scope), scope)):
+        def upload(reference: Reference) -> None:
+            client.upload(reference, file, content, scope)
+            for _ in client.read(reference):
                 scope.check()
+        store = partial(client.store, content.digest, content.size, target.generation, upload,
+                        scope, verified=())
         try:
-            attempt()
-        except BrokenData:              # the client now knows that it cannot reuse that object
-            attempt()
+            store()
+        except BrokenData:              # it may have been damaged only on the way
+            store()
 
 
 def _batches(blobs: Iterable[Misplaced]) -> Iterator[list[Misplaced]]:

@@ -1,0 +1,111 @@
+"""Finding a content in buckets that may be damaged, unavailable or gone."""
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+
+from ...client.blobs.bucket.names import Reference, keys_of, reference_of
+from ...client.blobs.deletion.ownership import OWNER
+from ...client.exception import BrokenData, BucketRefused, BucketUnavailable, MissingObject
+from ..source.downloads import TRIES, read_object
+from ..store.errors import BackupError
+from ..store.file_format import IndexedBlob
+from ..verifying.referenced import MOVED, ReferencedBlobs
+
+Reader = Callable[[], Iterator[bytes]]
+OF_STORE = BucketRefused, BucketUnavailable
+FAILURES = MissingObject, BrokenData, BucketRefused, BucketUnavailable
+
+
+class NotFound(Exception):
+    """No bucket has the content.  If the blob has an object, the argument says what is wrong."""
+
+
+class BucketSearch:
+    """A store that fails from the beginning is reported with `notify(text)`, and is not asked
+    again.  One that stops answering later has an outage, which ends the restore."""
+
+    def __init__(self, locations: ReferencedBlobs, notify: Callable[[str], None]) -> None:
+        self._locations, self._notify = locations, notify
+        self._faults: dict[bytes, str | None] = {}      # of each store, by bucket id
+
+    def read(self, reference: Reference, size: int) -> Iterator[bytes]:
+        """Yield the verified bytes of an object.  Raises one of FAILURES."""
+        yield from read_object(self._locations.client(reference.bucket), reference, size)
+        self._faults.setdefault(reference.bucket, None)
+
+    def find(self, blob: IndexedBlob) -> Reader:
+        """Return a reader of the blob's object, or else of any other with its content.  Raises
+        NotFound, or BackupError during an outage."""
+        faults = []
+        if blob.reference:
+            if not (fault := self.fault(blob)):
+                return partial(self.read, blob.reference, blob.size)
+            faults.append(fault)
+        for reference in self._others(blob):
+            if not self.fault(blob._replace(reference=reference)):
+                return partial(self.read, reference, blob.size)
+        raise NotFound(*faults)
+
+    def fault(self, blob: IndexedBlob) -> str | None:
+        """Read the blob's object, and return what is wrong with it."""
+        assert blob.reference
+        bucket, fault = blob.reference.bucket, None
+        for _ in range(TRIES):          # it may have been damaged only on the way
+            if not self._is_there(bucket):
+                return self._faults[bucket]
+            try:
+                deque(self.read(blob.reference, blob.size), 0)
+                return None
+            except MissingObject as error:
+                return '%s. %s' % (error, MOVED)
+            except BrokenData as error:
+                fault = str(error)
+            except OF_STORE as error:
+                self._rule_out_outage(bucket)
+                fault = str(error)
+        return fault
+
+    def _others(self, blob: IndexedBlob) -> Iterator[Reference]:
+        """Yield the copies that moves of blobs and earlier restores have left."""
+        for bucket in filter(self._is_there, self._locations.all()):
+            client = self._locations.client(bucket)
+            try:
+                keys = [listed.key for listed in client.list(keys_of(blob.digest))]
+            except OF_STORE:
+                self._rule_out_outage(bucket)
+                continue
+            for key in keys:
+                if (reference := reference_of(client.bucket, key)) and reference != blob.reference:
+                    yield reference
+
+    def _is_there(self, bucket: bytes) -> bool:
+        if bucket not in self._faults:
+            self._faults[bucket] = self._fault_of_store(bucket)
+        return self._faults[bucket] is None
+
+    def _fault_of_store(self, bucket: bytes) -> str | None:
+        name = self._locations.name(bucket)
+        if bucket in self._locations.forgotten():
+            return '%s was declared gone for good' % name
+        if error := self._probe(bucket):
+            self._notify('%s cannot be read, so blobs that are only there count as lost: %s. If the'
+                         ' store is not gone for good, restore again once it can be read. %s'
+                         % (name, error, MOVED))
+            return '%s cannot be read' % name
+        return None
+
+    def _rule_out_outage(self, bucket: bytes) -> None:
+        if error := self._probe(bucket):
+            raise BackupError(
+                'the restore is incomplete, because a store has stopped answering: %s. To resume,'
+                ' run the same command once it is back. If it is gone for good, use --lost-blobs'
+                % error)
+
+    def _probe(self, bucket: bytes) -> Exception | None:
+        try:
+            with suppress(MissingObject):
+                self._locations.client(bucket).get(OWNER)
+        except OF_STORE as error:
+            return error
+        return None
