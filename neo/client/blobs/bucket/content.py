@@ -55,7 +55,7 @@ class SharedFile:
 
 class Part(NamedTuple):
     span: range
-    crc: int                    # CRC-32 of the bytes that went into the SHA-256
+    crc: int | None = None      # CRC-32 of the bytes that went into the SHA-256, if they can change
 
 
 class Content(NamedTuple):
@@ -114,7 +114,8 @@ class Body:
             self._scope.check()
             data = self._file.read(wanted, span.start)
             self._crc = crc32(data, self._crc)
-            if len(data) < wanted or wanted == len(span) and self._crc != self._part.crc:
+            differs = wanted == len(span) and self._part.crc not in (None, self._crc)
+            if len(data) < wanted or differs:
                 raise FileChanged
         except NEOStorageError as error:
             self.error = error

@@ -28,6 +28,7 @@ class Listed(NamedTuple):
     key: str
     size: int
     modified: float             # Unix time, by the store's clock
+    etag: str = ''
 
 
 class Unfinished(NamedTuple):
@@ -74,8 +75,9 @@ class BucketClient:
 
     # -- small objects and listings ---------------------------------------------------------------
     def put(self, key: str, data: bytes) -> None:
-        self._request('put_object', key, Body=data, ContentLength=len(data),
-                      ContentMD5=content_md5(data))
+        self._s3.retry(self.url(key), lambda s3: _acknowledged(s3.put_object(
+            **self._address(key), Body=data, ContentLength=len(data),
+            ContentMD5=content_md5(data))), is_patient=True)
 
     def get(self, key: str) -> bytes:
         """Return a small object.  Raises MissingObject."""
@@ -127,14 +129,15 @@ class BucketClient:
         return [key for key in keys if self._prefix + key not in deleted]
 
     def list(self, start: str = '', after: str = '', scope: Scope | None = None,
-             page: int = PAGE) -> Iterator[Listed]:
+             page: int = PAGE, recursive: bool = True) -> Iterator[Listed]:
         """Yield the objects whose keys begin with `start` and follow the key `after`, in order."""
+        depth = {} if recursive else {'Delimiter': '/'}
         for found in self._pages('list_objects_v2', start, ['ContinuationToken'], scope,
                                  {'StartAfter': self._prefix + after} if after else {},
-                                 MaxKeys=page):
+                                 MaxKeys=page, **depth):
             for entry in found.get('Contents', ()):
                 yield Listed(entry['Key'][len(self._prefix):], entry['Size'],
-                             entry['LastModified'].timestamp())
+                             entry['LastModified'].timestamp(), entry.get('ETag', '').strip('"'))
 
     def unfinished(self, start: str = '') -> Iterator[Unfinished]:
         """Yield the multipart uploads whose keys begin with `start`, also those in progress."""
@@ -155,7 +158,7 @@ class BucketClient:
                 raise
 
     def _pages(self, method: str, start: str, markers: Sequence[str], scope: Scope | None,
-               position: dict[str, str], **options: int) -> Iterator[Any]:
+               position: dict[str, str], **options: int | str) -> Iterator[Any]:
         def fetch(s3: Any) -> Any:
             page = getattr(s3, method)(
                 Bucket=self.bucket.name, Prefix=self._prefix + start, **position, **options)
@@ -215,30 +218,40 @@ class BucketClient:
         if content.digest != reference.digest:
             raise BrokenData('the file for %s has other content: its SHA-256 is %s'
                              % (self.url(reference.key), content.digest.hex()))
-        if len(content.parts) == 1:
-            self._send('put_object', reference.key, SharedFile(file), content.parts[0],
-                       Scope(scope))
-        else:
-            self._upload_parts(reference.key, SharedFile(file), content, Scope(scope))
+        self.put_file(reference.key, file, content.parts, scope)
         self._corrupt.discard(reference)
         self.counters['uploads'] += 1
         self.counters['bytes_uploaded'] += content.size
 
-    def _upload_parts(self, key: str, file: SharedFile, content: Content, scope: Scope) -> None:
+    def put_file(self, key: str, file: IO[bytes], parts: Sequence[Part | str],
+                 scope: Scope | None = None) -> None:
+        """Write any object.  Each part is one of `file`, or the key of an object to copy."""
+        if len(parts) == 1 and isinstance(parts[0], Part):
+            self._send('put_object', key, SharedFile(file), parts[0], Scope(scope))
+        else:
+            self._upload_parts(key, SharedFile(file), parts, Scope(scope))
+
+    def _upload_parts(self, key: str, file: SharedFile, sources: Sequence[Part | str],
+                      scope: Scope) -> None:
         id = self._request('create_multipart_upload', key, scope)['UploadId']
 
-        def send(numbered: tuple[int, Part], scope: Scope) -> dict[str, Any]:
+        def send(numbered: tuple[int, Part | str], scope: Scope) -> dict[str, Any]:
             number, part = numbered
+            if isinstance(part, str):
+                answer = self._request('upload_part_copy', key, scope, UploadId=id,
+                                       PartNumber=number, CopySource=self._address(part))
+                return {'PartNumber': number,
+                        'ETag': _acknowledged(answer.get('CopyPartResult', {}))}
             return {'PartNumber': number, 'ETag': self._send(
                 'upload_part', key, file, part, scope, UploadId=id, PartNumber=number)}
         try:
-            parts = [*in_order(send, enumerate(content.parts, 1), PARTS_AT_ONCE, scope)]
+            parts = [*in_order(send, enumerate(sources, 1), PARTS_AT_ONCE, scope)]
             self._s3.retry(self.url(key), lambda s3: _acknowledged(s3.complete_multipart_upload(
                 **self._address(key), UploadId=id, MultipartUpload={'Parts': parts})), scope,
                 is_patient=True)
         except BaseException as error:
             if isinstance(error, Refused) and error.code == 'NoSuchUpload':
-                if self.size(key) == content.size:
+                if self.size(key) == sum(map(self._size_of, sources)):
                     return              # it was completed, and the first answer was lost
                 raise BucketUnavailable('the upload of %s was aborted in the store'
                                         % self.url(key)) from error
@@ -246,6 +259,9 @@ class BucketClient:
                 with suppress(NEOStorageError):
                     Task(partial(self.abort, Unfinished(key, id, None))).done.wait(ABORT_WAIT)
             raise
+
+    def _size_of(self, part: Part | str) -> int:
+        return len(part.span) if isinstance(part, Part) else self.size(part) or 0
 
     def _send(self, method: str, key: str, file: SharedFile, part: Part, scope: Scope,
               **options: Any) -> str:
@@ -301,37 +317,45 @@ class BucketClient:
 
     def _fetch(self, reference: Reference, size: int, write: Callable[[bytes, int], object],
                span: range, scope: Scope) -> range:
-        """Pass a part to `write(data, offset)`.  A retry continues where the connection broke."""
+        def check(found: int | None, etag: str) -> None:
+            if found not in (size, None):
+                raise self._broken(reference, 'its size is not %d bytes' % size)
+        try:
+            self.fetch(reference.key, span, check, write, scope, size)
+        except Refused as error:
+            if error.code == 'InvalidRange':
+                raise self._broken(reference, 'it is too short') from error
+            raise
+        return span
+
+    def fetch(self, key: str, span: range, check: Callable[[int | None, str], None],
+              write: Callable[[bytes, int], object], scope: Scope, size: int | None = None) -> None:
+        """Pass a part of any object to `write(data, offset)`; `span` may exceed the object.  A
+        retry continues where the connection broke.  `check` first gets the object's size and ETag
+        from each answer.  `size` is the one that the caller expects."""
         offset = span.start
 
         def attempt(s3: Any) -> None:
             nonlocal offset
             wanted = 'bytes=%d-%d' % (offset, span.stop - 1)
             is_whole = (offset, span.stop) == (0, size)
-            answer = s3.get_object(**self._address(reference.key),
-                                   **({} if is_whole else {'Range': wanted}))
+            answer = s3.get_object(**self._address(key), **({} if is_whole else {'Range': wanted}))
             with closing(answer['Body']) as body:
-                got, _, total = answer.get('ContentRange', '').partition('/')
-                if not is_whole and not got:
+                found = _object_size(answer)
+                covers_all = is_whole or not offset and found is not None and found <= span.stop
+                if not (covers_all or answer.get('ContentRange')):
                     raise BucketUnavailable('it has ignored the range of a request')
-                if str(answer.get('ContentLength', size) if is_whole else total) not in (
-                        str(size), '*'):
-                    raise self._broken(reference, 'its size is not %d bytes' % size)
+                check(found, answer.get('ETag', ''))
+                stop = span.stop if found is None else min(span.stop, found)
                 while data := body.read(BLOCK):
                     scope.check()
-                    if offset + len(data) > span.stop:
+                    if offset + len(data) > stop:
                         raise BucketUnavailable('it has sent more than was requested')
                     write(data, offset)
                     offset += len(data)
-            if offset < span.stop:
+            if offset < stop:
                 raise BucketUnavailable('it has sent less than was requested')
-        try:
-            self._get(reference.key, attempt, scope)
-        except Refused as error:
-            if error.code == 'InvalidRange':
-                raise self._broken(reference, 'it is too short') from error
-            raise
-        return span
+        self._get(key, attempt, scope)
 
     def _verify(self, reference: Reference, size: int, digest: bytes) -> None:
         if digest != reference.digest:
@@ -344,6 +368,12 @@ class BucketClient:
             self._corrupt.add(reference)
         return BrokenData('%s is corrupt: %s. To repair it, %s'
                           % (self.url(reference.key), reason, REPAIR))
+
+
+def _object_size(answer: dict[str, Any]) -> int | None:
+    """Return the size of the whole object, if the answer to a GET has it."""
+    total = answer.get('ContentRange', '').partition('/')[2] or str(answer.get('ContentLength'))
+    return int(total) if total.isdigit() else None
 
 
 def _acknowledged(answer: dict[str, Any]) -> str:

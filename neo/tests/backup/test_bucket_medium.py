@@ -1,0 +1,116 @@
+"""Files of a backup in a bucket, while the store misbehaves."""
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from neo.backup.medium import bucket, transfers
+from neo.backup.medium.bucket import BucketMedium
+from neo.client.exception import BucketRefused, BucketUnavailable
+from neo.migrate.sides import MigrationError
+from neo.protocol.limits import MiB
+
+from .. import bucket_faults as faults
+from ..bucket_faults import Exchange, Fault, FaultyStore
+from ..buckets import new_prefix, server
+
+
+@pytest.fixture
+def store() -> Iterator[FaultyStore]:
+    with FaultyStore(server().endpoint) as store:
+        yield store
+
+
+@pytest.fixture
+def medium(store: FaultyStore) -> Iterator[BucketMedium]:
+    with closing(BucketMedium(new_prefix()._replace(endpoint=store.endpoint))) as medium:
+        yield medium
+
+
+def upload(medium: BucketMedium, name: str, data: bytes) -> None:
+    file = medium.create()
+    try:
+        for at in range(0, len(data), MiB + 1):
+            file.write(data[at:at + MiB + 1])
+        file.finish(name)
+        medium.publish([file])
+    finally:
+        file.discard()
+
+
+@pytest.mark.parametrize('size', [0, 1, 4 * MiB + 1, 9 * MiB, 9 * MiB + 1])
+def test_a_file_of_any_size_arrives_with_checksums_and_is_read_in_spite_of_cuts(
+        medium: BucketMedium, store: FaultyStore, size: int,
+        monkeypatch: pytest.MonkeyPatch) -> None:
+    def require_checksum(exchange: Exchange) -> None:
+        if not (exchange.headers['Content-MD5'] or exchange.headers['x-amz-copy-source']):
+            faults.denied(exchange)
+    monkeypatch.setattr(transfers, 'PIECE', 9 * MiB)
+    store.inject(require_checksum, 'PUT')
+    store.inject(faults.corrupt_request, 'PUT', times=1)
+    data = Random(size).randbytes(size)
+    upload(medium, 'file', data)
+    assert list(medium.files()) == [medium.stat('file')]
+    assert bool(store.count('PUT', '.unfinished-')) == (size > 9 * MiB)
+    store.inject(faults.cut, 'GET', '/file', times=2)
+    assert medium.get('file') == data
+    with medium.open('file', size // 3, size + 9) as stream:
+        assert stream.size == size
+        assert stream.read(5) + stream.read(size) == data[size // 3:]
+
+
+def test_a_file_that_is_replaced_while_it_is_read_is_not_mixed(
+        medium: BucketMedium, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transfers, 'WINDOW', 2)
+    medium.put('file', b'old!')
+    with medium.open('file') as stream, pytest.raises(BucketUnavailable, match='was replaced'):
+        medium.put('file', b'new!')
+        stream.read(4)
+
+
+def test_only_what_the_store_lacks_is_missing(medium: BucketMedium) -> None:
+    medium.put('file.other')
+    for read in medium.get, medium.stat:
+        with pytest.raises(FileNotFoundError):
+            read('file')
+    with closing(BucketMedium(medium.client.bucket._replace(name='absent'))) as absent:
+        for read in absent.get, absent.stat:
+            with pytest.raises(BucketRefused):
+                read('file')
+
+
+def page_of_a_gateway(exchange: Exchange) -> None:
+    exchange.status, exchange.answer = 200, b'<html>Maintenance</html>'
+
+
+@pytest.mark.parametrize('fault', [
+    faults.away, faults.denied, faults.error(403, 'InvalidObjectState'), page_of_a_gateway])
+def test_an_outage_or_a_refusal_is_neither_damage_nor_success(
+        medium: BucketMedium, store: FaultyStore, fault: Fault,
+        monkeypatch: pytest.MonkeyPatch) -> None:
+    medium.put('file', b'data')
+    monkeypatch.setattr(bucket, 'TIMEOUT', .1)
+    store.inject(fault)
+    with closing(BucketMedium(medium.client.bucket)) as impatient:
+        for use in impatient.get, impatient.exists, impatient.names, impatient.put:
+            with pytest.raises((BucketRefused, BucketUnavailable)):
+                use('file')
+
+
+def test_a_writer_aborts_abandoned_uploads_of_its_own_backup(medium: BucketMedium) -> None:
+    with closing(server().client()) as s3:
+        for name in 'file', 'blobs/ab/content', 'nested/file':
+            s3.create_multipart_upload(Bucket='neo', Key=medium.client.bucket.prefix + '/' + name)
+    medium.begin_writing()
+    assert [upload.key for upload in medium.client.unfinished()] == ['nested/file']
+
+
+def test_a_failing_tmpdir_is_no_fault_of_the_medium(
+        medium: BucketMedium, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tempfile, 'tempdir', str(tmp_path / 'absent'))
+    with pytest.raises(MigrationError, match='absent: .* Set TMPDIR'):
+        upload(medium, 'file', bytes(5 * MiB))
+    assert not medium.names()
