@@ -1,4 +1,4 @@
-"""neobackup: back up a NEO cluster into a directory, and restore any point in time."""
+"""neobackup: back up a NEO cluster into a directory or a bucket, and restore any point in time."""
 import argparse
 import errno
 import logging
@@ -16,6 +16,9 @@ from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
 from ..backup.backup import Backup
+from ..backup.medium.bucket import BucketMedium
+from ..backup.medium.interface import Medium
+from ..backup.medium.local import LocalMedium
 from ..backup.restoring.blob_search import BlobSearch
 from ..backup.restoring.bucket_search import BucketSearch
 from ..backup.restoring.intact_points import latest_intact
@@ -60,6 +63,7 @@ GRACE = 2.0                     # seconds in which a backup can finish its file 
 
 class Command:
 
+    medium: Medium                      # during `run`
     referenced: ReferencedBlobs         # while a directory is being read
     blobs: BlobSearch                   # during a restore
 
@@ -71,8 +75,13 @@ class Command:
         self._reached = 0               # the last tid that a restore has written before a failure
 
     def run(self, job: str) -> int:
-        if self.options.bucket:
-            raise BackupError('backups in a bucket are not supported yet')
+        bucket = self.options.bucket
+        self.medium = BucketMedium(bucket) if bucket else LocalMedium(self.options.directory)
+        self.medium.coordination.notify = self.notify
+        with closing(self.medium):
+            return self.run_job(job)
+
+    def run_job(self, job: str) -> int:
         if job == COMPARE:
             return self.check_with_cluster()
         directory = self.directory()
@@ -87,8 +96,8 @@ class Command:
             return self.restore_what_is_left(directory)
 
     def directory(self) -> Directory:
-        path, key = self.options.directory, self.options.encryption_key
-        return Directory(path, None if key is None else key_for(path, key))
+        key = self.options.encryption_key
+        return Directory(self.medium, None if key is None else key_for(self.medium, key))
 
     @contextmanager
     def reading(self, directory: Directory) -> Iterator[None]:
@@ -200,7 +209,7 @@ class Command:
         return 1 if problems else 0
 
     def check_with_cluster(self) -> int:
-        directory = Directory(self.options.directory)       # to report an unusable key file
+        directory = Directory(self.medium)      # to report an unusable key file
         try:
             directory = self.directory()
             with self.reading(directory):
@@ -219,7 +228,9 @@ class Command:
             source = self.connect()
             with closing(source.storage):
                 if directory.branches or source.read_state().last:
-                    source.report_check(os.path.abspath(directory.path), passed)
+                    path = directory.path
+                    source.report_check(path if self.options.bucket else os.path.abspath(path),
+                                        passed)
         except NEOStorageError as error:
             if not (passed and isinstance(error, RequestRefused)):  # older releases have no alert
                 self.notify('this check could not be reported to the cluster: %s' % reason(error))

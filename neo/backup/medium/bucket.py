@@ -17,6 +17,7 @@ from ...protocol.types import Bucket
 from .coordination import Identity
 from .file_locks import LOCK
 from .interface import Listed, Medium, NewFile, Stream
+from .leases import Leases
 from .transfers import Download, Upload
 
 PROFILE = 'neobackup'           # in the AWS configuration
@@ -33,6 +34,7 @@ class BucketMedium(Medium):
     def __init__(self, bucket: Bucket) -> None:
         self.client = BucketClient(bucket, TIMEOUT, profile=PROFILE)
         self.path = self.location = url_of(bucket)
+        self.coordination = Leases(self.client, self._begin_writing)
 
     def close(self) -> None:
         self.client.close()
@@ -100,8 +102,8 @@ class BucketMedium(Medium):
             url = self.client.url(name)
             raise Denied(errno.EACCES, str(error).removeprefix(url + ': '), url) from error
 
-    # -- for the coordination, once this process is the only writer -------------------------------
-    def begin_writing(self) -> Identity:
+    # -- once this process is the only writer -----------------------------------------------------
+    def _begin_writing(self) -> Identity:
         self._abort_abandoned_uploads()
         return self._identity()
 

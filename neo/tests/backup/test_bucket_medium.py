@@ -104,8 +104,8 @@ def test_a_writer_aborts_abandoned_uploads_of_its_own_backup(medium: BucketMediu
     with closing(server().client()) as s3:
         for name in 'file', 'blobs/ab/content', 'nested/file':
             s3.create_multipart_upload(Bucket='neo', Key=medium.client.bucket.prefix + '/' + name)
-    medium.begin_writing()
-    assert [upload.key for upload in medium.client.unfinished()] == ['nested/file']
+    with medium.coordination.writing():
+        assert [upload.key for upload in medium.client.unfinished()] == ['nested/file']
 
 
 def test_a_failing_tmpdir_is_no_fault_of_the_medium(
