@@ -232,6 +232,15 @@ class Backup:
         yield from self._expire(consolidate)
         if time.monotonic() >= self._retry_at and self._wants_new_copy():
             yield from self._make_full_copy(copy)
+        yield from self._complete()
+
+    def _complete(self) -> Iterator[None]:
+        state = self.copying.read_state()
+        try:
+            yield from self.copying.completion.run(self.copying.source, state)
+        except (Damaged, NEOStorageError, OSError) as error:
+            raise ChoreFailed('the backup is up to date, but still lacks blobs of a prefix that was'
+                              ' forgotten: %s' % reason(error))
 
     def _maintain_pins(self) -> Iterator[None]:
         state, problem = self.copying.read_state(), None

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from ZODB.POSException import POSError
 
 from ...client.blobs.bucket.names import Reference
+from ...client.exception import BucketForgotten
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
 from ...cluster.table.timelines import since
@@ -24,6 +25,7 @@ from ..store.entries import REMOVED, STORED, STORED_BLOB, Entry, Oids
 from ..store.errors import FIND_COPY, BackupError
 from ..store.file_format import Name, Summary, Writer
 from ..store.tasks import in_thread
+from .forgotten import Completion, ForgottenBlobs
 from .pinning import Pinning
 from .reuse import Reuse
 
@@ -59,6 +61,7 @@ class Copying:
         self._pace = Pace(share, lambda: self.source.count_commits())
         self._has_begun = False
         self.pinning = Pinning(directory, notify)
+        self.completion = Completion(directory, notify)
         self._failures: dict[Reference, int] = {}       # see Downloads
         self.may_lack_blobs = False
         self._pace_beside = PaceBeside(share, lambda: self.source.count_commits())
@@ -268,6 +271,7 @@ class Copying:
         holes = Holes(state, self._previous(tip),
                       [branch.last for branch in self._directory.branches])
         known = Reuse(self._directory, writer, tip.copy)
+        self.completion.mark(state)
         if self.pinning.references:
             self.pinning.pin(self.source, state)
 
@@ -282,7 +286,7 @@ class Copying:
                                        waiting, self._failures, self.may_lack_blobs)) as downloads:
                     return self._write_file(writer, tip, state, time.monotonic() + seconds, holes,
                                             pace, known, downloads)
-            except Vanished:
+            except (Vanished, BucketForgotten):
                 return None
             except (BackupError, POSError):
                 if _is_valid(tip, state, self.source.read_state()):
@@ -311,6 +315,7 @@ class Copying:
         """Write transactions, and return their summary.  Return None unless it `_is_valid`.  This
         may run in another thread, so it must not use the state of the directory."""
         first, last, count, blobs = 0, tip.after, 0, 0
+        forgotten = ForgottenBlobs(state.forgotten, writer.contents)
         left_out = tip.after < tip.pruned
         # A branch that forks can get the number of a full backup whose first file was discarded.
         is_own = self._stored[0] == tip.branch == tip.copy
@@ -327,6 +332,7 @@ class Copying:
                 left_out = True
                 pace.worked(last)
             else:
+                entries = forgotten.resolved(entries)
                 entries = (self.pinning.checked(entries) if self.pinning.references
                            else downloads.including(last, entries))
                 blobs += self._write_entries(writer, last, entries, holes, stored, pace)
@@ -350,6 +356,8 @@ class Copying:
         for tid, oid, reference in downloads.lost:
             self._notify('blob %#x of transaction %#018x is backed up without its file: %s is'
                          ' missing or corrupt in the bucket' % (oid, tid, reference.key))
+        for warning in forgotten.warnings():
+            self._notify(warning)
         at_end = last == state.last
         if left_out:
             holes.left_out(after)

@@ -8,8 +8,8 @@ from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import Task
 from ...client.blobs.deletion import pins
-from ...client.exception import BucketUnavailable
-from ...cluster.table.blob_settings import url_of
+from ...client.exception import BucketRefused, BucketUnavailable
+from ...cluster.table.blob_settings import location_of, url_of
 from ...protocol.types import Bucket
 from ..source.source import Source, State
 from ..store.directory import Directory
@@ -33,6 +33,8 @@ class Pinning:
         self._name, self._holder = directory.identity.pin, directory.identity.holder
         self._medium = directory.medium
         self._pinned: set[Bucket] = set()
+        self._failures: dict[bytes, Exception] = {}     # why a previous bucket is not pinned
+        self._notified: set[str] = set()
         self._needs: dict[Name, set[bytes]] = {}        # the buckets that each file refers to
         self.references = self._medium.exists(CHOICE)
         self.was_unpinned = False
@@ -60,10 +62,17 @@ class Pinning:
 
     # -- before references are read ---------------------------------------------------------------
     def pin(self, source: Source, state: State) -> None:
-        """Pin the buckets of the cluster, unless that was done."""
+        """Pin the buckets of the cluster, unless that was done.  A previous bucket that fails
+        stops only a file that refers to it."""
+        self._pinned -= set(state.forgotten)
         for bucket in state.buckets:
-            if bucket not in self._pinned:
-                self._pin(source.buckets.client_of(bucket), list(self._directory.intact))
+            if bucket not in self._pinned and bucket.id not in self._failures:
+                try:
+                    self._pin(source.buckets.client_of(bucket), list(self._directory.intact))
+                except (BucketRefused, BucketUnavailable) as error:
+                    if bucket.id == state.current_bucket:
+                        raise
+                    self._failures[bucket.id] = error
 
     def _pin(self, client: BucketClient, files: list[Name]) -> None:
         self._set(self._name + PIN, True)
@@ -75,6 +84,7 @@ class Pinning:
             if is_needed:
                 self._report_new(client)
         self._pinned.add(client.bucket)
+        self._failures.pop(client.bucket.id, None)
 
     def _report_new(self, client: BucketClient) -> None:
         url, path = url_of(client.bucket), self._directory.path
@@ -95,8 +105,8 @@ class Pinning:
             if entry[0] == REFERENCED:
                 id = blob_record.parse(entry[4]).reference.bucket
                 if id not in pinned:    # a standby may receive the record first
-                    raise BucketUnavailable('the cluster does not know the location of bucket %s'
-                                            % id.hex())
+                    raise self._failures.pop(id, None) or BucketUnavailable(
+                        'the cluster does not know the location of bucket %s' % id.hex())
             yield entry
 
     def _referenced_buckets(self, files: list[Name]) -> set[bytes]:
@@ -114,35 +124,70 @@ class Pinning:
         directory, current = self._directory, self._directory.current
         if current is not None and pin_names(directory):
             buckets = {**buckets_of(directory), **{bucket.id: bucket for bucket in state.buckets}}
+            for bucket in state.forgotten:
+                buckets.pop(bucket.id, None)
             is_whole = not (directory.damaged
                             or any(branch.problem for branch in directory.branches))
             task = Task(partial(        # nobody waits for it at the exit
                 self._maintain, [source.buckets.client_of(bucket) for bucket in buckets.values()],
-                {bucket.id for bucket in state.buckets}, list(directory.intact),
+                state, list(directory.intact),
                 min(current.last, state.last), is_whole))
             while not task.done.wait(STEP):
                 yield
             task.result()
 
-    def _maintain(self, clients: list[BucketClient], in_use: set[bytes], files: list[Name],
+    def _maintain(self, clients: list[BucketClient], state: State, files: list[Name],
                   last: int, is_whole: bool) -> None:
-        """The cluster has forgotten the buckets that are not `in_use`, so they may no longer exist.
-        Files that are added meanwhile follow `last`, and name nothing that is condemned."""
+        """Files that are added meanwhile follow `last`, and name nothing that is condemned."""
+        in_use = {bucket.id for bucket in state.buckets}
         needed = {client.bucket.id for client in clients}
         if is_whole and not (self.references and needed == in_use):
             needed = self._referenced_buckets(files) | (in_use if self.references else set())
+        failures, has_pins = [], bool(needed or self.references or not is_whole)
         for client in clients:
-            if client.bucket.id not in needed:
+            try:
+                if client.bucket.id in needed:
+                    self._confirm(client, files, last, is_whole)
+                elif client.bucket.id in in_use and not self._release(client, last):
+                    has_pins = True
+            except (BucketRefused, BucketUnavailable) as error:
                 if client.bucket.id in in_use:
-                    pins.remove(client, self._name)
-                continue
-            self._pin(client, files)
-            if round := pins.due(client, self._name, last):
-                if not is_whole:
-                    raise BackupError('a file is damaged or missing, and may reference any blob')
-                pins.confirm(client, self._name, self._holder, round, self._references(files))
-        if not (needed or self.references):
+                    failures.append(error)      # the other buckets need not wait for this one
+                else:
+                    self._notify_once('%s is no longer used by the cluster, and is inaccessible.'
+                                      ' Older points in time may lack their blobs: see --list'
+                                      % location_of(client.bucket))
+        if failures:
+            raise failures[0]
+        if not has_pins:
             for name in pin_names(self._directory):
                 self._set(name + PIN, False)
             self._notify('%s no longer references any blob: its pin was removed'
                          % self._directory.path)
+
+    def _confirm(self, client: BucketClient, files: list[Name], last: int, is_whole: bool) -> None:
+        self._pin(client, files)
+        if round := pins.due(client, self._name, last):
+            if not is_whole:
+                raise BackupError('a file is damaged or missing, and may reference any blob')
+            pins.confirm(client, self._name, self._holder, round, self._references(files))
+
+    def _release(self, client: BucketClient, last: int) -> bool:
+        """Remove a pin that no file needs, and return whether it is gone.  Without the right to
+        delete, keep confirming that it needs nothing: every release of NEO understands that."""
+        if pins.read(client, self._name) is None:
+            return True
+        with suppress(BucketRefused):
+            pins.remove(client, self._name)
+            return True
+        if round := pins.due(client, self._name, last):
+            pins.confirm(client, self._name, self._holder, round, ())
+        if not any(self._needs.values()):       # the command ends all its pins
+            self._notify_once('the backup may not delete its pin, which keeps no blob any more. To'
+                              ' remove it, run `neoctl blobs unpin %s`' % self._name)
+        return False
+
+    def _notify_once(self, text: str) -> None:
+        if text not in self._notified:
+            self._notified.add(text)
+            self._notify(text)

@@ -64,7 +64,7 @@ class Downloads:
             if entry[0] == REFERENCED:
                 reference = blob_record.parse(entry[4]).reference
                 if self._failed_before.get(reference, 0) < TRIES:
-                    self._start(tid, entry[1], reference, entry[6])
+                    self.start(tid, entry[1], reference, entry[6])
                     entry = STORED_BLOB, *entry[1:]
                 else:
                     self.lost.append((tid, entry[1], reference))
@@ -72,7 +72,8 @@ class Downloads:
                     entry = LOST, *entry[1:]
             yield entry
 
-    def _start(self, tid: int, oid: int, reference: Reference, size: int) -> None:
+    def start(self, tid: int, oid: int, reference: Reference, size: int) -> None:
+        """Begin to add the content of this blob."""
         if self._additions.expect(reference.digest):
             self._additions.added += size
             while len(self._running) >= AT_ONCE or min(size, WINDOW) + sum(
