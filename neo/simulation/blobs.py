@@ -21,7 +21,7 @@ from ..client.core.client import Client
 from ..client.exception import NEOStorageError
 from ..cluster.nodes import events
 from ..cluster.table.sites import SiteRole
-from ..protocol.packets import SetBlobStore, SetDeletion, Sweep
+from ..protocol.packets import ForgetBucket, SetBlobStore, SetDeletion, Sweep
 from ..protocol.types import CHUNKS, NOT_SWEPT, ClientKind, Swept
 from .application import Application
 from .bucket import BUCKET, SimulatedClient, Store
@@ -122,6 +122,7 @@ class BlobSites(TwoSites):
         self.sweepers = {site: Sweepers(site.sim, site.name, self.store)
                          for site in (self.a, self.b)}
         self.longest = 2.0              # seconds from an upload to its commit
+        self._is_forgotten = False
         self._used: dict[str, float] = {}
         self._threads: list[Thread] = []
         ownership.claim(SimulatedClient(self.store), owner_of(self.a))
@@ -194,9 +195,22 @@ class BlobSites(TwoSites):
         self.store.failures = self._random.choice([0, .02, .1])
         self.store.skew = self._random.choice([0, 0, 0, 1000, -1000])
         if self.serving.sim.primary():
+            if self._is_forgotten:
+                self.serving.ask(ForgetBucket(BUCKET, True, False))
+                self._is_forgotten = self.serving.ask(SetBlobStore(BUCKET, 0, False))[0] is None
             self.serving.ask(RESUME)
         super()._pack()
         self.run_for(4 * self._random.random())
+        if self._random.random() < .25 and self.serving.sim.primary():
+            self._forget()
+
+    def _forget(self) -> None:
+        """Forget the bucket by mistake, until the next pack."""
+        if (table := table_of(self.serving)) and table.policies.blobs.current:
+            self._is_forgotten = True
+            self.serving.ask(SetBlobStore(None, None, False))
+            answer, _ = self.serving.ask(ForgetBucket(BUCKET, False, False))
+            self.serving.world.counts['prefixes forgotten'] += answer is not None
 
     def _kill_node(self) -> None:
         if self._random.random() < .3:
@@ -213,8 +227,8 @@ class BlobSites(TwoSites):
         # A site may have been promoted by hand, even before it knew of the bucket.
         if role(site) is SiteRole.TRIAL or not table_of(site).policies.blobs.buckets:
             ownership.take_over(SimulatedClient(self.store), owner_of(site))
-            site.order(SetBlobStore(BUCKET, 0, False))
             site.order(SetDeletion(self.grace, None, None))
+        site.order(SetBlobStore(BUCKET, 0, False))      # also if it is forgotten
         site.order(RESUME)
         for _ in range(30):
             self.run_for(3)

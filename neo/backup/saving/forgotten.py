@@ -14,6 +14,7 @@ from ...protocol.types import Bucket
 from ..source.downloads import Downloads, Vanished
 from ..source.pauses import Cancelled
 from ..source.source import Source, State
+from ..store import flags
 from ..store.contents import Additions, Contents
 from ..store.directory import Directory
 from ..store.entries import LOST, REFERENCED, STORED_BLOB, Entry
@@ -66,7 +67,7 @@ class Completion:
         """Call this before a file is written in that state."""
         for bucket in state.forgotten:
             if bucket.id not in self._marked:
-                self._directory.set_flag(MARK + bucket.id.hex(), True)
+                flags.change(self._directory, MARK + bucket.id.hex(), True)
                 self._marked.add(bucket.id)
                 self._retry_at.pop(bucket.id, None)
 
@@ -74,12 +75,12 @@ class Completion:
         """This is a chore.  After Damaged or an error of a bucket, the next one continues."""
         for bucket in state.buckets:
             is_due = time.monotonic() >= self._retry_at.get(bucket.id, 0)
-            if is_due and self._directory.has_flag(MARK + bucket.id.hex()):
+            if is_due and flags.is_set(self._directory, MARK + bucket.id.hex()):
                 self._marked.discard(bucket.id)
                 if not (yield from self._complete(source, bucket)):
                     self._retry_at[bucket.id] = time.monotonic() + RETRY
                 elif bucket.id not in self._marked:     # else it was forgotten again
-                    self._directory.set_flag(MARK + bucket.id.hex(), False)
+                    flags.change(self._directory, MARK + bucket.id.hex(), False)
 
     def _complete(self, source: Source, bucket: Bucket) -> Generator[None, None, bool]:
         directory, contents, cancelled = self._directory, self._directory.contents, Event()

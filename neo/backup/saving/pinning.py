@@ -12,6 +12,7 @@ from ...client.exception import BucketRefused, BucketUnavailable
 from ...cluster.table.blob_settings import location_of, url_of
 from ...protocol.types import Bucket
 from ..source.source import Source, State
+from ..store import flags
 from ..store.directory import Directory
 from ..store.entries import REFERENCED, Entry
 from ..store.errors import BackupError, Damaged
@@ -31,34 +32,26 @@ class Pinning:
     def __init__(self, directory: Directory, notify: Callable[[str], None]) -> None:
         self._directory, self._notify = directory, notify
         self._name, self._holder = directory.identity.pin, directory.identity.holder
-        self._medium = directory.medium
         self._pinned: set[Bucket] = set()
         self._failures: dict[bytes, Exception] = {}     # why a previous bucket is not pinned
         self._notified: set[str] = set()
         self._needs: dict[Name, set[bytes]] = {}        # the buckets that each file refers to
-        self.references = self._medium.exists(CHOICE)
+        self.references = flags.is_set(self._directory, CHOICE)
         self.was_unpinned = False
 
     @property
     def name_in_use(self) -> str:
         """The name of this directory's pins, or '' if it needs none."""
-        return self._name if self.references or self._medium.exists(self._name + PIN) else ''
+        has_pins = self.references or flags.is_set(self._directory, self._name + PIN)
+        return self._name if has_pins else ''
 
     def choose(self, references: bool) -> None:
         """Record whether this and later runs only reference."""
         if references != self.references:
-            self._set(CHOICE, references)
+            flags.change(self._directory, CHOICE, references)
             self.references = references
             self._notify('blobs in a bucket are %s from now on' % (
                 'only referenced' if references else 'included'))
-
-    def _set(self, name: str, exists: bool) -> None:
-        if exists != self._medium.exists(name):
-            if exists:
-                self._medium.put(name)
-            else:
-                self._medium.remove(name)
-            self._directory.sync()
 
     # -- before references are read ---------------------------------------------------------------
     def pin(self, source: Source, state: State) -> None:
@@ -75,7 +68,7 @@ class Pinning:
                     self._failures[bucket.id] = error
 
     def _pin(self, client: BucketClient, files: list[Name]) -> None:
-        self._set(self._name + PIN, True)
+        flags.change(self._directory, self._name + PIN, True)
         if pins.read(client, self._name) is None:
             is_needed = True
             with suppress(Damaged):
@@ -161,7 +154,7 @@ class Pinning:
             raise failures[0]
         if not has_pins:
             for name in pin_names(self._directory):
-                self._set(name + PIN, False)
+                flags.change(self._directory, name + PIN, False)
             self._notify('%s no longer references any blob: its pin was removed'
                          % self._directory.path)
 

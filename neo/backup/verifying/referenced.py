@@ -15,6 +15,7 @@ from ...migrate.progress import MB, Progress
 from ...protocol.types import Bucket
 from ..source.downloads import read_object
 from ..source.source import State
+from ..store import flags
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged
 from ..store.file_format import IndexedBlob, Name
@@ -27,7 +28,8 @@ MOVED = 'If the bucket has moved, give its location with --blob-store'
 
 def pin_names(directory: Directory) -> list[str]:
     return sorted(name.removesuffix(PIN) for name in directory.medium.names()
-                  if name.endswith(PIN) and pins.NAME.fullmatch(name))
+                  if name.endswith(PIN) and pins.NAME.fullmatch(name)
+                  and flags.is_set(directory, name))
 
 
 def buckets_of(directory: Directory) -> dict[bytes, Bucket]:

@@ -98,7 +98,7 @@ def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
     if found['forgotten']:
         return found
     try:
-        with closing(BucketClient(bucket, timeout)) as client:
+        with closing(BucketClient.of_cluster(bucket, timeout)) as client:
             owner = ownership.read(client)
             if owner is None:
                 return {**found, 'problem': 'its object `owner` is missing: '

@@ -48,7 +48,7 @@ def find_pins(description: DescribeCluster.Answer,
     due = [pins.Pin(pin_of(id), 'cluster ' + name) for name, id in settings.standbys]
     for bucket in live_buckets(settings):
         try:
-            with closing(BucketClient(bucket, timeout)) as client:
+            with closing(BucketClient.of_cluster(bucket, timeout)) as client:
                 owner = ownership.read(client)
                 listed = {pin.name: pin for pin in (*due, *pins.listed(client))}
         except StorageError as error:
@@ -81,7 +81,7 @@ def unpin(options: Namespace, answers: Admins) -> str:
     # First the table, or a worker would write the pin again.
     done = [answers(SetDeletion(None, None, name)).message]
     for bucket in live_buckets(settings):
-        with closing(BucketClient(bucket, options.timeout)) as client:
+        with closing(BucketClient.of_cluster(bucket, options.timeout)) as client:
             owner, pin = ownership.read(client), pins.read(client, name)
             if pin and owner and owner.cluster_id == description.cluster_id:
                 pins.remove(client, name)

@@ -3,9 +3,10 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.table.blob_settings import exact_size, parse_size
+from neo.cluster.table.blob_settings import exact_size, live_buckets, parse_size
 from neo.protocol.limits import MAX_BUCKETS
-from neo.protocol.packets import AdoptPolicies, SetBlobStore, SetPackMetadata, SetPolicy, WriteTable
+from neo.protocol.packets import (AdoptPolicies, ForgetBucket, SetBlobStore, SetPackMetadata,
+                                  SetPolicy, WriteTable)
 from neo.protocol.types import NO_BUCKETS, NO_POLICIES, Bucket
 from neo.scripts import neoctl
 
@@ -74,3 +75,17 @@ def test_a_restore_leaves_it_alone(own: Any, restored: Any) -> None:
     talk, (storage,) = running(policies=own)
     talk.client().say(AdoptPolicies(restored._replace(check_every=60)))
     assert storage.take(WriteTable)[0].table.policies == own._replace(check_every=60)
+
+
+def test_only_the_location_that_was_examined_is_forgotten() -> None:
+    desk, forget = Desk(policies=IN_USE), ForgetBucket(BUCKET, False, False)
+    assert 'is in use' in desk.refusal(forget)
+    copied = BUCKET._replace(name='elsewhere')
+    for request in to(copied), to(OTHER), ForgetBucket(copied, False, True):
+        desk.order(request)
+    assert 'no longer has' in desk.refusal(forget)
+    assert live_buckets(desk.table.policies.blobs) == (copied, OTHER)
+    desk.order(ForgetBucket(copied, False, False))
+    assert live_buckets(desk.table.policies.blobs) == (OTHER,)
+    desk.order(to(BUCKET))              # a copy has turned up
+    assert live_buckets(desk.table.policies.blobs) == (BUCKET, OTHER)

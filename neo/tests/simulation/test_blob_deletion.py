@@ -10,8 +10,9 @@ from neo.client.blobs.bucket.names import BLOBS, Reference
 from neo.client.blobs.bucket.prefix import Unfinished
 from neo.client.blobs.deletion import ownership, pins
 from neo.client.core.primary_requests import Question
-from neo.cluster.table.blob_settings import pin_of, rounds_of
-from neo.protocol.packets import AdoptFacts, ForceStart, SetBlobStore, SetDeletion, Truncate
+from neo.cluster.table.blob_settings import is_forgotten, pin_of, rounds_of
+from neo.protocol.packets import (AdoptFacts, ForceStart, ForgetBucket, SetBlobStore, SetDeletion,
+                                  Truncate)
 from neo.protocol.types import MAX_TID
 from neo.simulation.blobs import RESUME, BlobSites, owner_of, run_blobs
 from neo.simulation.bucket import BUCKET, SimulatedClient
@@ -154,6 +155,50 @@ def test_the_prefix_passes_to_the_active_site(scene: Scene, command: Any):
         Simulated(scene.b.sim)(*advised(scene.status().problem, 'since %s, until `neoctl resume`'))
     assert scene.goes(left)
     assert scene.status(scene.a).text == 'only the active site deletes'
+
+
+def forget(scene: Scene) -> None:
+    scene.a.order(SetBlobStore(None, None, False))
+    scene.a.order(ForgetBucket(BUCKET, False, False))
+
+
+def test_a_forgotten_prefix_is_left_alone_by_every_later_primary(scene: Scene):
+    scene.start_standby()
+    scene.a.sim.wait(scene.transaction(b'truncated'))
+    scene.store.refuses = True
+    assert scene.has_problem('nothing is deleted')
+    forget(scene)
+    assert scene.status() is None
+    scene.store.refuses, before = False, dict(scene.store.objects)
+    scene.run_for(3)
+    assert 'read-only' in str(scene.b.ask(ForgetBucket(BUCKET, True, False))[1])
+    scene.b.order(SWITCHOVER)
+    scene.swap()
+    scene.b.order(Truncate(0))
+    scene.b.order(RESUME)
+    scene.run_for(2 * GRACE)
+    assert is_forgotten(table_of(scene.b).policies.blobs, BUCKET.id)
+    assert scene.store.objects == before and scene.status() is None
+
+
+@pytest.mark.parametrize('undo', [ForgetBucket(BUCKET, True, False),
+                                  SetBlobStore(BUCKET, 0, False)])
+def test_pins_confirm_again_after_a_prefix_has_come_back(scene: Scene, undo: Any):
+    pins.create(scene.bucket, 'backup-1', 'a backup')
+    left = scene.leftover()
+
+    def confirm() -> None:
+        round = pins.due(scene.bucket, 'backup-1', 0)
+        pins.confirm(scene.bucket, 'backup-1', 'a backup', round or 0, [])
+    assert scene.has_problem('pin backup-1')
+    forget(scene)
+    confirm()
+    assert not scene.goes(left, GRACE)
+    assert 'deletion is suspended' in scene.a.order(undo)
+    scene.a.order(RESUME)
+    assert scene.has_problem('pin backup-1') and scene.keys() == {left.key}
+    confirm()
+    assert scene.goes(left)
 
 
 def test_a_truncation_suspends_deletion(scene: Scene):

@@ -77,7 +77,7 @@ class Buckets:
         clients = self._own()
         if bucket not in clients:
             timeout = min(max(self._access.core.wait_timeout, TIMEOUTS[0]), TIMEOUTS[1])
-            clients.setdefault(bucket, BucketClient(bucket, timeout, self._counters))
+            clients.setdefault(bucket, BucketClient.of_cluster(bucket, timeout, self._counters))
         return clients[bucket]
 
     def _own(self) -> dict[Bucket, BucketClient]:

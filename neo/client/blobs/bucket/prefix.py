@@ -8,6 +8,7 @@ from hashlib import sha256
 from itertools import islice
 from typing import IO, Any, NamedTuple
 
+from ....cluster.table.blob_settings import forget_advice
 from ....protocol.limits import WAIT_TIMEOUT
 from ....protocol.types import MAX_ID, Bucket
 from ...exception import BrokenData, BucketUnavailable, MissingObject, NEOStorageError
@@ -51,6 +52,14 @@ class BucketClient:
         self._s3 = S3(bucket.endpoint, timeout, self.counters, profile)
         self.outages = self._s3.outages
         self._corrupt: set[Reference] = set()       # they are not reused
+
+    @classmethod
+    def of_cluster(cls, bucket: Bucket, timeout: float = WAIT_TIMEOUT,
+                   counters: Counter[str] | None = None) -> 'BucketClient':
+        """Return a client for a prefix that a cluster lists.  Its errors say how to forget it."""
+        client = cls(bucket, timeout, counters)
+        client._s3.if_gone = '. ' + forget_advice(bucket)
+        return client
 
     def close(self) -> None:
         self._s3.close()

@@ -34,6 +34,7 @@ ADVICE = {
     **dict.fromkeys(OF_CREDENTIALS, 'Correct the AWS credentials of this process'),
     'AccessDenied': 'Allow this operation for the AWS credentials of this process',
     'NoSuchBucket': 'Check the bucket name and the endpoint, or create the bucket'}
+OF_A_LOST_STORE = {'NoSuchBucket', 'AllAccessDisabled', 'AccountProblem', 'InvalidAccessKeyId'}
 BAD_BUNDLE = 'No such file', 'Permission denied', '[X509'               # in a TLS error
 NOT_IMPLEMENTED = 501
 
@@ -65,6 +66,7 @@ class S3:
         self._clients: dict[float, Any] = {}    # by their timeout; `setdefault` needs no lock
         self.outages = Outages(timeout)
         self.fence: Fence | None = None
+        self.if_gone = ''                       # ends the errors that a lost store would cause
 
     def close(self) -> None:
         clients, self._clients = self._clients, {}
@@ -125,6 +127,8 @@ class S3:
                 if translated is error and not isinstance(error, BucketUnavailable):
                     raise
                 if not isinstance(translated, BucketUnavailable):
+                    if isinstance(translated, Refused) and translated.code in OF_A_LOST_STORE:
+                        translated.args = (str(translated) + self.if_gone,)
                     raise translated from error
                 # A transfer can be long without being stuck: it gets a second attempt.
                 is_long = clock.now() - began > 2 * timeout
@@ -140,7 +144,7 @@ class S3:
                     self._counters['failures'] += 1
                     raise BucketUnavailable(
                         '%s is unavailable (attempts: %d): %s. Check the store and its endpoint,'
-                        ' and try again' % (url, number, _text(error))) from error
+                        ' and try again%s' % (url, number, _text(error), self.if_gone)) from error
             self._counters['retries'] += 1
             time.sleep(delay)
 

@@ -53,7 +53,7 @@ class Sweeper:
                 'its temporary file has failed (%s): check the free space in TMPDIR' % error))
 
     def _connect(self, bucket: Any) -> BucketClient:
-        return BucketClient(bucket)
+        return BucketClient.of_cluster(bucket)
 
     def references(self) -> Iterable[Reference]:
         return (found.reference for found in references.scan(
