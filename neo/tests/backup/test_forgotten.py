@@ -1,5 +1,6 @@
 """Prefixes that are lost or retired, and pins that a backup cannot delete."""
 import json
+import signal
 import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
@@ -26,6 +27,7 @@ from ..former import Releases
 from ..process.test_blob_commands import Operator
 from .sites import address, fails, succeeds
 from .test_buckets import Store
+from .test_follow import await_backup
 
 GONE = error(404, 'NoSuchBucket')
 
@@ -108,7 +110,8 @@ def test_a_lost_store_is_replaced_at_another_address(site: Operator, store: Stor
 
 def test_a_retired_bucket_does_not_stop_referencing_backups(site: Operator, store: Store) -> None:
     """The manual's "Retire a prefix", without waiting."""
-    first = site.commit({0: b'root 1'}, {1: b'moved'})
+    first = site.commit({0: b'root 1'}, {1: b'older'})
+    site.commit({}, {1: b'moved'})
     site.back_up('--reference-blobs')
     site.use(new_prefix())
     refusal = site.ctl('blobs', 'forget', url_of(store.client.bucket), '--force', status=1)
@@ -122,13 +125,13 @@ def test_a_retired_bucket_does_not_stop_referencing_backups(site: Operator, stor
     assert '0 current blobs and 0 older revisions' in site.ctl(*forget)
     store.requests.clear()
     site.back_up()
-    assert 'lost: 1 blob revision' in succeeds('--check', site.folder)
+    assert 'lost: 2 blob revisions' in succeeds('--check', site.folder)
     assert site.restored('--lost-blobs') == site.contents()
     site.back_up('--full')
     assert site.restored() == site.contents()
     assert '--lost-blobs' in site.refused('--at', hex(first))
     copy = '--blob-store', url_of(store.client.bucket), '--endpoint', store.client.bucket.endpoint
-    assert site.restored('--at', hex(first), *copy)[1][2] == b'moved' and not store.requests
+    assert site.restored('--at', hex(first), *copy)[1][2] == b'older' and not store.requests
 
 
 @pytest.mark.long
@@ -190,6 +193,23 @@ def test_backups_keep_what_they_have_and_complete_themselves(site: Operator, sto
     site.expire(time.time() + 60)
     store.inject(GONE)
     assert site.restored() == then
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('mode', ['--include-blobs', '--reference-blobs'])
+def test_follow_continues_once_it_is_forgotten(site: Operator, store: Store, mode: str) -> None:
+    site.commit({0: b'root'})
+    site.back_up()
+    last = site.commit({}, {1: b'lost'})
+    site.ctl('set', 'blob-store', 'cluster')
+    store.inject(away)
+    follower = site.cluster.process('backup', 'neo.scripts.neobackup', site.folder,
+                                    *address(site.cluster), '--follow', mode)
+    site.cluster.wait_log(follower, 'trying again')
+    site.ctl(*forgetting(follower.log()))
+    await_backup(site, last)
+    follower.signal(signal.SIGTERM)
+    assert follower.wait() == 0, follower.log()
 
 
 def test_migrations_and_seeding_do_without_it(site: Operator, store: Store) -> None:
