@@ -52,6 +52,10 @@ class Backup:
         self._inform = inform or notify         # for routine messages, which are not warnings
         # A new full backup is due as long as this is the current one.
         self._outdated = self._current_copy() if full else None
+        self._coordination = directory.medium.coordination
+        if keep is not None and not directory.may_remove:
+            notify('nothing expires: these credentials cannot delete in %s. Use --expire with'
+                   ' credentials that can, and omit --keep here' % directory.path)
         self._shows_progress = True
         self._warning: str | None = None
         self._pin_problem: str | None = None
@@ -77,7 +81,10 @@ class Backup:
         written = None
         while True:
             try:
+                if written is not None:
+                    self._directory.resume()
                 state = self._catch_up()
+                self._coordination.confirm()
                 self._report(state)
                 for _ in self._chores(self._copy_all):
                     if self._stop():
@@ -102,6 +109,7 @@ class Backup:
                 if lost:                # a client does not reconnect to a truncated cluster
                     self.close()
                     self.copying.source, lost = self._connect(), False
+                    self._directory.resume()
                 self._follow()
             except (TransientError, POSError) as error:
                 if self._stop():
@@ -145,9 +153,16 @@ class Backup:
             except ChoreFailed as error:
                 self._notify(str(error))
                 self._retry_at = time.monotonic() + AFTER_FAILURE
+            self._give_turn()
             due = time.monotonic() + CHORES
             while time.monotonic() < due:
                 yield False
+                self._give_turn()
+
+    def _give_turn(self) -> None:
+        if self._coordination.has_other_expiry:
+            self._record_extent()       # this process may be stopped before its next turn
+        self._directory.give_turn()
 
     def _catch_up(self) -> State:
         before = self._directory.current
@@ -177,6 +192,8 @@ class Backup:
             if self._directory.remove(branch.names):
                 self._notify('the disk is full: removed the unfinished full backup %d'
                              % branch.copy)
+        if not self._may_expire():
+            return
         self._directory.unswept += 1    # an unfinished file may have left contents
         with suppress(Damaged):
             for _ in sweep(self._directory, self._inform):
@@ -218,7 +235,8 @@ class Backup:
         yield from self._maintain_pins()
         try:
             yield from repair(self._directory, self.copying.source, self._notify)
-            yield from merge(self._directory, self._keep)
+            if not self._coordination.has_other_expiry:
+                yield from merge(self._directory, self._keep)
         except Damaged as error:
             self._notify(str(error))
         except BucketRefused as error:
@@ -228,7 +246,7 @@ class Backup:
                 raise
             self._notify('cannot repair or merge files: %s' % error.strerror)
         yield from self._compare()
-        yield from self._remove(time.time())
+        yield from self._remove(self._coordination.now())
         yield from self._expire(consolidate)
         if time.monotonic() >= self._retry_at and self._wants_new_copy():
             yield from self._make_full_copy(copy)
@@ -298,8 +316,13 @@ class Backup:
         if failure:
             raise ChoreFailed(failure)
 
+    def _may_expire(self) -> bool:
+        return not self._coordination.has_other_expiry and self._directory.may_remove
+
     def _remove(self, now: float) -> Iterator[None]:
-        remove_old_extents(self._directory, time.time())
+        if not self._may_expire():
+            return
+        remove_old_extents(self._directory, self._coordination.now())
         try:
             yield from remove_merged(self._directory, now)
             yield from self._expire(remove_expired)
@@ -308,7 +331,7 @@ class Backup:
             self._notify('%s; no older file is removed' % error)
 
     def _expire(self, chore: Callable[..., Iterator[None]]) -> Iterator[None]:
-        if self._keep is None or time.monotonic() < self._retry_at:
+        if self._keep is None or time.monotonic() < self._retry_at or not self._may_expire():
             return
         try:
             yield from chore(self._directory, self.copying.read_state(), self._keep, self._inform)

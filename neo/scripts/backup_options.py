@@ -30,13 +30,15 @@ EXAMPLE = """\
 A backup in a bucket uses the AWS profile `neobackup` if there is one, and otherwise the
 default AWS credentials. To resume an interrupted backup or restore, run the same command again."""
 CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
-COMPARE = '--check with a cluster'
+COMPARE, EXPIRE_WITH_CLUSTER = '--check with a cluster', '--expire with a cluster'
 LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|[a-z][a-z0-9]*://', re.IGNORECASE)
 # The options of each job, in addition to the common ones.
 TAKES = {
     'a backup': (*CLUSTER, 'follow', 'keep', 'dry_run', 'full', 'background_share',
                  'reference_blobs', 'include_blobs', 'lost_blobs'),
+    '--expire': ('expire', 'keep', 'dry_run'),
+    EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'dry_run'),
     '--list': ('list',),
     '--check': ('check', *LOCATION),
     COMPARE: (*CLUSTER, 'check', 'branch', 'background_share', *LOCATION),
@@ -113,6 +115,8 @@ def parser() -> Parser:
                ' blobs, and with --full all of them')
     add('--lost-blobs', action='store_true', help='back up or restore objects whose blob file is'
         ' missing or corrupt, and list them (default: fail)')
+    add('--expire', action='store_true', help='only apply --keep, and make no backup; this needs no'
+        ' cluster')
     add('--list', action='store_true', help='show which points in time can be restored')
     add('--check', action='store_true', help='read all files, and report any damage; with -f, -m or'
         ' -c, also compare the backup with that cluster')
@@ -152,8 +156,10 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
     given = {name for name, value in vars(options).items()
              if value is not None and value is not False}
     job = next((job for job in reversed(TAKES) if job[2:].replace('-', '_') in given), 'a backup')
-    if job == '--check' and given & {'file', 'masters', 'cluster'}:     # never by a default
-        job = COMPARE
+    if given & {'file', 'masters', 'cluster'}:          # never by a default
+        job = {'--check': COMPARE, '--expire': EXPIRE_WITH_CLUSTER}.get(job, job)
+    if options.expire and options.keep is None:         # NEO_KEEP may be meant for another backup
+        reader.error('--expire needs a retention period: specify --keep')
     for name in sorted(given & set().union(*TAKES.values()) - {*TAKES[job]}):
         reader.error('--%s is not an option of %s' % (name.replace('_', '-'), job))
     try:

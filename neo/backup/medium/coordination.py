@@ -24,6 +24,7 @@ class Coordination(ABC):
     """Whatever a killed process has held becomes free without an operator."""
 
     notify: Callable[[str], None] = staticmethod(lambda text: None)     # of waits and of risks
+    stop: Callable[[], bool] = staticmethod(lambda: False)      # ends a wait, with Interrupted
 
     @abstractmethod
     def reading(self) -> AbstractContextManager[object]:
@@ -51,9 +52,9 @@ class Coordination(ABC):
         """Whether another process is `expiring`, or waits for its turn."""
         return False
 
-    def give_turn(self, stop: Callable[[], bool]) -> bool:
+    def give_turn(self) -> bool:
         """Let a waiting expiry or backup write, and wait for the next turn.  Return whether that
-        has happened.  Raises Interrupted if `stop()`."""
+        has happened."""
         return False
 
     def confirm(self) -> None:

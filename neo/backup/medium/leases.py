@@ -79,7 +79,7 @@ class Leases(Coordination):
         self._renewer: threading.Event | None = None    # set to end that thread
         self._listing: list[Listed] = []
         self._now = self._now_seen = 0.0        # at most the store's time; when we learned that
-        self._turn_began = 0.0
+        self._keeps_turn_until = 0.0
         self._is_writer, self._may_delete = False, True
         self._fence = Fence(self._window_of)
         client.fence_with(self._fence)
@@ -139,19 +139,22 @@ class Leases(Coordination):
     def has_other_expiry(self) -> bool:
         return bool(self._others(EXPIRE))
 
-    def give_turn(self, stop: Callable[[], bool]) -> bool:
-        is_expiry = EXPIRE in self._held
-        if is_expiry and time.monotonic() < self._turn_began + TURN * self._term:
+    def give_turn(self) -> bool:
+        if time.monotonic() < self._keeps_turn_until:
             return False
+        self.check()
+        is_expiry = EXPIRE in self._held
         kind = WAIT if is_expiry else EXPIRE
         waiting = {other.name for other in self._others(kind)}
         if not waiting:
+            if is_expiry:               # it asks after each record
+                self._keeps_turn_until = time.monotonic() + TURN * POLL
             return False
         self.settle()
         self._release(WRITE)
         while not self._expected(WRITE) and waiting & {it.name for it in self._expected(kind)}:
-            self._poll(stop)
-        self._acquire(WRITE, stop)
+            self._poll()
+        self._acquire(WRITE)
         self.confirm()
         return True
 
@@ -173,6 +176,8 @@ class Leases(Coordination):
     def settle(self) -> None:
         while not self._is_quiet():
             time.sleep(POLL)
+            if self.stop():
+                raise Interrupted
             self.check()
 
     def _is_quiet(self) -> bool:
@@ -197,7 +202,7 @@ class Leases(Coordination):
             self._release(kind)
         return kind in self._held
 
-    def _acquire(self, kind: str, stop: Callable[[], bool] = bool) -> None:
+    def _acquire(self, kind: str) -> None:
         first_seen: dict[str, float] = {}
         try:
             while self._expected(kind) or not self._try(kind, kind):
@@ -205,10 +210,11 @@ class Leases(Coordination):
                     self._refuse_rival(kind, first_seen)
                 if kind == WRITE and self.has_other_expiry and WAIT not in self._held:
                     self._announce(WAIT)
-                self._poll(stop)
+                self._poll()
         finally:
             self._release(WAIT)
-        self._turn_began = time.monotonic()
+        if EXPIRE in self._held:
+            self._keeps_turn_until = time.monotonic() + TURN * self._term
 
     def _refuse_rival(self, kind: str, first_seen: dict[str, float]) -> None:
         """Raise BlockingIOError once a process with the same job proves to be alive."""
@@ -220,9 +226,9 @@ class Leases(Coordination):
             if other.ends > first_seen.setdefault(other.name, other.ends) and not takes_turns:
                 raise BlockingIOError
 
-    def _poll(self, stop: Callable[[], bool] = bool) -> None:
+    def _poll(self) -> None:
         time.sleep(POLL * random.uniform(.2, 1.8))      # rivals must not stay in step
-        if stop():
+        if self.stop():
             raise Interrupted
         with self._lock:
             self._listing = list(self._client.list(FOLDER))

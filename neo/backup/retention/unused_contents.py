@@ -8,6 +8,7 @@ from ...protocol.limits import MiB
 from ..store.directory import Directory
 from ..store.file_format import Name
 
+AT_ONCE = 100                   # contents in a bucket: keeping readers out takes three requests
 
 
 class Named:
@@ -56,16 +57,37 @@ def sweep(directory: Directory, notify: Callable[[str], None]) -> Iterator[None]
             directory.refresh()
             if is_in_doubt(directory):
                 return
-            named = Named()
+            named, read, turns = Named(), set(directory.intact), directory.turns
             yield from named.add_files(directory, list(directory.intact))
-            for name in contents.names():
+            for unnamed in _unnamed(directory, named):
                 yield
-                if name not in named:
+                while turns != directory.turns:         # a backup may have reused any of them
+                    if is_in_doubt(directory):
+                        return
+                    new, turns = directory.intact.keys() - read, directory.turns
+                    read |= new
+                    yield from named.add_files(directory, new)
+                if unused := [name for name in unnamed if name not in named]:
                     try:
                         with directory.without_readers():
-                            count, size = count + 1, size + remove(name)
+                            count, size = count + len(unused), size + sum(map(remove, unused))
                     except BlockingIOError:
                         return
     directory.swept(removals)
     if size:
         notify('removed %d old blob%s, %.1f MB' % (count, 's' * (count != 1), size / 1e6))
+
+
+def _unnamed(directory: Directory, named: Named) -> Iterator[list[str]]:
+    """Yield the contents to remove in each step; most steps have none."""
+    batch = list[str]()
+    for name in directory.contents.names():
+        if name not in named:
+            batch.append(name)
+        if len(batch) >= (AT_ONCE if directory.medium.is_remote else 1):
+            yield batch
+            batch = []
+        else:
+            yield []
+    if batch:
+        yield batch

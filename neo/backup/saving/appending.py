@@ -26,6 +26,7 @@ from ..store.errors import FIND_COPY, BackupError
 from ..store.file_format import Name, Summary, Writer
 from ..store.tasks import in_thread
 from .forgotten import Completion, ForgottenBlobs
+from .ownership import check_owner
 from .pinning import Pinning
 from .reuse import Reuse
 
@@ -139,11 +140,8 @@ class Copying:
             self._beside = None
 
     def read_state(self) -> State:
-        state, file = self.source.read_state(), self._directory.any_file
-        if file is not None and file.cluster_id != state.cluster_id:
-            raise BackupError('%s holds the backup of another cluster, %snamed %s: use a new'
-                              ' directory' % (self._directory.path, 'also ' * (
-                                  file.cluster == self.source.name), file.cluster))
+        state = self.source.read_state()
+        check_owner(self._directory, state, self.source.name)
         return state
 
     # -- to which branch ------------------------------------------------------------------------

@@ -163,7 +163,8 @@ class Contents:
     def remove_notes(self, last: int) -> None:
         for name in self.medium.names(BLOBS):
             if NOTE < name < '%s%016x' % (NOTE, last + 1):
-                self.medium.remove(BLOBS + '/' + name)
+                with suppress(PermissionError):         # the expiry may
+                    self.medium.remove(BLOBS + '/' + name)
 
     @contextmanager
     def sweeping(self) -> Iterator[Callable[[str], int]]:

@@ -2,6 +2,7 @@
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from functools import cached_property
 from typing import TypeVar
 
 from ...protocol.limits import MiB
@@ -17,6 +18,7 @@ from .file_format import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer,
 
 T = TypeVar('T')
 UNSWEPT = UNFINISHED + 'sweep'  # an empty file: there may be contents that no file names
+CLAIM = '.cluster'              # ends an empty file in a bucket, which is named by the cluster id
 STEP_BYTES, STEP_FILES = 256 * MiB, 1000        # that are removed at once by a chore
 
 
@@ -36,6 +38,8 @@ class Directory:
         self.extents: set[Extent] = set()
         self.covered: dict[Name, list[str]] = {}
         self.unswept = 0                # the removals since the last sweep: see sweep.py
+        self.claims: set[str] = set()   # cluster ids, in hex
+        self.turns = 0                  # how often another process has written: see `give_turn`
         self.identity = Identity(0, '', '', b'')                # set by `writing`
         self._stamps: dict[Name, tuple[int, str] | None] = {}   # size and version at load
         self._is_writer = False
@@ -56,16 +60,59 @@ class Directory:
     def writing(self) -> Iterator['Directory']:
         """Create the directory if necessary, and lock it for writing."""
         with self._exclusive(self.medium.coordination.writing()) as self.identity:
-            for name in self.medium.names():
-                if name == UNSWEPT:
-                    self.unswept = 1
-                elif name.startswith(UNFINISHED):
-                    self.medium.remove(name)
-            self.sync()                 # a killed writer may have left a name that is not durable
-            self._is_writer = True
-            self.refresh()
-            self.contents.recover()
+            self._recover()
             yield self
+
+    @contextmanager
+    def expiring(self) -> Iterator['Directory']:
+        """Lock an existing backup for merges and removals.  In a bucket, see `give_turn`."""
+        self.inspect()
+        if not self.branches:
+            raise BackupError('there is no backup in %s' % self.path)
+        with self._exclusive(self.medium.coordination.expiring()):
+            self._recover()
+            yield self
+
+    def inspect(self) -> None:
+        """Read what a writer would, without a lock: files may seem damaged or missing."""
+        was_writer, self._is_writer = self._is_writer, True
+        self.refresh()
+        self._is_writer = was_writer
+
+    def _recover(self) -> None:
+        unfinished = {name for name in self.medium.names() if name.startswith(UNFINISHED)}
+        self.unswept = int(UNSWEPT in unfinished)
+        self.sync()                     # a killed writer may have left a name that is not durable
+        self._is_writer = True
+        self.refresh()
+        if not self.medium.coordination.has_other_expiry and self.may_remove:
+            for name in unfinished - {UNSWEPT}:
+                self.medium.remove(name)
+            self.contents.recover()
+
+    def give_turn(self) -> None:
+        """Let a waiting process write.  A backup has no open file and no running chore then; an
+        expiry is between two steps."""
+        if self.medium.coordination.give_turn():
+            self.turns += 1
+            self.refresh()
+
+    def resume(self) -> None:
+        """Find out what has become of the changes that an error has interrupted."""
+        self.medium.coordination.settle()
+        self.medium.coordination.confirm()
+        self.refresh()
+
+    @cached_property
+    def may_remove(self) -> bool:
+        """Whether the writer's credentials can delete."""
+        if self.medium.is_remote:
+            try:
+                self.medium.remove(UNFINISHED + 'probe')
+            except PermissionError:
+                self.medium.coordination.confirm()      # a late request is refused too
+                return False
+        return True
 
     @property
     def key_of_hold(self) -> int:
@@ -88,6 +135,7 @@ class Directory:
     # -- contents -----------------------------------------------------------------------------
     def refresh(self) -> None:
         listing = self.medium.names()
+        self.claims = {name.removesuffix(CLAIM) for name in listing if name.endswith(CLAIM)}
         extents = set(filter(None, map(Extent.parse, listing[:bisect_left(listing, '0001')])))
         if extents != self.extents:
             self.extents, self._branches = extents, None
@@ -248,6 +296,9 @@ class Directory:
         return closing(Writer(self.contents))
 
     def add(self, writer: Writer, summary: Summary) -> None:
+        if self.medium.is_remote and not self.claims:
+            self.medium.put(summary.cluster_id.hex() + CLAIM)
+            self.claims = {summary.cluster_id.hex()}
         writer.finish(summary)
         self._load(summary.name)
         if summary.name in self.damaged:
@@ -281,7 +332,9 @@ class Directory:
             self._branches = None
 
     def without_readers(self) -> AbstractContextManager[object]:
-        """Keep readers out.  Raises BlockingIOError if there is one."""
+        """Keep readers out.  Raises BlockingIOError if there is one, or unless `may_remove`."""
+        if not self.may_remove:
+            raise BlockingIOError
         return self.medium.coordination.removing()
 
     def swept(self, removals: int) -> None:

@@ -1,0 +1,61 @@
+"""`--expire`: the chores that remove files, in a process that makes no backup."""
+import time
+from collections.abc import Callable, Generator
+from contextlib import closing
+
+from ...migrate.migration import Interrupted
+from ..source.source import State
+from ..store.directory import Directory
+from ..store.errors import BackupError, Damaged, LostObjects
+from .consolidation import consolidate
+from .merging import merge, remove_merged, remove_old_extents
+from .old_full_backups import expired_copies, remove_expired
+from .unused_contents import is_in_doubt, sweep
+
+
+def state_of_backup(directory: Directory, keep: float) -> State:
+    """Return what an expiry has to know of the cluster, as of its last backup."""
+    current = directory.current
+    if current is None or current.origin is None:
+        raise BackupError('nothing expires: %s has no complete backup' % directory.path)
+    origin = current.origin
+    state = State(time.time(), origin.cluster_id, origin.history, None, current.last, (), 0, 0)
+    last_branches = {branch.copy: branch for branch in expired_copies(directory, state, keep)}
+    for copy, branch in last_branches.items():
+        if current.packed_holes() and branch.origin and branch.origin.history != origin.history:
+            raise BackupError('full backup %d is of an earlier timeline, and only the cluster knows'
+                              ' where that ended. Name the cluster this once, with -f' % copy)
+    return state
+
+
+def expire(directory: Directory, state: State, keep: float, notify: Callable[[str], None],
+           stop: Callable[[], bool]) -> None:
+    """Work within `directory.expiring`.  Raises Interrupted or BackupError."""
+    if not directory.may_remove:
+        raise BackupError('nothing expires: these credentials cannot delete in %s' % directory.path)
+    try:
+        with closing(_chores(directory, state, keep, notify)) as steps:
+            for _ in steps:
+                if stop():
+                    raise Interrupted
+                directory.give_turn()
+    except LostObjects as error:
+        raise BackupError('%s. Until then, no old backup is removed' % error)
+    except Damaged as error:
+        raise BackupError('%s, so nothing more expires. Run --check' % error)
+    directory.medium.coordination.confirm()
+    if is_in_doubt(directory):
+        raise BackupError('a file is damaged or missing, so no blob was removed. Run --check')
+
+
+def _chores(directory: Directory, state: State, keep: float,
+            notify: Callable[[str], None]) -> Generator[None, None, None]:
+    now = directory.medium.coordination.now()
+    if directory.current is not None:
+        directory.contents.remove_notes(directory.branches[-1].last)
+    yield from merge(directory, keep)
+    remove_old_extents(directory, now)
+    yield from remove_merged(directory, now)
+    yield from remove_expired(directory, state, keep, notify)
+    yield from sweep(directory, notify)
+    yield from consolidate(directory, state, keep, notify)
