@@ -13,6 +13,7 @@ from ..migrate.cluster import report_backup
 from ..migrate.migration import Interrupted
 from ..migrate.progress import Progress
 from ..migrate.sides import reason
+from .retention.clock import ClockGuard
 from .retention.consolidation import consolidate
 from .retention.merging import merge, remove_merged, remove_old_extents
 from .retention.old_full_backups import remove_expired
@@ -46,10 +47,11 @@ class Backup:
     def __init__(self, directory: Directory, connect: Callable[[], Source], progress: Progress,
                  notify: Callable[[str], None], stop: Callable[[], bool], keep: float | None = None,
                  full: bool = False, share: float | None = 1.0,
-                 inform: Callable[[str], None] | None = None) -> None:
+                 inform: Callable[[str], None] | None = None, trusts_clock: bool = False) -> None:
         self._directory, self._connect, self._progress = directory, connect, progress
         self._notify, self._stop, self._keep = notify, stop, keep
         self._inform = inform or notify         # for routine messages, which are not warnings
+        self._clock = ClockGuard(directory, keep, trusts_clock) if keep else None
         # A new full backup is due as long as this is the current one.
         self._outdated = self._current_copy() if full else None
         self._coordination = directory.medium.coordination
@@ -333,8 +335,12 @@ class Backup:
     def _expire(self, chore: Callable[..., Iterator[None]]) -> Iterator[None]:
         if self._keep is None or time.monotonic() < self._retry_at or not self._may_expire():
             return
+        state = self.copying.read_state()
+        if self._clock and self._directory.current and not self._clock.allows(
+                state.time, self._notify):
+            return
         try:
-            yield from chore(self._directory, self.copying.read_state(), self._keep, self._inform)
+            yield from chore(self._directory, state, self._keep, self._inform)
         except LostObjects as error:
             raise ChoreFailed('%s. Until then, no old backup is removed' % error)
         except Damaged as error:

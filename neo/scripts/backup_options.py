@@ -35,7 +35,7 @@ LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|[a-z][a-z0-9]*://', re.IGNORECASE)
 # The options of each job, in addition to the common ones.
 TAKES = {
-    'a backup': (*CLUSTER, 'follow', 'keep', 'dry_run', 'full', 'background_share',
+    'a backup': (*CLUSTER, 'follow', 'keep', 'trust_clock', 'dry_run', 'full', 'background_share',
                  'reference_blobs', 'include_blobs', 'lost_blobs'),
     '--expire': ('expire', 'keep', 'dry_run'),
     EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'dry_run'),
@@ -103,6 +103,8 @@ def parser() -> Parser:
         ' second')
     add('--keep', metavar='TIME', type=typed(time_to_keep), help='retention period, such as `90d`:'
         ' any point in it stays restorable, and older ones expire (default: keep all)')
+    add('--trust-clock', action='store_true', help='expire although more than half of the retention'
+        ' period seems to have passed between two backups')
     add('--background-share', metavar='PERCENT', type=typed(integer(1, 100)), help='share of the'
         ' time that the backup runs while applications are committing (default: as much as costs'
         ' a tenth of their commits)')
@@ -177,6 +179,8 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
         locate_buckets(options)
     except ValueError as error:
         reader.error(str(error))
+    if options.trust_clock and options.keep is None:
+        reader.error('--trust-clock is an option of --keep')
     if job in ('--object', '--standby') and not options.restore:
         reader.error('%s is an option of --restore' % job)
     if job == '--object' and options.at is None:

@@ -27,6 +27,7 @@ from ..backup.restoring.objects import ObjectRestore
 from ..backup.restoring.restore import BackupSide, ClusterSide, FileSide, Restore
 from ..backup.restoring.seeding import Seeding
 from ..backup.restoring.without_history import BackupHistory, StateRestore
+from ..backup.retention.clock import ClockGuard
 from ..backup.retention.merging import read_merged
 from ..backup.retention.preview import Preview
 from ..backup.saving.appending import Copying
@@ -151,7 +152,8 @@ class Command:
     def back_up(self, directory: Directory) -> int:
         options = self.options
         with closing(Backup(directory, self.connect, self.progress, self.notify, self.stop,
-                            options.keep, options.full, self.share, self.inform)
+                            options.keep, options.full, self.share, self.inform,
+                            options.trust_clock)
                      ) as backup, self.closed_on_stop(backup):
             self.stop.listen()
             backup.copying.may_lack_blobs = options.lost_blobs
@@ -183,7 +185,9 @@ class Command:
         source = self.connect()
         with closing(source.storage):
             state = Copying(directory, source, self.notify, self.stop).read_state()
-        for line in Preview(directory, state, self.options.keep).lines():
+        keep = self.options.keep
+        objection = ClockGuard(directory, keep, self.options.trust_clock).objection(state.time)
+        for line in [objection] if objection else Preview(directory, state, keep).lines():
             print(line, flush=True)
         return 0
 

@@ -1,0 +1,65 @@
+"""A boot with a wrong year expires nothing."""
+import re
+import time
+from pathlib import Path
+
+import pytest
+
+from neo.backup.retention.clock import DAY, RECORD, ClockGuard
+from neo.backup.store.directory import Directory
+from neo.cluster.ids import tid_at
+
+from ..life.clocks import Clock
+from .sites import Site, address
+
+
+@pytest.mark.parametrize('keep, days, suspended', [
+    (10, [0, 5, 10], []),
+    (10, [0, 6, 7, 12, 15, 16], [6, 7, 12, 15]),
+    (10, [0, 365, 366, 730, 735, 740], [365, 366, 730, 735]),
+    (10, [0, 365, 364.9, 1, 6, 11], [365, 364.9, 1, 6]),
+    (10, [0, 7, 14, 21, 28, 400], [7, 14, 400]),
+], ids=['half', 'pause', 'two wrong years', 'corrected', 'weekly'])
+def test_a_jump_suspends_the_expiry_for_one_period(tmp_path: Path, keep: int, days: list[float],
+                                                   suspended: list[float]) -> None:
+    said: list[str] = []
+    with Directory(str(tmp_path)).writing() as directory:
+        assert suspended == [day for day in days if not ClockGuard(directory, keep * DAY).allows(
+            1e9 + day * DAY, said.append)]
+    assert len(said) == len(suspended)
+
+
+def test_consent_does_not_cover_a_later_jump(tmp_path: Path) -> None:
+    said: list[str] = []
+    with Directory(str(tmp_path)).writing() as directory:
+        ClockGuard(directory, DAY).allows(1e9, said.append)
+        following = ClockGuard(directory, DAY, is_trusted=True)
+        assert following.allows(2e9, said.append)
+        assert not following.allows(3e9, said.append) and not following.allows(3e9, said.append)
+    assert len(said) == 1
+
+
+def test_the_cluster_and_the_backup_share_a_wrong_clock(site: Site) -> None:
+    site.commit({0: b'root'})
+    site.back_up()
+    site.back_up('--full', '--keep', '90d')
+    oldest, record, clock = site.files()[0], site.folder / RECORD, Clock()
+    clock.offset = 360 * DAY
+    list(site.storage.import_transactions([[
+        (tid_at(time.time() + clock.offset), ' ', b'', b'', b'', [(0, b'later', None)])]]))
+
+    def back_up(*options: str) -> str:
+        output = site.directory / 'said'
+        output.write_text('')
+        arguments = [str(site.folder), *address(site.cluster), '--keep', '90d', *options]
+        run = clock.spawn('neo.scripts.neobackup', arguments, str(site.directory), str(output))
+        assert run.wait(120) == 0, output.read_text()
+        return output.read_text()
+
+    assert 'nothing expires until' in back_up('-n')
+    consent, = re.findall(r'360.0 days seem .* run this command once with (\S+)', back_up())
+    record.write_bytes(record.read_bytes().replace(b' ', b' -', 1))
+    assert 'nothing expires until' in back_up() and oldest.exists()
+    assert 'would remove full backup 1' in back_up('-n', consent) and oldest.exists()
+    assert 'removed 1 old files' in back_up(consent) and not oldest.exists()
+    assert 'nothing expires' not in back_up()
