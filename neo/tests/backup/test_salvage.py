@@ -3,6 +3,7 @@ import os
 import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
+from hashlib import sha256
 from random import Random
 from typing import Any
 
@@ -11,6 +12,9 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
+from neo.client.blobs.bucket.names import keys_of
+from neo.client.blobs.bucket.prefix import BucketClient
+from neo.client.blobs.upkeep.moving import Move
 from neo.protocol.limits import MiB
 from neo.protocol.packets import Truncate
 
@@ -181,8 +185,20 @@ def test_a_corrupt_object_is_not_reused(single: Site, store: Store) -> None:
     corrupt()
     site.truncate(0)
     with copy._open() as source:
-        site.storage.copyTransactionsFrom(source)
+        site.storage.copyTransactionsFrom(source)       # it imports as neomigrate does
     assert destination.files() == blobs
+
+
+@pytest.mark.long
+def test_a_move_does_not_reuse_corrupt_objects(single: Site) -> None:
+    site, content = single, LARGE[:MiB]
+    site.commit({0: b'root'}, {1: content})
+    with closing(BucketClient(use_bucket(site.cluster))) as client:
+        for generation in 'abc':
+            client.put(keys_of(sha256(content).digest()) + generation, bytes(MiB))
+    move = Move(site.cluster.client())
+    move.run()
+    assert move.moved.blobs.total() == 1 and files(site.cluster.client()) == {1: content}
 
 
 def test_one_object_with_a_lost_blob(single: Site) -> None:
@@ -197,6 +213,21 @@ def test_one_object_with_a_lost_blob(single: Site) -> None:
         assert LOST % (1, first) in succeeds(*command, '0x1', '--lost-blobs', *options)
     assert 'keeps its current file' in fails(*command, '0x2', '--lost-blobs')
     assert files(site.storage) == {1: None, 2: b'current'}
+    path_of(site, b'lost').write_bytes(b'lost')
+    succeeds(*command, '0x1')
+    assert files(site.storage)[1] == b'lost'
+
+
+def test_a_damaged_index_leaves_the_earlier_transactions(single: Site, spare: Cluster) -> None:
+    site = single
+    site.commit({0: b'root'}, {1: b'first'})
+    site.commit({}, {1: b'second'})
+    site.back_up()
+    path, = site.files()
+    flip(path, path.read_bytes().rindex(sha256(b'second').digest()))
+    destination = Destination(site, spare)
+    succeeds(*advised(fails(*destination.command), 'To restore it, run `neobackup %s`'))
+    assert destination.files() == {1: b'first'}
 
 
 @pytest.mark.parametrize('format', [pytest.param(1, marks=pytest.mark.long), 2])

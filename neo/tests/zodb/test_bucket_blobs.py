@@ -106,7 +106,7 @@ def test_large_blobs_go_to_the_bucket_once(cluster: Cluster, store: FaultyStore)
     places.update(commit(writer, later=data))
     reader.sync()
     assert [read(reader, it) for it in places.values()] == [data, data, data[:ABOVE], data]
-    assert (store.count('PUT'), store.count('GET', '/blobs/')) == (1, 1)
+    assert (store.count('PUT'), store.count('GET', '/blobs/')) == (1, 2)        # one for the reuse
     assert writer.statistics()['bucket'].items() >= {'bytes_uploaded': 101, 'reused': 1}.items()
     for every_copy in False, True:
         found = [it for it in references.scan(reader, every_copy)
