@@ -15,11 +15,11 @@ from ..migrate.progress import Progress
 from ..migrate.sides import reason
 from .retention.clock import ClockGuard
 from .retention.consolidation import consolidate
-from .retention.merging import merge, remove_merged, remove_old_extents
+from .retention.merging import merge, remove_merged, remove_old_extents, remove_spare
 from .retention.old_full_backups import remove_expired
 from .retention.unused_contents import sweep
 from .saving.appending import FILE_SECONDS, Copying
-from .saving.repair import repair
+from .saving.repair import Repair, read_marked
 from .source.source import Source, State
 from .store.branches import Branch
 from .store.directory import Directory
@@ -30,6 +30,7 @@ from .verifying.losses import check_no_loss
 ROUND = .5                      # between two polls of the cluster
 REPORT = 10.0                   # … two reports to it
 CHORES = 60.0                   # … the end of all chores, and their next beginning
+REPAIRS = 3600.0                # … two searches for missing blobs, unless a check finds damage
 AFTER_REFUSAL = 2.0             # … a refused connection, and the next attempt
 AFTER_FAILURE = 6 * 3600.0      # … a full copy or an expiry that has failed, and the next attempt
 FULL_DISK = errno.ENOSPC, errno.EDQUOT
@@ -61,6 +62,10 @@ class Backup:
         self._shows_progress = True
         self._warning: str | None = None
         self._pin_problem: str | None = None
+        self._repair: Repair | None = None      # the one that is running
+        self._has_blobs = False         # by the last one, the latest point in time lacks none
+        self._blob_problem = ''
+        self._repair_at, self._marked = 0.0, set[str]()
         self._in_drill = False
         self._retry_at = 0.0
         self._replaced: Branch | None = None    # not yet compared with its successor
@@ -85,12 +90,12 @@ class Backup:
             try:
                 if written is not None:
                     self._directory.resume()
-                state = self._catch_up()
+                state = self._catch_up_and_repair()
                 self._coordination.confirm()
                 self._report(state)
-                for _ in self._chores(self._copy_all):
-                    if self._stop():
-                        raise Interrupted
+                self._finish(self._chores(self._copy_all))
+                if self._blob_problem:
+                    raise ChoreFailed('the backup has all transactions, but may lack blobs')
                 if self._pin_problem or self.copying.pinning.was_unpinned:
                     raise ChoreFailed('the backup is up to date, but its pin needs attention')
                 return state
@@ -101,6 +106,20 @@ class Backup:
                     raise
                 written = self.copying.written
                 self._notify('trying again: %s' % reason(error))
+
+    def _catch_up_and_repair(self) -> State:
+        self._finish(read_marked(self._directory))
+        while True:
+            state, damaged = self._catch_up(), len(self._directory.damaged)
+            self._finish(self._repair_blobs())
+            if len(self._directory.damaged) <= damaged:
+                return state
+
+    def _finish(self, chore: Generator[None, None, None]) -> None:
+        with closing(chore):
+            for _ in chore:
+                if self._stop():
+                    raise Interrupted
 
     def follow(self) -> None:
         """Back up continuously until asked to stop, whatever happens to the cluster."""
@@ -127,10 +146,12 @@ class Backup:
         self._record_extent()
 
     def _follow(self) -> None:
-        report_at = 0.0
+        report_at, was_sound = 0.0, False
         with closing(self._chores_forever()) as chores:
             while True:
                 began = time.monotonic()
+                if self._is_sound() != was_sound:
+                    report_at, was_sound = began, not was_sound
                 if began >= report_at:
                     self._directory.refresh()  # report only files that still exist
                 state = self._catch_up()
@@ -149,7 +170,7 @@ class Backup:
         """Run the chores from time to time.  After each step, yield whether another one is due."""
         while True:
             try:
-                with closing(self._chores(self.copying.copy_beside)) as self._running_chores:
+                with closing(self._chores_of_follow()) as self._running_chores:
                     for _ in self._running_chores:
                         yield True
             except ChoreFailed as error:
@@ -165,6 +186,12 @@ class Backup:
         if self._coordination.has_other_expiry:
             self._record_extent()       # this process may be stopped before its next turn
         self._directory.give_turn()
+
+    def _chores_of_follow(self) -> Generator[None, None, None]:
+        yield from read_marked(self._directory)
+        if time.monotonic() >= self._repair_at or self._directory.contents.marked() != self._marked:
+            yield from self._repair_blobs()
+        yield from self._chores(self.copying.copy_beside)
 
     def _catch_up(self) -> State:
         before = self._directory.current
@@ -211,9 +238,13 @@ class Backup:
             self._notify('%s: %s. The backup is complete, but its extent was not recorded. Free'
                       ' some disk space' % (self._directory.path, error.strerror))
 
+    def _is_sound(self) -> bool:
+        return self._has_blobs and (self._repair is None or self._repair.is_complete)
+
     def _report(self, state: State) -> None:
         self._record_extent()
-        if state.last or not self._directory.branches:      # an emptied cluster is not backed up
+        was_emptied = not state.last and self._directory.branches       # that is not backed up
+        if self._is_sound() and not was_emptied:
             warning = report_backup(self.copying.source.storage, state.last,
                                     time.time() - state.time)
             if warning and warning != self._warning:
@@ -236,17 +267,14 @@ class Backup:
         that can take long belongs `in_thread`."""
         yield from self._maintain_pins()
         try:
-            yield from repair(self._directory, self.copying.source, self._notify)
             if not self._coordination.has_other_expiry:
                 yield from merge(self._directory, self._keep)
         except Damaged as error:
             self._notify(str(error))
-        except BucketRefused as error:
-            raise ChoreFailed('cannot replace a missing or damaged blob file: %s' % reason(error))
         except OSError as error:
             if error.errno not in FULL_DISK:
                 raise
-            self._notify('cannot repair or merge files: %s' % error.strerror)
+            self._notify('cannot merge files: %s' % error.strerror)
         yield from self._compare()
         yield from self._remove(self._coordination.now())
         yield from self._expire(consolidate)
@@ -261,6 +289,26 @@ class Backup:
         except (Damaged, NEOStorageError, OSError) as error:
             raise ChoreFailed('the backup is up to date, but still lacks blobs of a prefix that was'
                               ' forgotten: %s' % reason(error))
+
+    def _repair_blobs(self) -> Generator[None, None, None]:
+        """Nothing is reported to the cluster until this has found the blobs, or replaced them."""
+        self._has_blobs = self._is_sound()      # the previous pass may have been cut short
+        self._repair = repair = Repair(
+            self._directory, self.copying.source, self.copying.read_state(), self._notify,
+            self.copying.may_lack_blobs)
+        self._repair_at, self._marked = 0.0, self._directory.contents.marked()
+        try:
+            yield from repair.run()
+            problem = repair.problem
+            if not repair.errors:
+                self._repair_at = time.monotonic() + REPAIRS
+        except OSError as error:
+            if error.errno not in FULL_DISK:
+                raise
+            problem = 'cannot replace a missing or damaged blob file: %s' % error.strerror
+        if problem and problem != self._blob_problem:
+            self._notify(problem)
+        self._repair, self._has_blobs, self._blob_problem = None, repair.is_complete, problem
 
     def _maintain_pins(self) -> Iterator[None]:
         state, problem = self.copying.read_state(), None
@@ -326,6 +374,7 @@ class Backup:
             return
         remove_old_extents(self._directory, self._coordination.now())
         try:
+            yield from remove_spare(self._directory, self._notify)
             yield from remove_merged(self._directory, now)
             yield from self._expire(remove_expired)
             yield from sweep(self._directory, self._inform)

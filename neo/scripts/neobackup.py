@@ -193,12 +193,12 @@ class Command:
 
     def show(self, directory: Directory) -> int:
         if self.options.check:
-            checking.read_all(directory, self.progress)
+            of_blobs = checking.read_all(directory, self.progress)
         else:
-            checking.find_missing(directory, {}, directory.intact)
+            of_blobs = checking.find_missing(directory, directory.contents.marked())
         print(*map(printable, [*report.lines(directory, time.time()), *self.referenced.lines()]),
               sep='\n', flush=True)
-        problems = report.problems(directory)
+        problems = report.problems(directory) + of_blobs
         if self.options.check:
             problems += self.referenced.check(self.progress)
         if directory.current is None:

@@ -3,7 +3,7 @@
 Like all chores, these are generators that yield whenever other work may run.
 """
 from bisect import bisect_left
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from itertools import pairwise
 from math import inf
@@ -94,6 +94,24 @@ def remove_merged(directory: Directory, now: float) -> Iterator[None]:
                 directory.remove([name], False)
             raise
         directory.covered.pop(name, None)
+
+
+def remove_spare(directory: Directory, notify: Callable[[str], None]) -> Iterator[None]:
+    """Remove the damaged files that have no transactions, or whose transactions other files have.
+    They would fail each check, and stop sweeps and pins.  Raises Damaged."""
+    def is_spare(name: Name) -> bool:
+        return name in directory.damaged and not any(
+            branch.problem for branch in directory.branches if branch.copy == name.copy)
+
+    for name in filter(is_spare, list(directory.damaged)):
+        others = [file.name for branch in directory.branches if branch.number == name.branch
+                  for file in branch.files
+                  if file.name.after < name.last and name.after < file.name.last]
+        for other in others:
+            for _ in directory.frames(other):
+                yield
+        if is_spare(name) and (yield from remove_replaced(directory, [name], {*others})):
+            notify('removed the damaged file %s: no point in time needs it' % (name,))
 
 
 def _is_in_grace(directory: Directory, name: Name, now: float) -> bool:

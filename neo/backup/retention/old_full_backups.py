@@ -38,11 +38,12 @@ def remove_expired(directory: Directory, state: State, keep: float,
     kept = [branch for branch, file in _completions(directory)
             if age(state, file.time, file.name.last) >= keep][-1]
     replacements = {file.name for file, _ in [*kept.chain, *current.chain]}
+    lost = directory.contents.lost.read()
     for name in sorted(replacements):
         for _ in directory.frames(name):
             yield
         for blob in directory.blobs(name):
-            if blob.included:
+            if blob.included and directory.contents.name(blob.digest) not in lost:
                 for _ in directory.contents.read(blob.digest, blob.size):
                     yield
     for branch in {branch.copy: branch for branch in expired}.values():

@@ -115,7 +115,7 @@ class Pinning:
         """Confirm the rounds that are due, and remove the pins once nothing needs them.  No other
         chore may be running.  Raises an error of the bucket, or BackupError."""
         directory, current = self._directory, self._directory.current
-        if current is not None and pin_names(directory):
+        if current is not None and (self.references or pin_names(directory)):
             buckets = {**buckets_of(directory), **{bucket.id: bucket for bucket in state.buckets}}
             for bucket in state.forgotten:
                 buckets.pop(bucket.id, None)

@@ -12,13 +12,15 @@ from typing import Any, BinaryIO
 
 from ...protocol.limits import MiB
 from ..medium.interface import UNFINISHED, Medium, NewFile
+from ..medium.marks import Marks
 from .checksums_and_encryption import TAG, Encryption, content_name, seal_of
 from .entries import LOST, REFERENCED, Entry
 from .errors import BackupError, Damaged, DamagedContent
 from .workers import Workers
 
 BLOBS = 'blobs'                 # a subdirectory
-DAMAGED = BLOBS + '/damaged'    # has an empty file for each content that was found damaged
+DAMAGED = BLOBS + '/damaged'    # marks the contents, and files of transactions, found corrupt
+ACCEPTED = BLOBS + '/lost'      # marks the contents whose loss the operator has accepted
 NOTE = UNFINISHED + 'index-'    # name prefix of a note on the blobs of an unfinished transaction
 NAME = re.compile('[0-9a-f]{64}')
 PIECE = MiB                     # bytes that are read, written or sealed at once
@@ -34,6 +36,7 @@ class Contents:
     def __init__(self, medium: Medium, key: bytes | None) -> None:
         self.medium, self.key = medium, key
         self.read_referenced: Callable[[Entry], Iterator[bytes]] = _not_included
+        self._damaged, self.lost = Marks(medium, DAMAGED), Marks(medium, ACCEPTED)
         self._lock = threading.Lock()
         # The names that each open writer relies on, and those that each sweep has to spare.
         self._held: dict[object, set[str]] = {}
@@ -62,8 +65,7 @@ class Contents:
 
     def is_usable(self, digest: bytes, size: int) -> bool:
         """Return whether the file is present, and was not found damaged."""
-        mark = self._mark(self.name(digest))
-        return self.is_present(digest, size) and not self.medium.exists(mark)
+        return self.is_present(digest, size) and self.name(digest) not in self._damaged
 
     def is_intact(self, digest: bytes, size: int) -> bool:
         with suppress(Damaged):
@@ -133,18 +135,15 @@ class Contents:
             if name.startswith(UNFINISHED) and not name.startswith(NOTE):
                 self.medium.remove(BLOBS + '/' + name)
 
-    def _mark(self, name: str) -> str:
-        return DAMAGED + '/' + name
-
-    def marked(self) -> list[str]:
-        return self.medium.names(DAMAGED)
+    def marked(self) -> set[str]:
+        return self._damaged.read()
 
     def mark(self, name: str) -> None:
         """Keep later backups from relying on a damaged content."""
-        self.medium.put(self._mark(name))
+        self._damaged.add(name)
 
     def unmark(self, name: str) -> None:
-        self.medium.remove(self._mark(name))
+        self._damaged.remove(name)
 
     def add_note(self, tid: int, data: bytes) -> None:
         """Save `data` until a file reaches `tid`.  Losing it only costs time."""
@@ -233,9 +232,10 @@ class Additions:
         return True
 
     def require(self, digest: bytes, size: int) -> None:
-        """Raise Damaged unless the content is usable.  This does not read it."""
+        """Raise Damaged unless the content is usable, or known as lost.  This does not read it."""
         if digest not in self._expected and not self.has(digest, size, verify=False):
-            raise self.contents.damage(self.hold(digest), 'is missing or damaged')
+            if (name := self.hold(digest)) not in self.contents.lost:
+                raise self.contents.damage(name, 'is missing or damaged')
 
     def expect(self, digest: bytes) -> bool:
         """Let the file name a content that the caller provides before the file is finished.  Return

@@ -1,20 +1,20 @@
-"""Finding damaged files and contents, for `--check`, `--list` and restores."""
+"""Finding damaged files and contents, for `--check` and `--list`."""
 import sqlite3
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import closing, suppress
 from functools import partial
 
 from ...migrate.progress import Progress
 from ...protocol.limits import MiB
-from ..store.contents import Contents
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged
 from ..store.file_format import IndexedBlob, Name, read_frames
 from ..store.workers import Workers
+from .inventory import file_of, list_contents
+from .losses import NAMED
 
-SEEN = 'blobs/.seen'            # a file beside the contents: see repair.py
 TASK = 8 * MiB                  # bytes of contents that a thread takes at once
 LEAST = 16384                   # bytes that a content counts as for that
 
@@ -47,37 +47,43 @@ def contents_size(directory: Directory, names: Iterable[Name]) -> int:
     return sum(directory.contents.file_size(blob.size) for blob in distinct(directory, names))
 
 
-def find_missing(directory: Directory, damage: Mapping[bytes, str],
-                 names: Iterable[Name]) -> list[str]:
-    """Stop using those of these files that name a missing content, or one whose digest is in
-    `damage`.  Return their errors."""
-    contents, found = directory.contents, dict[Name, tuple[str, int]]()
-    for name, blob in included(directory, names):
-        text = damage.get(blob.digest) or _absence(contents, blob)
-        if text:
-            first, count = found.get(name, (_described(blob, text), 0))
-            found[name] = first, count + 1
-    for name, (first, count) in found.items():
-        directory.set_damaged(name, '%s needs %s%s' % (
-            name, first, ' (and %d more)' % (count - 1) * (count > 1)))
-    return [directory.damaged[name] for name in found]
+def find_missing(directory: Directory, corrupt: Collection[str]) -> list[str]:
+    """Return the problems of the blobs whose contents are missing or `corrupt`, unless their loss
+    was accepted.  This reads no content."""
+    contents, problems, total = directory.contents, [], 0
+    present, accepted = list_contents(contents, corrupt), contents.lost.read()
+    in_use = [file.name for branch in directory.branches for file in branch.files]
+    for _, blob in included(directory, in_use):
+        name = contents.name(blob.digest)
+        if name not in accepted and not present.has(*file_of(contents, blob)):
+            total += 1
+            if total <= NAMED:
+                what = 'is damaged' if name in corrupt else 'is missing or has the wrong size'
+                problems.append('blob %#x of transaction %#018x: %s'
+                                % (blob.oid, blob.tid, contents.damage(name, what)))
+    if total:
+        problems.append('blob revisions without an intact file: %d. The next backup replaces those'
+                        ' that the cluster has; a restore can do without the others: --lost-blobs'
+                        % total)
+    return problems
 
 
-def _absence(contents: Contents, blob: IndexedBlob) -> str | None:
-    if contents.is_present(blob.digest, blob.size):
-        return None
-    return str(contents.damage(contents.name(blob.digest), 'is missing or has the wrong size'))
+def leave_marks(directory: Directory, names: Iterable[str]) -> list[str]:
+    """Tell the next backup what is corrupt.  Return the problem if that fails."""
+    try:
+        for name in names:
+            directory.contents.mark(name)
+    except OSError as error:
+        return ['the damage cannot be marked in %s (%s), so the next backup will not notice it.'
+                ' Repeat --check with write access' % (directory.path, error.strerror)]
+    return []
 
 
-def _described(blob: IndexedBlob, text: str) -> str:
-    return 'blob %#x of transaction %#018x, but %s' % (blob.oid, blob.tid, text)
-
-
-def read_all(directory: Directory, progress: Progress) -> None:
-    """Read each file and each content once, in several threads.  If the directory is writable,
-    leave word for the next backup to replace the damaged contents."""
-    contents, damage = directory.contents, dict[bytes, str]()
-    marked, files = set(contents.marked()), sorted(directory.intact.items())
+def read_all(directory: Directory, progress: Progress) -> list[str]:
+    """Read each file and each content once, in several threads, and mark the corrupt ones.  Return
+    the problems, except those in `directory.damaged`."""
+    contents, corrupt = directory.contents, set[str]()
+    marked, files = contents.marked(), sorted(directory.intact.items())
     progress.start('checking', 0, directory.size(directory.intact)
                    + contents_size(directory, directory.intact), True)
     position = count = 0
@@ -93,11 +99,9 @@ def read_all(directory: Directory, progress: Progress) -> None:
         for blob in blobs:
             try:
                 contents.verify(blob.digest, blob.size)
-            except Damaged as error:
+            except Damaged:
                 if contents.is_present(blob.digest, blob.size):
-                    damage[blob.digest] = str(error)
-                    with suppress(OSError):
-                        contents.mark(contents.name(blob.digest))
+                    corrupt.add(contents.name(blob.digest))
             else:
                 if marked and contents.name(blob.digest) in marked:     # it was replaced by hand
                     with suppress(OSError):
@@ -125,10 +129,9 @@ def read_all(directory: Directory, progress: Progress) -> None:
             running.append((workers.submit(task), size, transactions))
             finish(workers.limit - 1)
         finish(0)
-    if find_missing(directory, damage, directory.intact):
-        with suppress(OSError):
-            directory.medium.remove(SEEN)
+    problems = find_missing(directory, corrupt)
     progress.clear()
+    return problems + leave_marks(directory, {*corrupt, *map(str, directory.damaged)} - marked)
 
 
 def _batches(blobs: Iterable[IndexedBlob]) -> Iterator[list[IndexedBlob]]:

@@ -2,6 +2,7 @@
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
+from functools import partial
 from threading import Lock
 
 from ...client.blobs.bucket.names import Reference
@@ -19,6 +20,7 @@ from ..store import flags
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged
 from ..store.file_format import IndexedBlob, Name
+from .checking import leave_marks
 from .losses import NAMED
 
 PIN = '.pin'                    # suffix of an empty file that names a pin of the directory
@@ -100,23 +102,21 @@ class ReferencedBlobs:
         for client in self._clients.values():
             client.close()
 
-    def _read(self, oid: int, reference: Reference, size: int) -> Iterator[bytes]:
-        try:
-            yield from read_object(self.client(reference.bucket), reference, size)
-        except (MissingObject, BrokenData) as error:
-            raise Damaged('blob %#x is only referenced, and %s%s' % (
-                oid, error, '. ' + MOVED if isinstance(error, MissingObject) else ''))
-
     def _all(self, lost: bool = False) -> Iterator[IndexedBlob]:
         """Yield the referenced or else the `lost` blobs of the files in use.  Damaged files are
         reported elsewhere."""
-        forgotten = self.forgotten()
-        for branch in self._directory.branches if self._recorded else ():
+        forgotten, contents = self.forgotten(), self._directory.contents
+        accepted = contents.lost.read()
+        for branch in self._directory.branches if self._recorded or accepted else ():
             for file in branch.files:
                 with suppress(Damaged):
                     for blob in self._directory.blobs(file.name) if file.blobs else ():
                         is_gone = blob.reference is not None and blob.reference.bucket in forgotten
-                        if not blob.included and (blob.lost or is_gone) == lost:
+                        if accepted and contents.name(blob.digest) in accepted:
+                            is_wanted = lost
+                        else:
+                            is_wanted = not blob.included and (blob.lost or is_gone) == lost
+                        if is_wanted:
                             yield blob
 
     def lines(self) -> Iterator[str]:
@@ -142,6 +142,7 @@ class ReferencedBlobs:
     def check(self, progress: Progress) -> list[str]:
         """Download each object once, and return the problems."""
         problems, failed, position = list[str](), 0, 0
+        corrupt = set[str]()
         with closing(sqlite3.connect('')) as objects:       # in a temporary file
             objects.execute('CREATE TABLE object (bucket, digest, generation, size, oid, tid,'
                             ' PRIMARY KEY (digest, generation, bucket)) WITHOUT ROWID')
@@ -152,8 +153,8 @@ class ReferencedBlobs:
             if not sizes:
                 return []
             progress.start('checking referenced blobs', 0, sum(sizes.values()), True)
-            for size, problem in in_order(self._verify, objects.execute('SELECT * FROM object'),
-                                          AT_ONCE):
+            for size, problem in in_order(partial(self._verify, corrupt),
+                                          objects.execute('SELECT * FROM object'), AT_ONCE):
                 position, failed = position + size, failed + bool(problem)
                 progress.update(position, 0)
                 if problem and failed <= NAMED:
@@ -161,18 +162,25 @@ class ReferencedBlobs:
         progress.clear()
         if failed > NAMED:
             problems.append('%d referenced blobs are missing or corrupt in all' % failed)
+        problems += leave_marks(self._directory, corrupt)
         for client in map(self.client, sizes):
             if not any(pins.read(client, name) for name in pin_names(self._directory)):
                 problems.append('the backup has no pin in %s, so its blobs may be deleted there.'
                                 ' The next backup pins it again' % url_of(client.bucket))
         return problems
 
-    def _verify(self, row: tuple[bytes, bytes, int, int, int, int],
+    def _verify(self, corrupt: set[str], row: tuple[bytes, bytes, int, int, int, int],
                 scope: Scope) -> tuple[int, str | None]:
-        size, oid, tid = row[3:]
+        reference, (size, oid, tid) = Reference(*row[:3]), row[3:]
+        contents = self._directory.contents
         try:
-            for _ in self._read(oid, Reference(*row[:3]), size):
+            for _ in read_object(self.client(reference.bucket), reference, size):
                 scope.check()
-        except Damaged as error:
-            return size, 'transaction %#018x: %s' % (tid, error)
+        except (MissingObject, BrokenData) as error:
+            if contents.is_intact(reference.digest, size):
+                return size, None
+            if isinstance(error, BrokenData) or contents.is_present(reference.digest, size):
+                corrupt.add(contents.name(reference.digest))
+            return size, 'transaction %#018x: blob %#x is only referenced, and %s%s' % (
+                tid, oid, error, '. ' + MOVED if isinstance(error, MissingObject) else '')
         return size, None

@@ -146,7 +146,7 @@ class Subject:
     def cases(self) -> Iterator[Case]:
         """The lock comes last: a new one gives the backup another identity."""
         if self.store:
-            yield Case('store', '', 'delete')
+            yield Case('store', 'all', 'delete')
         for place, files in reversed(self.intact.items()):
             for name in sorted(files, key=lambda name: name == 'lock'):
                 for harm in reversed(HARMS):
@@ -164,7 +164,10 @@ class Subject:
                 return self.committed[revision]
         return None
 
-    def role(self, case: Case) -> str:
+    def title(self, case: Case) -> str:
+        return '%s %s in %s' % (case.harm, self._role(case), case.place)
+
+    def _role(self, case: Case) -> str:
         """Return what the file is for, without the parts of its name that differ in each run."""
         if content := self.content_of(case.name):
             return content.decode()

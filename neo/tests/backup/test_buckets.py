@@ -14,7 +14,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from neo.backup.store.directory import Directory
-from neo.backup.verifying.checking import SEEN
+from neo.backup.verifying.inventory import SEEN
 from neo.client.blobs.bucket.names import keys_of
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.blobs.deletion import ownership, pins
@@ -117,6 +117,7 @@ def test_refused_credentials_do_not_make_a_blob_irreplaceable(single: Site, stor
     store.inject(error(403, 'InvalidAccessKeyId'))
     said = fails(site.folder, *address(site.cluster))
     assert 'InvalidAccessKeyId' in said and 'full backup' not in said
+    assert 'is lost' not in fails(site.folder, *address(site.cluster), '--lost-blobs')
     store.heal()
     assert 'replaced missing' in site.back_up()
     assert current(site).copy == 1 and site.restored() == site.contents()

@@ -1,6 +1,5 @@
 """Blob contents: each is stored and read once, and none is trusted after damage."""
 import os
-import shutil
 from collections.abc import Iterator
 from hashlib import sha256
 from pathlib import Path
@@ -170,9 +169,9 @@ def test_a_blob_is_read_from_the_cluster_once(site: Site) -> None:
 
 
 def test_the_next_backup_replaces_what_check_has_found(site: Site) -> None:
-    first = site.commit({0: b'root'})
+    site.commit({0: b'root'})
     site.back_up()
-    site.commit({}, {1: b'changed', 2: b'cut', 3: b'missing', 4: b'by hand'})
+    last = site.commit({}, {1: b'changed', 2: b'cut', 3: b'missing', 4: b'by hand'})
     site.back_up()
     flip(path_of(site, b'changed'), 0)
     flip(path_of(site, b'by hand'), 0)
@@ -181,7 +180,7 @@ def test_the_next_backup_replaces_what_check_has_found(site: Site) -> None:
     path_of(site, b'missing').unlink()
     assert 'blob 0x2' in fails('--list', site.folder) and 'blob 0x2' in site.refused()
     said = fails('--check', site.folder)
-    assert 'blob 0x1' in said and '(and 3 more)' in said and 'to %#018x' % first in said
+    assert 'blob 0x1' in said and 'intact file: 4' in said and 'to %#018x' % last in said
     flip(path_of(site, b'by hand'), 0)
     assert 'replaced' in site.back_up() and 'replaced' not in site.back_up()
     assert 'branch 2' not in succeeds('--check', site.folder)
@@ -198,32 +197,6 @@ def test_a_full_backup_and_a_new_revision_do_not_inherit_damage(site: Site) -> N
     assert path_of(site, b'one').read_bytes() == b'one'
     site.back_up('--full')
     succeeds('--check', site.folder)
-
-
-def test_an_incomplete_copy_is_not_continued_blindly(site: Site) -> None:
-    site.commit({0: b'root 1 2'}, {1: b'old', 2: b'kept'})
-    site.back_up()
-    site.commit({}, {1: b'new'})
-    site.pack()
-    site.back_up()
-    site.folder = Path(shutil.copytree(site.folder, site.directory / 'copy'))
-    path_of(site, b'old').unlink()
-    path_of(site, b'kept').unlink()
-    assert 'making a new full backup' in site.back_up()
-    assert site.restored() == site.contents()
-    assert 'new full backup' not in site.back_up()
-    assert 'remove the files of full backup 1' in fails('--check', site.folder)
-
-
-def test_a_run_that_finds_its_only_complete_file_useless_makes_a_full_backup(site: Site) -> None:
-    site.commit({0: b'root 1'}, {1: b''})       # the pack commits no deletion of chunks
-    site.commit({}, {1: b'new'})
-    site.back_up()
-    site.pack()
-    path_of(site, b'').unlink()
-    fails('--check', site.folder)
-    site.back_up()
-    assert site.restored() == site.contents()
 
 
 def test_a_full_disk_keeps_no_content_of_a_discarded_file(site: Site) -> None:

@@ -15,8 +15,18 @@ from .damage import Case, Restored, Revision, Subject
 from .sites import Site
 from .test_buckets import Store
 
+CHEAP = 'plain', 'encrypted', 'kept'
+# These need an S3 server.  Each has a sample of its cases: the harm, the file's role, and where.
 # The cluster has its blobs in a bucket if they are included or referenced.
-KINDS = ['plain', 'encrypted', 'kept', 'included', 'referenced']
+SAMPLES = {
+    'included': ['delete all in store', 'flip expired in backup', 'truncate shared in both',
+                 'delete current in bucket'],
+    'referenced': ['delete all in store', 'flip shared in bucket', 'delete expired in bucket',
+                   'delete backup.pin in backup', 'delete reference-blobs in backup',
+                   'truncate file 3 in backup', 'delete lock in backup'],
+    'off-site-encrypted': ['flip file 1 in backup', 'flip current in backup',
+                           'delete expired in backup'],
+    'off-site-referenced': ['truncate current in bucket']}
 
 
 @pytest.fixture
@@ -100,7 +110,7 @@ def the_next_backup_repairs_or_fails(subject: Subject, case: Case) -> None:
         assert not status, said
         assert_named(said, lost)
     if subject.store and 'included' in subject.kind and not lost:
-        subject.harm(Case('store', '', 'delete'))
+        subject.harm(Case('store', 'all', 'delete'))
     found = subject.restore(*['--lost-blobs'] * bool(lost))
     if tids:
         found.revisions.setdefault(subject.packed, subject.committed[subject.packed])
@@ -120,15 +130,20 @@ def try_cases(subject: Subject, cases: Iterable[Case]) -> None:
                 rule(subject, case)
             except AssertionError as error:
                 failed.add(case)
-                failures.append('%s %s in %s: %s: %s' % (
-                    case.harm, subject.role(case), case.place, rule.__name__, error))
+                failures.append('%s: %s: %s' % (subject.title(case), rule.__name__, error))
         subject.reset()
     if failures:
         pytest.fail('%d of %d cases fail:\n%s' % (len(failed), len(cases), '\n'.join(failures)),
                     pytrace=False)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize('kind', KINDS)
+@pytest.mark.parametrize('kind', [
+    *CHEAP, *[pytest.param(kind, marks=pytest.mark.long) for kind in SAMPLES]])
 def test_all_damage(subject: Subject) -> None:
     try_cases(subject, subject.cases())
+
+
+@pytest.mark.parametrize('kind', SAMPLES)
+def test_some_damage(subject: Subject, kind: str) -> None:
+    cases = {subject.title(case): case for case in subject.cases()}
+    try_cases(subject, [cases[title] for title in SAMPLES[kind]])
