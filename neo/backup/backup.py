@@ -75,6 +75,10 @@ class Backup:
     def close(self) -> None:
         self.copying.source.storage.close()
 
+    @property
+    def owes_full_backup(self) -> bool:
+        return self._outdated is not None and self._outdated == self._current_copy()
+
     def _should_stop(self) -> bool:
         if self._shows_progress:
             self._progress.update(self.copying.copied, self.copying.copied)
@@ -131,6 +135,7 @@ class Backup:
                     self.close()
                     self.copying.source, lost = self._connect(), False
                     self._directory.resume()
+                    self._give_turn()
                 self._follow()
             except (TransientError, POSError) as error:
                 if self._stop():

@@ -37,8 +37,8 @@ LIKE_URL = re.compile(r's3:|[a-z][a-z0-9]*://', re.IGNORECASE)
 TAKES = {
     'a backup': (*CLUSTER, 'follow', 'keep', 'trust_clock', 'dry_run', 'full', 'background_share',
                  'reference_blobs', 'include_blobs', 'lost_blobs'),
-    '--expire': ('expire', 'keep', 'dry_run'),
-    EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'dry_run'),
+    '--expire': ('expire', 'keep', 'trust_clock', 'dry_run'),
+    EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'trust_clock', 'dry_run'),
     '--list': ('list',),
     '--check': ('check', *LOCATION),
     COMPARE: (*CLUSTER, 'check', 'branch', 'background_share', *LOCATION),

@@ -15,8 +15,9 @@ from transaction.interfaces import TransientError
 from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
-from ..backup.backup import Backup
+from ..backup.backup import AFTER_REFUSAL, Backup
 from ..backup.medium.bucket import BucketMedium
+from ..backup.medium.coordination import LeaseLost
 from ..backup.medium.interface import Medium
 from ..backup.medium.local import LocalMedium
 from ..backup.restoring.blob_search import BlobSearch
@@ -28,10 +29,11 @@ from ..backup.restoring.restore import BackupSide, ClusterSide, FileSide, Restor
 from ..backup.restoring.seeding import Seeding
 from ..backup.restoring.without_history import BackupHistory, StateRestore
 from ..backup.retention.clock import ClockGuard
+from ..backup.retention.expiry import expire, state_of_backup
 from ..backup.retention.merging import read_merged
 from ..backup.retention.preview import Preview
 from ..backup.saving.appending import Copying
-from ..backup.source.source import Source
+from ..backup.source.source import Source, State
 from ..backup.store.branches import Branch, choose
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError, Damaged, DamagedContent
@@ -39,7 +41,8 @@ from ..backup.store.keys import key_for
 from ..backup.verifying import checking, report
 from ..backup.verifying.comparison import Comparison
 from ..backup.verifying.referenced import ReferencedBlobs
-from ..client.exception import ClusterRefused, ClusterUnavailable, NEOStorageError, RequestRefused
+from ..client.exception import (BucketRefused, ClusterRefused, ClusterUnavailable, NEOStorageError,
+                                RequestRefused)
 from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.addresses import parse_list, readable
 from ..cluster.formatting import count, printable
@@ -54,7 +57,8 @@ from ..migrate.without_history import check_has_history
 from ..protocol.types import MAX_TID
 from ..runtime.system import journal
 from .arguments import keep_private
-from .backup_options import COMPARE, oid, parse, parser, show_config, time_to_keep, with_point
+from .backup_options import (COMPARE, EXPIRE_WITH_CLUSTER, oid, parse, parser, show_config,
+                             time_to_keep, with_point)
 from .neomigrate import INTERRUPTED, Stop, writing
 
 __all__ = ['Command', 'main', 'oid', 'parse', 'parser', 'time_to_keep']
@@ -78,22 +82,25 @@ class Command:
     def run(self, job: str) -> int:
         bucket = self.options.bucket
         self.medium = BucketMedium(bucket) if bucket else LocalMedium(self.options.directory)
-        self.medium.coordination.notify = self.notify
+        self.medium.coordination.notify, self.medium.coordination.stop = self.notify, self.stop
         with closing(self.medium):
             return self.run_job(job)
 
     def run_job(self, job: str) -> int:
         if job == COMPARE:
             return self.check_with_cluster()
-        directory = self.directory()
         if job == 'a backup' and not self.options.dry_run:
-            with writing(directory.path), directory.writing():
-                return self.back_up(directory)
+            return self.write()
+        directory = self.directory()
+        if self.options.expire:
+            return self.expire(directory, job == EXPIRE_WITH_CLUSTER)
+        if job == 'a backup':
+            self.refuse_other_cluster(directory)
         with self.reading(directory):
             if job in ('--list', '--check'):
                 return self.show(directory)
             if job == 'a backup':
-                return self.preview(directory)
+                return self.preview(directory, self.own_state(directory))
             return self.restore_what_is_left(directory)
 
     def directory(self) -> Directory:
@@ -148,7 +155,37 @@ class Command:
             done.set()
             watcher.join()
 
+    def own_state(self, directory: Directory) -> State:
+        """Return the state of the cluster, unless this is the backup of another one."""
+        source = self.connect()
+        with closing(source.storage):
+            return Copying(directory, source, self.notify, self.stop).read_state()
+
+    def refuse_other_cluster(self, directory: Directory) -> None:
+        """Call this before taking a lock: in a bucket, even that writes."""
+        if self.medium.is_remote:
+            directory.inspect()
+            if directory.branches or directory.claims:
+                self.own_state(directory)
+
     # -- the jobs ---------------------------------------------------------------------------------
+    def write(self) -> int:
+        """Back up as the only writer.  --follow starts again if it loses that right."""
+        while not self.stop():
+            try:
+                directory = self.directory()
+                self.refuse_other_cluster(directory)
+                with writing(directory.path), directory.writing():
+                    return self.back_up(directory)
+            except Interrupted:
+                break
+            except (LeaseLost, TransientError, ClusterRefused) as error:
+                if not (self.options.follow and self.medium.is_remote):
+                    raise
+                self.notify('trying again: %s' % reason(error))
+                time.sleep(AFTER_REFUSAL)
+        return 0
+
     def back_up(self, directory: Directory) -> int:
         options = self.options
         with closing(Backup(directory, self.connect, self.progress, self.notify, self.stop,
@@ -164,7 +201,10 @@ class Command:
                 backup.copying.pinning.choose(options.reference_blobs)
             if options.follow:
                 self.inform('following cluster %s until Ctrl-C or SIGTERM' % options.cluster)
-                backup.follow()
+                try:
+                    backup.follow()
+                finally:
+                    options.full = backup.owes_full_backup      # see `write`
                 last = directory.current and directory.current.last
                 self.inform('stopped. %s' % ('%s is complete up to %s'
                                           % (directory.path, tid_text(last))
@@ -181,10 +221,27 @@ class Command:
             if state.last else 'cluster %s is empty: nothing to back up' % options.cluster)
         return 0
 
-    def preview(self, directory: Directory) -> int:
-        source = self.connect()
-        with closing(source.storage):
-            state = Copying(directory, source, self.notify, self.stop).read_state()
+    def expire(self, directory: Directory, has_cluster: bool) -> int:
+        keep, is_preview = self.options.keep, self.options.dry_run
+        if has_cluster:
+            directory.inspect()
+            self.own_state(directory)
+        with writing(directory.path), directory.reading() if is_preview else directory.expiring():
+            state = self.own_state(directory) if has_cluster else state_of_backup(directory, keep)
+            if is_preview:
+                return self.preview(directory, state)
+            self.stop.listen()
+            try:
+                clock = ClockGuard(directory, keep, self.options.trust_clock)
+                expire(directory, state, keep, clock, self.inform, self.stop)
+            except Interrupted:
+                raise BackupError('interrupted. To resume, run the same command')
+            oldest = min([first for branch in directory.branches for first, _ in branch.spans()],
+                         default=0)
+        print('%s keeps the points from %s' % (printable(directory.path), tid_text(oldest)))
+        return 0
+
+    def preview(self, directory: Directory, state: State) -> int:
         keep = self.options.keep
         objection = ClockGuard(directory, keep, self.options.trust_clock).objection(state.time)
         for line in [objection] if objection else Preview(directory, state, keep).lines():
@@ -216,6 +273,7 @@ class Command:
         directory = Directory(self.medium)      # to report an unusable key file
         try:
             directory = self.directory()
+            self.refuse_other_cluster(directory)
             with self.reading(directory):
                 status = self.compare(directory)
         except (ClusterUnavailable, ClusterRefused):
@@ -389,6 +447,8 @@ class Command:
                             side.name, branch.number))
                 try:
                     stack.enter_context(directory.alone())
+                except BucketRefused:   # read-only credentials
+                    pass
                 except OSError as error:
                     if error.errno not in (errno.EROFS, errno.EACCES):
                         raise

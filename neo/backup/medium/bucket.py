@@ -104,7 +104,8 @@ class BucketMedium(Medium):
 
     # -- once this process is the only writer -----------------------------------------------------
     def _begin_writing(self) -> Identity:
-        self._abort_abandoned_uploads()
+        if not self.coordination.has_other_expiry:
+            self._abort_abandoned_uploads()
         return self._identity()
 
     def _abort_abandoned_uploads(self) -> None:

@@ -171,7 +171,7 @@ class Leases(Coordination):
         has_lapsed = any(lease.has_lapsed or lease.sent < oldest for lease in self._exclusive())
         if has_lapsed or WRITE not in self._held:
             raise LeaseLost('the lease on %s has lapsed: the store was unavailable, or this process'
-                            ' was suspended. To resume, run the same command' % self._url)
+                            ' was suspended. The next run resumes' % self._url)
 
     def settle(self) -> None:
         while not self._is_quiet():

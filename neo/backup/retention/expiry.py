@@ -7,6 +7,7 @@ from ...migrate.migration import Interrupted
 from ..source.source import State
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged, LostObjects
+from .clock import ClockGuard
 from .consolidation import consolidate
 from .merging import merge, remove_merged, remove_old_extents
 from .old_full_backups import expired_copies, remove_expired
@@ -28,13 +29,13 @@ def state_of_backup(directory: Directory, keep: float) -> State:
     return state
 
 
-def expire(directory: Directory, state: State, keep: float, notify: Callable[[str], None],
-           stop: Callable[[], bool]) -> None:
+def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
+           notify: Callable[[str], None], stop: Callable[[], bool]) -> None:
     """Work within `directory.expiring`.  Raises Interrupted or BackupError."""
     if not directory.may_remove:
         raise BackupError('nothing expires: these credentials cannot delete in %s' % directory.path)
     try:
-        with closing(_chores(directory, state, keep, notify)) as steps:
+        with closing(_chores(directory, state, keep, clock, notify)) as steps:
             for _ in steps:
                 if stop():
                     raise Interrupted
@@ -48,7 +49,7 @@ def expire(directory: Directory, state: State, keep: float, notify: Callable[[st
         raise BackupError('a file is damaged or missing, so no blob was removed. Run --check')
 
 
-def _chores(directory: Directory, state: State, keep: float,
+def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
             notify: Callable[[str], None]) -> Generator[None, None, None]:
     now = directory.medium.coordination.now()
     if directory.current is not None:
@@ -56,6 +57,9 @@ def _chores(directory: Directory, state: State, keep: float,
     yield from merge(directory, keep)
     remove_old_extents(directory, now)
     yield from remove_merged(directory, now)
-    yield from remove_expired(directory, state, keep, notify)
+    may_expire = clock.allows(state.time, directory.medium.coordination.notify)
+    if may_expire:
+        yield from remove_expired(directory, state, keep, notify)
     yield from sweep(directory, notify)
-    yield from consolidate(directory, state, keep, notify)
+    if may_expire:
+        yield from consolidate(directory, state, keep, notify)
