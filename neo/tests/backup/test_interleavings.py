@@ -1,0 +1,270 @@
+"""Backups, expiries and readers that use one bucket at once, request by request.
+
+The older of two full backups has expired.  The next backup reuses a blob that only that one has."""
+import io
+import threading
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from hashlib import sha256
+from itertools import count, product
+from random import Random
+
+import pytest
+
+from neo.backup.backup import Backup
+from neo.backup.medium import leases
+from neo.backup.medium.bucket import BucketMedium
+from neo.backup.medium.coordination import LeaseLost
+from neo.backup.retention.clock import ClockGuard
+from neo.backup.retention.expiry import expire, state_of_backup
+from neo.backup.source.source import Source
+from neo.backup.store.directory import Directory
+from neo.client.blobs.bucket.prefix import BucketClient
+from neo.migrate.progress import Progress
+
+from ..bucket_faults import Exchange, FaultyStore, error
+from ..buckets import new_prefix
+from ..daemons import DEADLINE, Cluster
+from .sites import Site
+
+KEEP = 1e-6                     # seconds
+ALL = 10 ** 6                   # requests
+JOBS = 'backup', 'expiry', 'reader'
+long = pytest.mark.long
+
+
+class Actor:
+    """Runs a job in a thread.  A proxy holds each request back until `advance` allows it."""
+
+    def __init__(self, world: 'World') -> None:
+        self._world, self._changed = world, threading.Condition()
+        self._proxy = world.stack.enter_context(FaultyStore(world.bucket.endpoint))
+        self._proxy.inject(self._gate)
+        self._allowed = self._polls = 0
+        self.held: list[Exchange] = []
+        self.done = Future[None]()
+        self.restart()
+
+    def restart(self, term: int = 3000) -> None:
+        self.is_killed = False
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(leases, 'TERM', term)
+            self._medium = BucketMedium(self._world.bucket._replace(endpoint=self._proxy.endpoint))
+
+    def start(self, job: str) -> None:
+        self._allowed = self._polls = 0
+        self.done = self._world.pool.submit(getattr(self, job))
+        self.done.add_done_callback(self._wake)
+
+    def _wake(self, _: object) -> None:
+        with self._changed:
+            self._changed.notify_all()
+
+    def _gate(self, exchange: Exchange) -> None:
+        with self._changed:
+            self.held.append(exchange)
+            self._changed.notify_all()
+            self._changed.wait_for(lambda: self._allowed)
+            self._allowed -= 1
+            self.held.remove(exchange)
+            is_poll = exchange.method == 'GET' and 'leases' in exchange.path
+            self._polls = self._polls + 1 if is_poll else 0
+        if self.is_killed:              # for the store, there is no difference
+            error(400, 'Killed')(exchange)
+
+    def allow(self, requests: int) -> None:
+        with self._changed:
+            self._allowed = requests
+            self._changed.notify_all()
+
+    def advance(self, requests: int) -> bool:
+        """Return whether the job has more to do after so many requests."""
+        with self._changed:
+            self.allow(requests)
+            assert self._changed.wait_for(
+                lambda: self.done.done() or self.held and not self._allowed, DEADLINE)
+        return not self.done.done()
+
+    def advance_to_change(self, number: int) -> bool:
+        """Stop before that one of its changes to the backup."""
+        while self.advance(1):
+            request = self.held[0]
+            number -= request.method not in ('GET', 'HEAD') and (
+                b'leases' not in request.path.encode() + request.body)
+            if number < 0:
+                return True
+        return False
+
+    @property
+    def is_waiting(self) -> bool:
+        return self._polls > 2
+
+    def backup(self) -> None:
+        def connect() -> Source:
+            return Source('test', self._world.site.cluster.client(read_only=True, cache_size=0))
+        with Directory(self._medium).writing() as directory, closing(Backup(
+                directory, connect, Progress(io.StringIO()), self._world.warnings.append, bool,
+                inform=print)) as backup:
+            backup.run()
+        self._world.has_backed_up = True
+
+    def expiry(self) -> None:
+        def between_steps() -> bool:
+            if any(actor.is_waiting for actor in self._world.actors):
+                self._medium.coordination.confirm()     # a renewal, which notices who is waiting
+            return False
+        with Directory(self._medium).expiring() as directory:
+            expire(directory, state_of_backup(directory, KEEP), KEEP,
+                   ClockGuard(directory, KEEP, True), print, between_steps)
+
+    def reader(self) -> None:
+        with Directory(self._medium).reading() as directory:
+            read_all(directory)
+
+
+def read_all(directory: Directory) -> None:
+    assert not directory.damaged
+    for branch in directory.branches:
+        assert not branch.problem
+        list(directory.entries(branch.chain, branch.last))
+
+
+class World:
+
+    def __init__(self, site: Site, stack: ExitStack) -> None:
+        self.site, self.stack, self.bucket = site, stack, new_prefix()
+        site.commit({0: b'root 1 2'}, {1: b'reused', 2: b'unused'})
+        site.back_up()
+        site.commit({}, {1: b'current', 2: b'current'})
+        site.pack()
+        site.back_up('--full')
+        site.commit({0: b'later 1 2'})
+        site.back_up()
+        self.last = site.commit({}, {1: b'reused'})
+        self.client, self._observer = BucketClient(self.bucket), BucketMedium(self.bucket)
+        self.pool = stack.enter_context(ThreadPoolExecutor(8))
+        self.actors = [Actor(self) for _ in range(4)]
+        self._running: list[Actor] = []
+        self.warnings: list[str] = []
+        self.has_backed_up = False
+
+    def start(self, *jobs: str) -> list[Actor]:
+        """Begin with a copy of the directory."""
+        files = {str(path.relative_to(self.site.folder)): path.read_bytes()
+                 for path in self.site.folder.rglob('*') if path.is_file()}
+        sizes = {listed.key: listed.size for listed in self.client.list()}
+        self.client.delete(sizes.keys() - files.keys())
+        for name, data in files.items():
+            if sizes.get(name) != len(data):
+                self.client.put(name, data)
+        self.has_backed_up, self._running = False, self.actors[:len(jobs)]
+        self.warnings.clear()
+        for actor, job in zip(self.actors, jobs):
+            actor.start(job)
+        return self._running
+
+    def finish(self, victim: Actor | None = None) -> None:
+        for actor in self._running:
+            actor.allow(ALL)
+        for actor in self._running:
+            failure = actor.done.exception(DEADLINE)
+            if actor is not victim and 'another neobackup' not in str(failure):
+                actor.done.result()
+        assert victim or not self.warnings
+        directory = Directory(self._observer)
+        directory.refresh()
+        read_all(directory)
+        assert directory.branches[-1].number == 2
+        assert directory.branches[-1].last == self.last or not self.has_backed_up
+
+    def kill_all(self) -> None:
+        for actor in self._running:
+            if not actor.done.done():
+                actor.is_killed = True
+                actor.advance(ALL)
+
+    def has_expired(self) -> bool:
+        directory = Directory(self._observer)
+        return set(directory.contents.names()) == {
+            sha256(data).hexdigest() for data in (b'current', b'reused')}
+
+
+@pytest.fixture(scope='module')
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    with Cluster(admin=True) as cluster, ExitStack() as stack:
+        cluster.wait_running()
+        patch = stack.enter_context(pytest.MonkeyPatch.context())
+        patch.setattr(leases, 'POLL', .03)
+        patch.setattr(leases, 'TURN', 0)
+        yield World(Site(cluster, tmp_path_factory.mktemp('interleavings')), stack)
+
+
+@pytest.fixture
+def world(shared: World) -> Iterator[World]:
+    for actor in shared.actors:
+        actor.restart()
+    yield shared
+    shared.kill_all()
+
+
+@pytest.mark.parametrize('first, second, stride', [
+    ('expiry', 'backup', 9), ('backup', 'expiry', 9), ('reader', 'expiry', 9),
+    *[pytest.param(*jobs, 1, marks=long) for jobs in product(JOBS, JOBS)
+      if jobs != ('reader', 'reader')]])
+def test_a_job_begins_at_each_request_of_another(world: World, first: str, second: str,
+                                                 stride: int) -> None:
+    for requests in count(stride // 2, stride):
+        print('after', requests, 'requests')
+        one, other = world.start(first, second)
+        has_more = one.advance(requests)
+        while other.advance(1) and not other.is_waiting:
+            pass
+        world.finish()
+        if not has_more:
+            break
+
+
+@pytest.mark.parametrize('seed', [0, *[pytest.param(seed, marks=long) for seed in range(1, 40)]])
+def test_random_schedules(world: World, seed: int) -> None:
+    random = Random(seed)
+    actors = world.start(*JOBS, random.choice(JOBS))
+    while running := [actor for actor in actors if not actor.done.done()]:
+        actor = random.choice(running)
+        actor.advance(1 if actor.is_waiting else random.choice([1, 1, 2, 5, 20]))
+    world.finish()
+
+
+@pytest.mark.parametrize('job, stride', [
+    ('expiry', 5), *[pytest.param(job, 1, marks=long) for job in JOBS[:2]]])
+def test_a_job_is_killed_before_each_change(world: World, job: str, stride: int) -> None:
+    for change in count(stride - 1, stride):
+        victim, = world.start(job)
+        if not victim.advance_to_change(change):
+            break
+        world.kill_all()
+        world.finish(victim)
+        # That is what the end of the term amounts to; the next test waits for it.
+        world.client.delete([listed.key for listed in world.client.list(leases.FOLDER)])
+        world.warnings.clear()
+        victim.restart()
+        for following in 'backup', 'expiry':
+            victim.start(following)
+            world.finish()
+        assert world.has_expired()
+
+
+@long
+@pytest.mark.parametrize('first, second', [('expiry', 'backup'), ('backup', 'expiry')])
+def test_a_job_is_suspended_beyond_its_lease_at_each_change(
+        world: World, first: str, second: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leases, 'POLL', .3)
+    for change in count():
+        world.actors[0].restart(term=4)
+        sleeper, other = world.start(first, second)
+        has_more = sleeper.advance_to_change(change)
+        other.advance(ALL)
+        world.finish(sleeper)
+        assert isinstance(sleeper.done.exception(), LeaseLost | None)
+        if not has_more:
+            break
