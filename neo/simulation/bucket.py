@@ -24,6 +24,8 @@ class Store:
         self.uploads: list[Unfinished] = []
         self.deleted: dict[str, float] = {}     # when, unless the key was written again
         self.failures, self.skew, self.refuses = 0.0, 0.0, False
+        self.order: Callable[[str], str] = str  # the sort key of listings
+        self.undeletable: set[str] = set()      # although the store acknowledges the request
         self.denies = ''                        # 'delete' or 'unfinished'
         self.loses_answer: Callable[[list[str]], bool] = lambda keys: False     # to a deletion
 
@@ -33,7 +35,7 @@ class Store:
 
     def remove(self, keys: list[str]) -> None:
         for key in keys:
-            if self.objects.pop(key, None) is not None:
+            if key not in self.undeletable and self.objects.pop(key, None) is not None:
                 self.deleted[key] = self.world.now
 
 
@@ -85,15 +87,17 @@ class SimulatedClient(BucketClient):
 
     def list(self, start: str = '', after: str = '', scope: Any = None,
              page: int = PAGE) -> Iterator[Listed]:
+        order, position = self._store.order, ''
         while True:
             self._perform()
-            found = [Listed(key, len(data), time)
-                     for key, (data, time) in sorted(self._store.objects.items())
-                     if key.startswith(start) and key > after][:PAGE]
+            left = [Listed(key, len(data), time)
+                    for key, (data, time) in self._store.objects.items()
+                    if key.startswith(start) and key > after and order(key) > position]
+            found = sorted(left, key=lambda listed: order(listed.key))[:PAGE]
             yield from found
             if len(found) < PAGE:
                 return
-            after = found[-1].key
+            position = order(found[-1].key)
 
     def unfinished(self, start: str = '') -> Iterator[Unfinished]:
         self._perform()

@@ -6,6 +6,7 @@
 
 A fault is a function of an Exchange.  It changes the request or the answer, or answers itself."""
 import http.client
+import re
 import socket
 import threading
 from collections.abc import Callable
@@ -79,6 +80,15 @@ def corrupt_answer(exchange: Exchange) -> None:
 
 def corrupt_request(exchange: Exchange) -> None:
     exchange.body = _flipped(exchange.body)
+
+
+def unsorted(exchange: Exchange) -> None:
+    """Shuffle each page of a listing."""
+    exchange.forward()
+    entry = re.compile(rb'<Contents>.*?</Contents>', re.DOTALL)
+    entries = entry.findall(exchange.answer)
+    shuffled = entries[::2] + entries[1::2]
+    exchange.answer = entry.sub(lambda _: shuffled.pop(), exchange.answer)
 
 
 def _flipped(data: bytes) -> bytes:

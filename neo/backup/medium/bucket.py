@@ -45,10 +45,8 @@ class BucketMedium(Medium):
 
     def _listed(self, start: str, recursive: bool) -> Iterator[Listed]:
         for found in self.client.list(start, recursive=recursive):
-            is_directory_marker = not found.key or found.key.endswith(('/', '_$folder$'))
-            if not is_directory_marker:
-                yield Listed(found.key, found.size, found.modified,
-                             '%s %d' % (found.etag, found.modified))
+            yield Listed(found.key, found.size, found.modified,
+                         '%s %d' % (found.etag, found.modified))
 
     def stat(self, name: str) -> Listed:
         """Unlike HEAD, a listing tells a missing object from a refusal and a missing bucket."""

@@ -135,7 +135,7 @@ class Serving:
             self.checking, master.amounts.fill_chunk)
         self.collecting = Collecting(node, members, tables, transactions, self.holds, master.notes,
                                      master.amounts.collect, self.standby_waits)
-        self.deletion = BlobDeletion(node, members, tables, transactions, self.clock,
+        self.deletion = BlobDeletion(node, members, tables, transactions, self.clock, master.notes,
                                      master.amounts.collect)
         self.policies: list[PolicyPart] = [self.automatic_packs, self.rebuilding,
                                            self.continuous_check, self.collecting, self.deletion]

@@ -9,17 +9,17 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.deletion import ownership
 from ...client.blobs.deletion.ownership import Owner
 from ...client.blobs.upkeep.checking import BucketCheck
-from ...client.exception import BucketRefused, MissingObject
+from ...client.exception import BucketRefused
 from ...cluster.monitoring.summary import Nothing
-from ...cluster.table.blob_settings import bucket_of, is_forgotten, location_of, url_of
+from ...cluster.table.blob_settings import bucket_of, is_forgotten, url_of
 from ...ctl.commands import Misused
 from ...ctl.show import count
 from ...protocol.packets import DescribeCluster, SetBlobStore
 from ...protocol.types import BlobSettings, Bucket, Site
 from ..admin_connection import Admins
 from .blob_commands import connected, counter, settings_of, translated
+from .probing import probe
 
-PROBE = '.neo-probe'
 LATE_UPLOADS = ('. If applications were running, copy once more, without deleting anything at the'
                 ' new location. Run `neoctl blobs check` before you delete the old objects')
 
@@ -52,7 +52,7 @@ def change(options: Namespace, answers: Admins, tls: dict[str, Any]) -> str:
             raise Nothing('%s has lost its object `%s`: check its lifecycle rules, and add'
                           ' --take-over to write it again' % (url_of(bucket), ownership.OWNER))
         answers(SetBlobStore(bucket, options.above, True))
-        _probe(client)
+        warning = probe(client, options.timeout)
         is_copy = known not in (None, bucket)
         if is_copy and not options.force:
             _check_copy(options, description, tls, bucket)
@@ -66,7 +66,7 @@ def change(options: Namespace, answers: Admins, tls: dict[str, Any]) -> str:
                 raise Nothing('cluster %s has just claimed %s: choose another prefix'
                               % (found.cluster, url_of(bucket)))
     answer = answers(SetBlobStore(bucket, options.above, False, adopts))
-    return str(answer.message) + LATE_UPLOADS * is_copy
+    return str(answer.message) + LATE_UPLOADS * is_copy + warning
 
 
 def _named(options: Namespace, settings: BlobSettings) -> Bucket:
@@ -90,22 +90,6 @@ def _check_not_nested(bucket: Bucket, timeout: float) -> None:
             if owner := ownership.read(client):
                 raise Nothing('%s is inside %s, which belongs to cluster %s: choose another prefix'
                               % (url_of(bucket), url_of(above), owner.cluster))
-
-
-def _probe(client: BucketClient) -> None:
-    """Try each kind of request, and check that its effect is visible at once."""
-    data = os.urandom(16)
-    client.delete([PROBE])              # first, or a refused deletion would leave the object there
-    client.put(PROBE, data)
-    is_consistent = False
-    try:
-        with suppress(MissingObject):
-            is_consistent = client.get(PROBE) == data and any(client.list(PROBE))
-    finally:
-        client.delete([PROBE])
-    if not is_consistent or any(client.list(PROBE)):
-        raise Nothing('%s does not show a write or a deletion at once: NEO needs a store with'
-                      ' strong consistency' % location_of(client.bucket))
 
 
 def _check_copy(options: Namespace, description: Any, tls: dict[str, Any], bucket: Bucket) -> None:

@@ -17,14 +17,18 @@ from ...client.exception import BrokenData, BucketRefused, BucketUnavailable, Mi
 from ...protocol.limits import MiB
 from .. import bucket_faults as faults
 from ..bucket_faults import Exchange, FaultyStore
-from ..buckets import new_prefix, server
+from ..buckets import new_prefix, running
+from ..servers.garage import Garage
+from ..servers.minio import MinIO
+from ..servers.seaweedfs import SeaweedFS
 
 SMALL, LARGE = os.urandom(5000), os.urandom(PART + 1000)
 
 
-@pytest.fixture(scope='module')
-def proxy() -> Iterator[FaultyStore]:
-    with FaultyStore(server().endpoint) as store:
+@pytest.fixture(scope='module', params=[
+    SeaweedFS, *[pytest.param(kind, marks=pytest.mark.long) for kind in (MinIO, Garage)]])
+def proxy(request: pytest.FixtureRequest) -> Iterator[FaultyStore]:
+    with FaultyStore(running(request.param).endpoint) as store:
         yield store
 
 
@@ -60,10 +64,12 @@ def client(store: FaultyStore, tmp_path: Path) -> Iterator[Client]:
     client.close()
 
 
-@pytest.mark.parametrize('size', [0, 1, PART, PART + 1, PART * 10_000 + 1, content.MAX_SIZE])
+@pytest.mark.parametrize('size', [0, 1, PART, PART + 1, PART * 1000 + 1, 5000 << 30,
+                                  content.MAX_SIZE])
 def test_parts_are_within_the_limits_of_s3(size: int) -> None:
     parts = ranges(size)
-    assert 0 < len(parts) <= 10_000 and all(5 * MiB <= len(it) <= 5 << 30 for it in parts[:-1])
+    assert 0 < len(parts) <= (1000 if size <= 5000 << 30 else 10_000)
+    assert all(5 * MiB <= len(it) <= 5 << 30 for it in parts[:-1])
     assert [0, *[it.stop for it in parts]] == [*[it.start for it in parts], size]
 
 
@@ -131,6 +137,7 @@ def test_a_file_that_changes_never_arrives(client: Client, data: bytes) -> None:
     assert not list(client.list()) and not list(client.unfinished())
 
 
+@pytest.mark.parametrize('proxy', [SeaweedFS], indirect=True)       # it accepts every region
 def test_a_bucket_in_another_region(client: Client, store: FaultyStore) -> None:
     def redirect(exchange: Exchange) -> None:
         if '/eu-west-3/' not in exchange.headers['Authorization']:
@@ -153,11 +160,11 @@ def test_a_store_without_the_newer_checksums(client: Client, store: FaultyStore)
     assert not list(client.list())
 
 
-@pytest.mark.parametrize('fault', [faults.full, faults.away, faults.Hold()],
-                         ids=['full', 'away', 'slow'])
-def test_an_outage_ends_in_a_retryable_error(store: FaultyStore, fault: faults.Fault) -> None:
+@pytest.mark.parametrize('fault', [faults.full, faults.away, None], ids=['full', 'away', 'slow'])
+def test_an_outage_ends_in_a_retryable_error(store: FaultyStore,
+                                             fault: faults.Fault | None) -> None:
     client = BucketClient(new_prefix()._replace(endpoint=store.endpoint), timeout=.3)
-    store.inject(fault)
+    store.inject(fault or faults.Hold())
     with pytest.raises(BucketUnavailable, match='s3://neo/site-.*/key is unavailable'):
         client.put('key', b'data')
     assert 1 <= store.count('PUT') <= 3
@@ -177,6 +184,8 @@ def test_an_upload_that_is_aborted_in_the_store_can_be_retried(client: Client,
 
 def test_missing_and_forbidden_differ(client: Client, store: FaultyStore) -> None:
     client.put('there', b'data')
+    client.put('there.too', b'')
+    store.inject(faults.unsorted, 'GET', 'list-type')
     assert client.size('absent') is None and client.size('there') == 4
     store.inject(faults.denied, path=client.bucket.prefix + '/')        # not in listings
     assert client.size('absent') is None
@@ -252,6 +261,28 @@ def test_listings_are_paged_and_deletions_are_checked(client: Client, store: Fau
     assert (store.count('POST'), store.count('DELETE')) == (1, 1) and not list(client.list())
 
 
+def test_directory_markers_are_not_objects(client: Client) -> None:
+    for key in '', 'pins/', 'blobs/', 'pins/one':
+        client.put(key, b'')
+    assert [it.key for it in client.list()] == ['pins/one']
+
+
+def test_unfinished_uploads_are_those_of_the_prefix(client: Client) -> None:
+    neighbor = BucketClient(client.bucket._replace(prefix=client.bucket.prefix + '2'))
+    neighbor._request('create_multipart_upload', 'blobs/theirs')
+    neighbor.close()
+    assert not list(client.unfinished())
+    client._request('create_multipart_upload', 'blobs/ours')
+    assert [it.key for it in client.unfinished('blobs/')] == ['blobs/ours']
+
+
+def test_a_bucket_name_in_the_endpoint(client: Client) -> None:
+    wrong = BucketClient(client.bucket._replace(endpoint=client.bucket.endpoint + '/neo'))
+    with pytest.raises(BucketRefused, match='endpoint must not contain the bucket name'):
+        list(wrong.list())
+    wrong.close()
+
+
 def test_bad_credentials_and_a_missing_extra_are_explained(
         client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patch:
@@ -259,7 +290,7 @@ def test_bad_credentials_and_a_missing_extra_are_explained(
         with pytest.raises(BucketRefused, match='Give this process AWS credentials'):
             client.put('key', b'')
         patch.setenv('AWS_ACCESS_KEY_ID', 'retired')
-        with pytest.raises(BucketRefused, match='InvalidAccessKeyId'):
+        with pytest.raises(BucketRefused, match='InvalidAccessKeyId|No such key'):
             client.put('key', b'')
     client.put('key', b'')              # they are read again
     monkeypatch.setitem(sys.modules, 'boto3', None)

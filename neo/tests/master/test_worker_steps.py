@@ -180,6 +180,33 @@ def test_another_admin_node_repeats_a_failed_round(is_lost: bool) -> None:
     assert other.hears(Sweep)
 
 
+def test_rounds_that_do_not_run_are_a_problem() -> None:
+    site = sweeping()
+    site.admin.leave()
+    site.jump(2 * DAY)
+    assert not site.serving.deletion.status().problem
+    site.jump(60)
+    assert 'no round has ended for 48 h' in site.serving.deletion.status().problem
+
+
+@pytest.mark.parametrize('fields, said', [
+    ({}, ''), ({'condemned': 2, 'deleted': 1}, ''), ({'condemned': 2, 'pinned': 2}, ''),
+    ({'condemned': 2, 'pinned': 1}, 'no unreferenced object was deleted'),
+    ({'condemned': 2, 'pinned': 2, 'blocked': 9}, 'no unreferenced object'),    # a nameless pin
+    ({'owner': 'cluster lyon'}, 'it belongs to cluster lyon')])
+def test_rounds_that_achieve_nothing_are_a_problem(fields: dict[str, Any], said: str) -> None:
+    site = sweeping()
+    for number in range(20):
+        assert number > 10 or not site.serving.deletion.status().problem
+        site.admin.reply(Sweep, NOT_SWEPT._replace(**fields))
+        site.jump(600)
+        site.run(1)
+    problem = site.serving.deletion.status().problem
+    assert said in problem and bool(said) == bool(problem)
+    site.order(packets.SetDeletion(8, None, None))
+    assert not site.serving.deletion.status().problem
+
+
 def test_a_bucket_that_refuses_every_admin_node_is_a_problem() -> None:
     site = sweeping()
     for admin in site.admin, site.talk.admin():

@@ -88,14 +88,33 @@ def store() -> Iterator[faults.FaultyStore]:
         yield store
 
 
+def refuses_ranges(exchange: faults.Exchange) -> None:
+    if 'Range' in exchange.headers:
+        faults.error(501, 'NotImplemented')(exchange)
+
+
+def ignores_md5(exchange: faults.Exchange) -> None:
+    exchange.forward()
+    if b'BadDigest' in exchange.answer:
+        exchange.status, exchange.answer = 200, b''
+
+
 def test_a_store_that_cannot_be_used_changes_nothing(site: Operator, store: faults.FaultyStore,
                                                      monkeypatch: pytest.MonkeyPatch) -> None:
     bucket = new_prefix()._replace(endpoint=store.endpoint)
     said = site.refusal(bucket._replace(name='missing'))
     assert 'NoSuchBucket' in said and said.endswith('create the bucket') and 'retries' not in said
+    assert 'the bucket name' in site.refusal(bucket._replace(endpoint=store.endpoint + '/neo'))
     for method, path, fault, said in [
             ('PUT', '', faults.denied, 'PutObject'), ('DELETE', '', faults.denied, 'DeleteObject'),
             ('GET', 'list-type', faults.denied, 'ListObjects'),
+            ('HEAD', '', faults.denied, 'HeadObject'),
+            ('POST', 'delete', faults.denied, 'DeleteObjects'),
+            ('POST', 'uploads', faults.error(501, 'NotImplemented'), 'CreateMultipartUpload'),
+            ('PUT', 'partNumber=1', faults.error(413, 'EntityTooLarge'), 'UploadPart'),
+            ('GET', '/blobs/', refuses_ranges, 'NotImplemented'),
+            ('GET', '/blobs/', faults.corrupt_answer, 'other data than'),
+            ('GET', 'continuation-token', faults.denied, 'ListObjects'),
             ('GET', '/.neo-probe', faults.denied, 'GetObject'),
             ('GET', '/.neo-probe', faults.error(404, 'NoSuchKey'), 'strong consistency')]:
         store.inject(fault, method, path)
@@ -114,6 +133,8 @@ def test_a_store_that_cannot_be_used_changes_nothing(site: Operator, store: faul
         client.put('holiday.jpg', b'foreign')
     assert 'is not empty' in site.refusal(bucket)
     assert site.ctl('print', 'blobs') == 'setting    all blobs are in the cluster\n'
+    store.inject(ignores_md5, 'PUT')
+    assert 'wrong checksum' in site.use(new_prefix()._replace(endpoint=store.endpoint))
 
 
 def test_a_prefix_has_one_owner(site: Operator, capsys: Any) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from neo.client.blobs.bucket.names import BLOBS, Reference
+from neo.client.blobs.bucket.names import BLOBS, CONDEMNED, Reference
 from neo.client.blobs.bucket.prefix import Unfinished
 from neo.client.blobs.deletion import ownership, pins
 from neo.client.core.primary_requests import Question
@@ -244,6 +244,56 @@ def test_markers_stay_if_a_request_to_delete_may_still_arrive(scene: Scene, cras
     scene.store.write(left.key, b'left')        # a late PUT
     scene.a.sim.wait(scene.transaction(b'left'))
     assert len(scene.keys()) == 2
+
+
+def test_listings_need_not_be_sorted(scene: Scene):
+    scene.store.order = lambda key: '%03d%s' % (999 - len(key), key)
+    scene.a.sim.wait(scene.transaction(b'kept'))
+    kept = scene.keys()
+    assert all(map(scene.goes, [scene.leftover(b'%d' % number) for number in range(4)]))
+    scene.run_for(.3)
+    assert {listed.key for listed in scene.bucket.list(BLOBS)} == kept
+
+
+def test_what_a_copy_tool_leaves_is_not_a_pin(scene: Scene):
+    for name in '', '.bzEmpty':
+        scene.store.write(pins.PINS + name, b'')
+    assert scene.goes(scene.leftover())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('cause', ['ignored deletions', 'lost markers', 'lost lists',
+                                   'stopped clock'])
+def test_deletion_without_progress_is_a_problem_despite_restarts(scene: Scene, cause: str):
+    store, left = scene.store, scene.leftover()
+
+    def disturb() -> bool:
+        for key in [*store.objects]:
+            if {'lost markers': CONDEMNED in key, 'lost lists': key.endswith('/head')}.get(cause):
+                del store.objects[key]
+        if cause == 'stopped clock':
+            store.skew = .5 - store.world.now
+        return bool(scene.status() and scene.status().problem)
+    if cause == 'ignored deletions':
+        store.undeletable.add(left.key)
+    assert not scene.run_for(40, disturb)
+    scene.a.sim.kill('M1a')
+    scene.a.sim.restart()
+    assert scene.run_for(45, disturb)
+    assert 'deletion in s3://bucket/prefix makes no progress' in scene.status().problem
+    store.undeletable.clear()
+    assert scene.goes(left) and scene.run_for(1, lambda: not scene.status().problem)
+
+
+@pytest.mark.long
+def test_objects_that_a_backup_needs_are_no_lack_of_progress(scene: Scene):
+    needed = []
+    pins.create(scene.bucket, 'backup-1', 'a backup')
+    for number in range(25):
+        needed.append(scene.leftover(b'%d' % number))
+        if round := pins.due(scene.bucket, 'backup-1', 0):
+            pins.confirm(scene.bucket, 'backup-1', 'a backup', round, needed)
+        assert not scene.has_problem('progress', 3)
 
 
 def test_missing_credentials_are_reported_at_once(scene: Scene):

@@ -12,7 +12,8 @@ from .tasks import Scope
 
 BLOCK = 256 * KiB               # in memory at once, for each part in transfer
 PART = 8 * MiB                  # S3 requires 5 MiB to 5 GiB, except for the last part
-MAX_PARTS = 10_000              # of S3
+LARGEST_PART = 5 << 30
+MAX_PARTS = 1000                # of Scaleway; only the largest objects need more
 MAX_SIZE = 5 << 40              # what every store that follows S3 accepts
 
 
@@ -24,7 +25,8 @@ class FileChanged(NEOStorageError):
 
 def ranges(size: int) -> list[range]:
     """Return the byte ranges of the parts of an object.  An empty object has one part."""
-    step = max(PART, -(-size // (MAX_PARTS * MiB)) * MiB)
+    needed = -(-size // (MAX_PARTS * MiB)) * MiB
+    step = min(max(PART, needed), LARGEST_PART)
     return [range(start, min(size, start + step)) for start in range(0, size or 1, step)]
 
 

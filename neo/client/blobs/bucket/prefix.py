@@ -11,17 +11,20 @@ from typing import IO, Any, NamedTuple
 from ....cluster.table.blob_settings import forget_advice
 from ....protocol.limits import WAIT_TIMEOUT
 from ....protocol.types import MAX_ID, Bucket
-from ...exception import BrokenData, BucketUnavailable, MissingObject, NEOStorageError
+from ...exception import (BrokenData, BucketRefused, BucketUnavailable, MissingObject,
+                          NEOStorageError)
 from .content import BLOCK, Body, Content, Part, SharedFile, ranges
 from .fencing import Fence
 from .names import CONDEMNED, Reference, keys_of, reference_of
-from .s3 import S3, Refused, content_md5
+from .s3 import S3, WRONG_MD5, Refused, code_of, content_md5
 from .tasks import Scope, Task, in_order
 
 PARTS_AT_ONCE = 8               # of one object
 PAGE = 1000                     # keys in a listing or a batch deletion: the limit of S3
 ABORT_WAIT = 2.0                # seconds that a failed upload waits for its abort
 VERIFIED = 64 * 1024            # bytes up to which even a commit verifies an object that it reuses
+DIRECTORY_MARKERS = '/', '_$folder$'            # how their keys end
+NO_LISTING = 'the answer is not a listing. The endpoint must not contain the bucket name'
 REPAIR = 'upload an intact file with that SHA-256 under the same name'
 
 
@@ -88,6 +91,21 @@ class BucketClient:
             **self._address(key), Body=data, ContentLength=len(data),
             ContentMD5=content_md5(data))), is_patient=True)
 
+    def accepts_damaged(self, key: str) -> bool:
+        """Write an object with a wrong checksum, and return whether the store has accepted it."""
+        def attempt(s3: Any) -> bool:
+            try:
+                s3.put_object(**self._address(key), Body=b'damaged', ContentMD5=content_md5(b''))
+            except Exception as error:
+                if code_of(error) not in WRONG_MD5:
+                    raise
+                return False
+            return True
+        try:
+            return self._s3.retry(self.url(key), attempt, is_patient=True)
+        except Refused:
+            return False
+
     def get(self, key: str) -> bytes:
         """Return a small object.  Raises MissingObject."""
         return self._get(key, lambda s3: bytes(s3.get_object(**self._address(key))['Body'].read()))
@@ -112,7 +130,7 @@ class BucketClient:
                 raise
             # A listing reports a missing bucket, and renews expired credentials.
             if is_listed or not any(
-                    listed.key == key for listed in islice(self.list(key, scope=scope, page=1), 1)):
+                    listed.key == key for listed in self.list(key, scope=scope)):
                 raise MissingObject('%s does not exist' % self.url(key)) from error
         return self._get(key, attempt, scope, True)
 
@@ -139,19 +157,30 @@ class BucketClient:
 
     def list(self, start: str = '', after: str = '', scope: Scope | None = None,
              page: int = PAGE, recursive: bool = True) -> Iterator[Listed]:
-        """Yield the objects whose keys begin with `start` and follow the key `after`, in order."""
+        """Yield the objects whose keys begin with `start` and follow the key `after`.  Not every
+        store sorts them.  The directory markers of consoles and copy tools are omitted."""
         depth = {} if recursive else {'Delimiter': '/'}
         for found in self._pages('list_objects_v2', start, ['ContinuationToken'], scope,
                                  {'StartAfter': self._prefix + after} if after else {},
                                  MaxKeys=page, **depth):
             for entry in found.get('Contents', ()):
-                yield Listed(entry['Key'][len(self._prefix):], entry['Size'],
-                             entry['LastModified'].timestamp(), entry.get('ETag', '').strip('"'))
+                if not entry['Key'].endswith(DIRECTORY_MARKERS):
+                    etag = entry.get('ETag', '').strip('"')
+                    yield Listed(entry['Key'][len(self._prefix):], entry['Size'],
+                                 entry['LastModified'].timestamp(), etag)
 
     def unfinished(self, start: str = '') -> Iterator[Unfinished]:
         """Yield the multipart uploads whose keys begin with `start`, also those in progress."""
+        upload = None
+        for upload in self._unfinished(start):
+            yield upload
+        if upload is None:      # MinIO lists only those of one key, or of the whole bucket
+            with suppress(Refused):
+                yield from self._unfinished(start, Prefix='')
+
+    def _unfinished(self, start: str, **options: str) -> Iterator[Unfinished]:
         for page in self._pages('list_multipart_uploads', start, ['KeyMarker', 'UploadIdMarker'],
-                                None, {}):
+                                None, {}, **options):
             for upload in page.get('Uploads', ()):
                 if upload['Key'].startswith(self._prefix + start):
                     key, upload_id = upload['Key'][len(self._prefix):], upload['UploadId']
@@ -168,15 +197,21 @@ class BucketClient:
 
     def _pages(self, method: str, start: str, markers: Sequence[str], scope: Scope | None,
                position: dict[str, str], **options: int | str) -> Iterator[Any]:
+        options.setdefault('Prefix', self._prefix + start)
+
         def fetch(s3: Any) -> Any:
-            page = getattr(s3, method)(
-                Bucket=self.bucket.name, Prefix=self._prefix + start, **position, **options)
+            page = getattr(s3, method)(Bucket=self.bucket.name, **position, **options)
             following = {name: page['Next' + name] for name in markers if page.get('Next' + name)}
-            if 'IsTruncated' not in page or page['IsTruncated'] and following in ({}, position):
+            if 'IsTruncated' not in page:
+                raise BucketUnavailable(NO_LISTING)
+            if page['IsTruncated'] and following in ({}, position):
                 raise BucketUnavailable('its listing is incomplete')
             return page, following
         while True:
-            page, position = self._s3.retry(self.url(start), fetch, scope)
+            try:
+                page, position = self._s3.retry(self.url(start), fetch, scope)
+            except MissingObject as error:      # it has taken the bucket name for a key
+                raise BucketRefused('%s: %s' % (self.url(start), NO_LISTING)) from error
             yield page
             if not page['IsTruncated']:
                 return

@@ -7,7 +7,9 @@ from base64 import b64encode
 from collections import Counter
 from collections.abc import Callable
 from hashlib import md5
+from traceback import walk_tb
 from typing import Any, TypeVar
+from weakref import WeakKeyDictionary
 
 from ....protocol.limits import MiB
 from ....runtime.system import clock
@@ -23,16 +25,22 @@ FIRST_DELAY = .1                # seconds before the first retry; it doubles eac
 STALLED_SHARE = 1 / 6           # of the timeout: a request that is silent for so long is repeated
 CONNECTIONS = 64
 SENT_AT_ONCE = 2 * MiB          # a larger body waits until the store has accepted the headers
+WRONG_MD5 = {'BadDigest', 'InvalidDigest'}      # the second is Garage's
 TRANSIENT_STATUS = {408, 409, 429}      # besides 5xx
 TRANSIENT_CODES = {
     'RequestTimeout', 'SlowDown', 'Throttling', 'ThrottlingException', 'InternalError',
     'ExpiredToken',                                                     # a new one may be there
-    'BadDigest', 'IncompleteBody', 'XAmzContentSHA256Mismatch',         # damaged on the way
+    *WRONG_MD5, 'IncompleteBody', 'XAmzContentSHA256Mismatch',          # damaged on the way
     'QuotaExceeded', 'XMinioAdminBucketQuotaExceeded'}                  # full: Ceph, MinIO
-OF_CREDENTIALS = {'ExpiredToken', 'InvalidToken', 'InvalidAccessKeyId', 'SignatureDoesNotMatch'}
+OF_CREDENTIALS = {'ExpiredToken', 'InvalidToken', 'InvalidAccessKeyId', 'SignatureDoesNotMatch',
+                  'Unauthorized', '401'}
+REJECTED_STATUS = {401, 403}    # Garage answers an unknown key like a missing permission
+CHECK = 'Check the store and its endpoint, and try again'
+RENEW = 'Renew the AWS credentials of this process'
 ADVICE = {
     **dict.fromkeys(OF_CREDENTIALS, 'Correct the AWS credentials of this process'),
-    'AccessDenied': 'Allow this operation for the AWS credentials of this process',
+    'AccessDenied': 'Check the AWS credentials of this process, and allow them this operation',
+    'AuthorizationHeaderMalformed': 'Check the region in the AWS settings of this process',
     'NoSuchBucket': 'Check the bucket name and the endpoint, or create the bucket'}
 OF_A_LOST_STORE = {'NoSuchBucket', 'AllAccessDisabled', 'AccountProblem', 'InvalidAccessKeyId'}
 BAD_BUNDLE = 'No such file', 'Permission denied', '[X509'               # in a TLS error
@@ -64,6 +72,7 @@ class S3:
         self._new_session, self._profile = boto3.Session, profile
         self._endpoint, self.timeout, self._counters = endpoint, timeout, counters
         self._clients: dict[float, Any] = {}    # by their timeout; `setdefault` needs no lock
+        self._credentials = WeakKeyDictionary[Any, Any]()       # of each client
         self.outages = Outages(timeout)
         self.fence: Fence | None = None
         self.if_gone = ''                       # ends the errors that a lost store would cause
@@ -101,7 +110,27 @@ class S3:
         client.meta.events.register('after-call.s3', self._note_answer)
         if self.fence is not None:
             self.fence.attach(client)
+        self._credentials[client] = session.get_credentials()
         return self._clients.setdefault(timeout, client)
+
+    def _is_outdated(self, client: Any) -> bool:
+        """Return whether a new client would have other credentials than this one."""
+        try:
+            current = self._session()[0].get_credentials().get_frozen_credentials()
+            return bool(current != self._credentials[client].get_frozen_credentials())
+        except Exception:
+            return True                 # a new client reports what is wrong with them
+
+    def _attempt(self, attempt: Callable[[Any], Result], timeout: float) -> Result:
+        """Make one attempt, and another if its credentials were rejected and have been replaced."""
+        client = self._clients.get(timeout) or self._connect(timeout)
+        try:
+            return attempt(client)
+        except Exception as error:
+            if not (_may_need_other_credentials(error) and self._is_outdated(client)):
+                raise
+        self.close()
+        return attempt(self._connect(timeout))
 
     def _note_answer(self, parsed: dict[str, Any], **_: Any) -> None:
         if 'Error' not in parsed or not isinstance(_of_answer('', '', parsed), BucketUnavailable):
@@ -117,7 +146,7 @@ class S3:
             scope.check()
             began, number = clock.now(), number + 1
             try:
-                return attempt(self._clients.get(timeout) or self._connect(timeout))
+                return self._attempt(attempt, timeout)
             except Exception as error:
                 if 'Invalid header value' in str(error):        # it quotes the credentials
                     self.close()
@@ -142,9 +171,10 @@ class S3:
                 self.outages.failed(began, '%s: %s' % (url, _text(error)), is_final)
                 if is_final:
                     self._counters['failures'] += 1
-                    raise BucketUnavailable(
-                        '%s is unavailable (attempts: %d): %s. Check the store and its endpoint,'
-                        ' and try again%s' % (url, number, _text(error), self.if_gone)) from error
+                    is_expired = _is_from_refresh(error) or code_of(error) == 'ExpiredToken'
+                    advice = RENEW if is_expired else CHECK + self.if_gone
+                    raise BucketUnavailable('%s is unavailable (attempts: %d): %s. %s'
+                                            % (url, number, _text(error), advice)) from error
             self._counters['retries'] += 1
             time.sleep(delay)
 
@@ -155,7 +185,7 @@ class S3:
         if isinstance(error, NEOStorageError):
             return error
         if isinstance(error, exceptions.ClientError):
-            if error.response.get('Error', {}).get('Code') in OF_CREDENTIALS:
+            if code_of(error) in OF_CREDENTIALS:
                 self.close()            # the next request reads them again
             return _of_answer(url, message, error.response)
         if 'CERTIFICATE_VERIFY_FAILED' in message:
@@ -171,7 +201,33 @@ class S3:
             self.close()                # the next request searches again
             return BucketRefused(message + '. Give this process AWS credentials, for example in'
                                  ' AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
-        return BucketRefused(message) if isinstance(error, exceptions.BotoCoreError) else error
+        if isinstance(error, exceptions.BotoCoreError):
+            return BucketRefused(message)
+        if _is_from_refresh(error):
+            self.close()
+            return BucketUnavailable(message)   # like ExpiredToken
+        return error
+
+
+def code_of(error: Exception) -> str:
+    """Return the error code in the store's answer, or '' if this is another kind of error."""
+    from botocore.exceptions import ClientError
+    return error.response.get('Error', {}).get('Code', '') if isinstance(error, ClientError) else ''
+
+
+def _may_need_other_credentials(error: Any) -> bool:
+    """HEAD is also refused for a missing key, so the listing that follows it decides."""
+    if not code_of(error) or error.operation_name == 'HeadObject':
+        return False
+    status = error.response.get('ResponseMetadata', {}).get('HTTPStatusCode')
+    return status in REJECTED_STATUS or code_of(error) in OF_CREDENTIALS
+
+
+def _is_from_refresh(error: Exception) -> bool:
+    """Return whether botocore could not get temporary credentials.  It has no exception for that:
+    expired ones raise RuntimeError, and a missing token file OSError."""
+    return any(frame.f_globals.get('__name__') == 'botocore.credentials'
+               for frame, _ in walk_tb(error.__traceback__))
 
 
 def _text(error: Exception) -> str:

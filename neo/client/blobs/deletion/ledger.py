@@ -2,6 +2,7 @@
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from hashlib import blake2b
+from itertools import groupby
 from typing import Any
 
 from .lists import Entry
@@ -12,6 +13,7 @@ SCHEMA = '''
     CREATE TABLE previous (key TEXT PRIMARY KEY, marker, sealed, age) WITHOUT ROWID;
     CREATE TABLE condemned (key TEXT PRIMARY KEY, marker, sealed, age, size, lacks_marker, is_ripe)
         WITHOUT ROWID;
+    CREATE TABLE listed (blob TEXT, suffix TEXT, size, PRIMARY KEY (blob, suffix)) WITHOUT ROWID;
     CREATE TABLE obsolete (key TEXT);
 '''
 
@@ -42,6 +44,17 @@ class Ledger:
 
     def is_referenced(self, key: str) -> bool:
         return bool(self._one('SELECT 1 FROM referenced WHERE hash = ?', _hash(key)))
+
+    def add_listed(self, blob: str, key: str, size: int) -> None:
+        """Remember the object with the key `blob`, or one of its markers."""
+        self._db.execute('INSERT OR REPLACE INTO listed VALUES (?, ?, ?)',
+                         (blob, key.removeprefix(blob), size))
+
+    def listed(self) -> Iterator[tuple[str, dict[str, int]]]:
+        """Yield the key of each blob, with the sizes of all that was added for it, by key."""
+        rows = self._db.execute('SELECT * FROM listed ORDER BY blob')
+        for blob, group in groupby(rows, lambda row: row[0]):
+            yield blob, {blob + suffix: size for _, suffix, size in group}
 
     def set_previous(self, entries: Iterable[Entry]) -> None:
         self._db.executemany('INSERT INTO previous VALUES (?, ?, ?, ?)', entries)

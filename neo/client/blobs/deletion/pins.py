@@ -20,7 +20,7 @@ from ....cluster.table.blob_settings import pin_of
 from ....protocol.limits import MAX_NAME, MiB
 from ...exception import MissingObject
 from ..bucket.names import Reference
-from ..bucket.prefix import BucketClient
+from ..bucket.prefix import BucketClient, Listed
 
 PINS, ROUNDS = 'pins/', 'rounds/'
 NAME = re.compile(r'[A-Za-z0-9][A-Za-z0-9._-]{0,63}')
@@ -119,7 +119,7 @@ def create(client: BucketClient, name: str, holder: str) -> bool:
 def rounds(client: BucketClient) -> list[Round]:
     """Return the announced rounds, the oldest first.  There is usually one."""
     return [Round(int(found[1], 16), int(found[2], 16), *map(bytes.fromhex, found.group(3, 4)))
-            for item in sorted(client.list(ROUNDS), key=lambda item: item.modified)
+            for item in sorted(client.list(ROUNDS), key=lambda item: (item.modified, item.key))
             if (found := ROUND.fullmatch(item.key))]
 
 
@@ -150,13 +150,18 @@ def confirm(client: BucketClient, name: str, holder: str, round: int,
     _write(client, Pin(name, holder, round, _filter(round, keys)))
 
 
+def _listing(client: BucketClient) -> list[Listed]:
+    """Omit what cannot be a pin, such as the placeholder that a console leaves in a directory."""
+    return sorted(item for item in client.list(PINS) if NAME.fullmatch(item.key.removeprefix(PINS)))
+
+
 def names(client: BucketClient) -> list[str]:
-    return [item.key.removeprefix(PINS) for item in client.list(PINS)]
+    return [item.key.removeprefix(PINS) for item in _listing(client)]
 
 
 def listed(client: BucketClient) -> Iterator[Pin]:
     """Yield all pins, including that of the owner itself."""
-    for item in list(client.list(PINS)):
+    for item in _listing(client):
         with suppress(MissingObject):
             yield _read(client, item.key.removeprefix(PINS), item.modified)
 

@@ -3,7 +3,7 @@ order of its steps, and neo/simulation/deletion_model.py checks it."""
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 from hashlib import blake2b
-from itertools import groupby, islice, takewhile
+from itertools import islice, takewhile
 from typing import Protocol, TypeVar
 
 from ....cluster.table.blob_settings import pin_of, rounds_of
@@ -150,7 +150,8 @@ class Round:
         is_suspended = bool(has_twin or self._settings.suspended)
         referenced = ledger.set_referenced(self._referenced_keys())
         tid = host.last_tid()
-        result = self._compare(referenced, not is_suspended)
+        result = self._compare(referenced)
+        self._decide(not is_suspended)
         for batch in self._batches(ledger.unmarked(), 'objects marked'):
             host.for_each(lambda entry: client.put(marker_key(entry.key, entry.marker), b''), batch)
 
@@ -191,24 +192,32 @@ class Round:
         return (reference.key for reference in self._host.references()
                 if reference.bucket == self._job.bucket)
 
-    def _compare(self, referenced: int, condemns: bool) -> Swept:
-        """Go through the bucket, and decide on each object and marker."""
+    def _compare(self, referenced: int) -> Swept:
+        """Note the markers and the unreferenced objects.  The listing may be in any order."""
         ledger, objects, size, found = self._ledger, 0, 0, 0
-        listing = (listed for batch in self._batches(self._client.list(BLOBS), 'keys listed')
-                   for listed in batch)
-        for key, group in groupby(listing, lambda listed: listed.key.partition(CONDEMNED)[0]):
-            reference = reference_of(self._client.bucket, key)
-            if reference is None:
+        for listed in self._counted(self._client.list(BLOBS), 'keys listed'):
+            key, is_marker, _ = listed.key.partition(CONDEMNED)
+            if reference_of(self._client.bucket, key) is None:
                 continue                # NEO has not written it
-            sizes = {listed.key: listed.size for listed in group}
+            if not is_marker:
+                objects, size = objects + 1, size + listed.size
+            if is_marker or not ledger.is_referenced(key):
+                ledger.add_listed(key, listed.key, listed.size)
+            else:
+                found += 1
+        return NOT_SWEPT._replace(objects=objects, bytes=size, missing=max(0, referenced - found))
+
+    def _decide(self, condemns: bool) -> None:
+        """Decide on each marker and unreferenced object."""
+        ledger = self._ledger
+        for key, sizes in self._counted(ledger.listed(), 'objects examined'):
+            reference = reference_of(self._client.bucket, key)
+            assert reference is not None
             has_markers = sizes.keys() != {key}
             entry = None
             before = ledger.previous(key) if has_markers else None
             if key in sizes:
-                objects, size = objects + 1, size + sizes[key]
-                if ledger.is_referenced(key):
-                    found += 1
-                elif before is not None and marker_key(key, before.marker) in sizes:
+                if before is not None and marker_key(key, before.marker) in sizes:
                     entry = before
                     ledger.condemn(entry, sizes[key], lacks_marker=False)
                 elif condemns and reference.generation != self._job.key:
@@ -220,7 +229,6 @@ class Round:
                 unused = {marker_key(key, marker) for marker in own
                           if entry is None or marker != entry.marker}
                 ledger.discard(sizes.keys() & unused)
-        return NOT_SWEPT._replace(objects=objects, bytes=size, missing=max(0, referenced - found))
 
     def _delete(self, entries: list[Entry]) -> None:
         """After a retry, the first DELETE may still arrive, and so may a PUT that brings the object
@@ -229,7 +237,11 @@ class Round:
         self._check_owner()
         retries = client.counters['retries']
         client.delete([entry.key for entry in entries])
-        if client.counters['retries'] == retries:
+        is_settled = client.counters['retries'] == retries
+        if client.size(entries[0].key) is not None:
+            raise RequestRefused('the store has acknowledged the deletion of %s, but still has it'
+                                 % client.url(entries[0].key))
+        if is_settled:
             client.delete([marker_key(entry.key, entry.marker) for entry in entries])
 
     def _abort_uploads(self, now: float) -> None:
@@ -241,6 +253,9 @@ class Round:
                 if reference and reference.generation != self._job.key and (
                         upload.began is None or now - upload.began > self._settings.grace):
                     self._client.abort(upload)
+
+    def _counted(self, items: Iterable[T], what: str) -> Iterator[T]:
+        return (item for batch in self._batches(items, what) for item in batch)
 
     def _batches(self, items: Iterable[T], what: str) -> Iterator[list[T]]:
         items, count = iter(items), 0

@@ -21,9 +21,11 @@ from ....protocol.packets import CollectProgress, CommitRound, Error, StopSweepi
 from ....protocol.types import (MAX_ID, NOT_SWEPT, BlobSettings, BucketRound, ClusterState,
                                 ConfirmedRound, PolicyStatus, Swept, TableKey)
 from ...members import Members
+from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Clock, Transactions
 from . import deletion_status
+from .deletion_progress import Progress
 from .deletion_status import Prefix
 
 TIMER = 'blob deletion'
@@ -74,7 +76,7 @@ class BlobDeletion:
     """
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 clock: Clock, limits: CollectLimits) -> None:
+                 clock: Clock, notes: Notes, limits: CollectLimits) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._clock, self._limits = transactions, clock, limits
         self._prefixes: dict[bytes, Prefix] = {}
@@ -84,12 +86,17 @@ class BlobDeletion:
         self._packed = tables.in_force.last_pack
         self._turn = 0                  # after a failure, the next admin node is tried
         self._term = tables.term
+        self._progress = Progress(notes, node.now)
+        self._was_read_only = False
 
     # -- events ---------------------------------------------------------------------------------
     def table_changed(self) -> None:
         table = self._tables.in_force
         settings = table.policies.blobs
         seen = settings._replace(generation=0, rounds=(), above=0, buckets=live_buckets(settings))
+        if self._was_read_only or self._seen not in (None, seen):
+            self._progress.restart(self._node.now)
+        self._was_read_only = table.read_only
         if seen != self._seen:
             now, period = self._node.now, self._period() if self._seen else 0
             self._seen = seen
@@ -148,6 +155,7 @@ class BlobDeletion:
             return
         self._round, now = None, self._node.now
         prefix, period = self._prefixes.get(round.bucket, Prefix()), self._period()
+        self._progress.round_ended(round.bucket, result, round.settings, now)
         if result.failure:
             assert round.admin is not None
             failure = 'on %s: %s' % (round.admin.id, result.failure)
@@ -269,7 +277,9 @@ class BlobDeletion:
             problem = activity if now - round.began > LONGEST else ''
         elif due > now:
             activity = 'next round at ' + utc(due)
-        return deletion_status.status(table, self._prefixes, activity, problem)
+        stalls = {id: self._progress.stall(id, prefix, table.policies.blobs.grace, now)
+                  for id, prefix in self._prefixes.items() if not problem}
+        return deletion_status.status(table, self._prefixes, stalls, activity, problem)
 
 
 def _outdates(settings: BlobSettings, round: Round) -> bool:

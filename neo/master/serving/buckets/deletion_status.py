@@ -27,8 +27,8 @@ class Prefix:
         return self.result is not None and not self.result.condemned
 
 
-def status(table: PartitionTable, prefixes: dict[bytes, Prefix], activity: str,
-           problem: str) -> PolicyStatus:
+def status(table: PartitionTable, prefixes: dict[bytes, Prefix], stalls: dict[bytes, str],
+           activity: str, problem: str) -> PolicyStatus:
     settings = table.policies.blobs
     if table.read_only:
         return PolicyStatus(BLOB_GRACE, 'only the active site deletes', '', ())
@@ -38,6 +38,7 @@ def status(table: PartitionTable, prefixes: dict[bytes, Prefix], activity: str,
         problems.append(texts[0])
     for bucket in live_buckets(settings):
         prefix, url = prefixes.get(bucket.id, Prefix()), distinct_url(settings, bucket)
+        others = len(problems)
         if prefix.result is not None:
             texts.append('%s: %s' % (url, _result_text(url, prefix.result)))
             problems.append(_result_problem(url, prefix.result, settings.grace))
@@ -49,6 +50,9 @@ def status(table: PartitionTable, prefixes: dict[bytes, Prefix], activity: str,
         elif prefix.failures >= PATIENT_FAILURES:
             problems.append('nothing is deleted from %s: rounds keep failing, the last one %s'
                             % (url, prefix.failure))
+        is_explained = settings.suspended or any(problems[others:])
+        if stalls.get(bucket.id) and not is_explained:
+            problems.append('deletion in %s makes no progress: %s' % (url, stalls[bucket.id]))
     return PolicyStatus(BLOB_GRACE, as_reason('; '.join(filter(None, [*texts, activity]))),
                         as_reason('; '.join(filter(None, problems))),
                         _figures(list(prefixes.values()), bool(settings.suspended)))
