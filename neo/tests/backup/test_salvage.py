@@ -15,12 +15,13 @@ from ZODB.utils import p64, u64
 from neo.client.blobs.bucket.names import keys_of
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.blobs.upkeep.moving import Move
+from neo.cluster.table.blob_settings import url_of
 from neo.protocol.limits import MiB
 from neo.protocol.packets import Truncate
 
 from ..advice import advised
 from ..bucket_faults import away, error
-from ..buckets import use_bucket
+from ..buckets import new_prefix, use_bucket
 from ..daemons import Cluster, wait_for
 from . import test_buckets
 from .sites import BLOB, Site, address, fails, succeeds
@@ -363,3 +364,21 @@ def test_a_standby_is_seeded_once_the_backup_is_repaired(single: Site) -> None:
         path_of(site, b'in the bucket').unlink()
         assert LOST % (3, tid) in succeeds(*seed)
         assert stored(lyon) == stored(site.cluster)
+
+
+@pytest.mark.long
+def test_a_damaged_backup_in_a_bucket(single: Site, store: Store, spare: Cluster) -> None:
+    site, prefix = single, new_prefix()
+    tid = site.commit({0: b'root'}, {1: LARGE, 2: b'lost'})
+    backup = url_of(prefix), '--endpoint', prefix.endpoint
+    succeeds(*backup, *address(site.cluster))
+    with closing(BucketClient(prefix)) as client:
+        for content in LARGE, b'lost':
+            name = sha256(content).hexdigest()
+            client.put('blobs/%s/%s' % (name[:2], name), content[:-1] + b'?')
+    store.client.delete([store.key(b'lost')])
+    for destination in every_kind(site, spare):
+        command = '--restore', *backup, *destination.command[2:]
+        assert 'cannot restore blob 0x2' in fails(*command)
+        assert LOST % (2, tid) in succeeds(*command, '--lost-blobs')
+        assert destination.files() == {1: LARGE, 2: None}
