@@ -8,7 +8,8 @@ from contextlib import closing, suppress
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
-from ..client.exception import BrokenData, BucketRefused, ClusterRefused, NEOStorageError
+from ..client.exception import (BrokenData, BucketRefused, BucketUnavailable, ClusterRefused,
+                                NEOStorageError)
 from ..migrate.cluster import report_backup
 from ..migrate.migration import Interrupted
 from ..migrate.progress import Progress
@@ -29,10 +30,12 @@ from .verifying.losses import check_no_loss
 # Intervals of --follow, in seconds:
 ROUND = .5                      # between two polls of the cluster
 REPORT = 10.0                   # … two reports to it
+BUCKET_INTERVAL = 60            # … two files in a bucket, by default
 CHORES = 60.0                   # … the end of all chores, and their next beginning
 REPAIRS = 3600.0                # … two searches for missing blobs, unless a check finds damage
 AFTER_REFUSAL = 2.0             # … a refused connection, and the next attempt
 AFTER_FAILURE = 6 * 3600.0      # … a full copy or an expiry that has failed, and the next attempt
+LAST_FILE = 15.0                # seconds after a stop in which the waiting commits are saved
 FULL_DISK = errno.ENOSPC, errno.EDQUOT
 
 
@@ -67,7 +70,7 @@ class Backup:
         self._blob_problem = ''
         self._repair_at, self._marked = 0.0, set[str]()
         self._in_drill = False
-        self._retry_at = 0.0
+        self._retry_at = self._stop_at = 0.0
         self._replaced: Branch | None = None    # not yet compared with its successor
         self._running_chores: Generator[None, None, None] | None = None     # of `follow`
         self.copying = Copying(directory, connect(), notify, self._should_stop, share)
@@ -82,7 +85,7 @@ class Backup:
     def _should_stop(self) -> bool:
         if self._shows_progress:
             self._progress.update(self.copying.copied, self.copying.copied)
-        return self._stop()
+        return self._stop() and time.monotonic() >= self._stop_at
 
     def run(self) -> State:
         """Make one backup, and return the state that it covers.  Retry after losing the cluster,
@@ -125,19 +128,20 @@ class Backup:
                 if self._stop():
                     raise Interrupted
 
-    def follow(self) -> None:
-        """Back up continuously until asked to stop, whatever happens to the cluster."""
+    def follow(self, interval: float = 0) -> None:
+        """Back up continuously until asked to stop, whatever happens to the cluster.  After each
+        file, new commits wait for `interval` seconds, or for the stop."""
         self._progress.start('copying', 0, None, False)
         lost = False
         while not self._stop():
             try:
-                if lost:                # a client does not reconnect to a truncated cluster
-                    self.close()
-                    self.copying.source, lost = self._connect(), False
-                    self._directory.resume()
+                if lost:
+                    self._reconnect()
+                    lost = False
                     self._give_turn()
-                self._follow()
+                self._follow(interval)
             except (TransientError, POSError) as error:
+                lost = True
                 if self._stop():
                     break
                 if isinstance(error, ClusterRefused):   # perhaps by another one, at an old address
@@ -145,26 +149,49 @@ class Backup:
                 elif not isinstance(error, TransientError):
                     raise
                 self._notify('trying again: %s' % reason(error))
-                lost = True
             except Interrupted:
                 break
-        self._record_extent()
+        if interval and self._directory.current:
+            self._save_rest(lost)
+        with suppress(BucketUnavailable):       # the previous extent is valid
+            self._record_extent()
 
-    def _follow(self) -> None:
-        report_at, was_sound = 0.0, False
+    def _reconnect(self) -> None:
+        self._directory.resume()
+        self.close()                    # a client does not reconnect to a truncated cluster
+        self.copying.source = self._connect()
+
+    def _save_rest(self, lost: bool) -> None:
+        self._stop_at = time.monotonic() + LAST_FILE
+        try:
+            if lost:
+                self._reconnect()
+            self._directory.refresh()
+            self._report(self._catch_up())
+        except (TransientError, POSError, Interrupted) as error:
+            self._notify('the last commits may not be saved: %s' % reason(error))
+
+    def _follow(self, interval: float) -> None:
+        report_at, file_at, was_sound = 0.0, 0.0, False
         with closing(self._chores_forever()) as chores:
             while True:
-                began = time.monotonic()
+                began, written = time.monotonic(), self.copying.written
                 if self._is_sound() != was_sound:
                     report_at, was_sound = began, not was_sound
                 if began >= report_at:
                     self._directory.refresh()  # report only files that still exist
-                state = self._catch_up()
+                current = self._directory.current
+                if began >= file_at or current is None or current.problem:
+                    state = self._catch_up()
                 self._shows_progress = False
                 self._progress.clear()
+                if self.copying.written != written:
+                    file_at = began + interval
+                    if interval >= REPORT:
+                        report_at = began
                 if began >= report_at:
                     self._report(state)
-                    report_at = began + REPORT
+                    report_at = began + max(REPORT, interval)
                 while next(chores) and time.monotonic() < began + ROUND / 2:
                     pass
                 time.sleep(max(0.0, began + ROUND - time.monotonic()))

@@ -6,6 +6,7 @@ import shlex
 import sys
 
 from .. import __version__
+from ..backup.backup import BUCKET_INTERVAL
 from ..backup.store.branches import Span
 from ..backup.store.checksums_and_encryption import read_key
 from ..cluster.durations import months_advice, period_words, seconds_in
@@ -35,8 +36,8 @@ LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|[a-z][a-z0-9]*://', re.IGNORECASE)
 # The options of each job, in addition to the common ones.
 TAKES = {
-    'a backup': (*CLUSTER, 'follow', 'keep', 'trust_clock', 'dry_run', 'full', 'background_share',
-                 'reference_blobs', 'include_blobs', 'lost_blobs'),
+    'a backup': (*CLUSTER, 'follow', 'interval', 'keep', 'trust_clock', 'dry_run', 'full',
+                 'background_share', 'reference_blobs', 'include_blobs', 'lost_blobs'),
     '--expire': ('expire', 'keep', 'trust_clock', 'dry_run'),
     EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'trust_clock', 'dry_run'),
     '--list': ('list',),
@@ -100,7 +101,9 @@ def parser() -> Parser:
     add('-m', '--masters', metavar='"HOST:PORT …"', help='addresses of the masters')
     add('-c', '--cluster', metavar='NAME', help='cluster name')
     add('--follow', action='store_true', help='keep running, and back up each commit within a'
-        ' second')
+        ' second; into a bucket, within a minute')
+    add('--interval', metavar='SECONDS', type=typed(integer(0, 3600)), help='least time between two'
+        ' files of --follow (default: %d in a bucket, otherwise 0)' % BUCKET_INTERVAL)
     add('--keep', metavar='TIME', type=typed(time_to_keep), help='retention period, such as `90d`:'
         ' any point in it stays restorable, and older ones expire (default: keep all)')
     add('--trust-clock', action='store_true', help='expire although more than half of the retention'
@@ -181,6 +184,10 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
         reader.error(str(error))
     if options.trust_clock and options.keep is None:
         reader.error('--trust-clock is an option of --keep')
+    if options.interval is None:
+        options.interval = BUCKET_INTERVAL if options.bucket and options.follow else 0
+    elif not options.follow:
+        reader.error('--interval is an option of --follow')
     if job in ('--object', '--standby') and not options.restore:
         reader.error('%s is an option of --restore' % job)
     if job == '--object' and options.at is None:
@@ -205,7 +212,8 @@ def locate_buckets(options: argparse.Namespace) -> None:
         endpoint = options.blob_endpoint or options.endpoint or ''
         options.blob_bucket = Bucket(bytes(8), name, prefix, endpoint)
         if options.bucket and overlap(options.bucket, options.blob_bucket):
-            raise ValueError('--blob-store overlaps the backup: give the prefix of the blobs')
+            raise ValueError('--blob-store overlaps the backup: give the prefix of the blobs, or'
+                             ' their store with --blob-endpoint')
     elif options.blob_endpoint:
         raise ValueError('--blob-endpoint is an option of --blob-store')
     elif options.endpoint and not options.bucket:

@@ -15,7 +15,7 @@ from transaction.interfaces import TransientError
 from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
-from ..backup.backup import AFTER_REFUSAL, Backup
+from ..backup.backup import AFTER_REFUSAL, LAST_FILE, Backup
 from ..backup.medium.bucket import BucketMedium
 from ..backup.medium.coordination import LeaseLost
 from ..backup.medium.interface import Medium
@@ -38,11 +38,12 @@ from ..backup.store.branches import Branch, choose
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError, Damaged, DamagedContent
 from ..backup.store.keys import key_for
+from ..backup.store.overlap import refuse_any_blobs, refuse_blobs_of_cluster
 from ..backup.verifying import checking, report
 from ..backup.verifying.comparison import Comparison
 from ..backup.verifying.referenced import ReferencedBlobs
-from ..client.exception import (BucketRefused, ClusterRefused, ClusterUnavailable, NEOStorageError,
-                                RequestRefused)
+from ..client.exception import (BucketRefused, BucketUnavailable, ClusterRefused,
+                                ClusterUnavailable, NEOStorageError, RequestRefused)
 from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.addresses import parse_list, readable
 from ..cluster.formatting import count, printable
@@ -140,11 +141,11 @@ class Command:
     @contextmanager
     def closed_on_stop(self, backup: Backup) -> Iterator[None]:
         """Close the client soon after a signal: the backup may be waiting for the cluster."""
-        done = threading.Event()
+        done, grace = threading.Event(), GRACE + LAST_FILE * bool(self.options.interval)
 
         def watch() -> None:
             while not done.wait(.2):
-                if self.stop() and not done.wait(GRACE):
+                if self.stop() and not done.wait(grace):
                     backup.close()
 
         watcher = threading.Thread(target=watch, name='neobackup stop', daemon=True)
@@ -175,6 +176,7 @@ class Command:
             try:
                 directory = self.directory()
                 self.refuse_other_cluster(directory)
+                refuse_any_blobs(self.medium)
                 with writing(directory.path), directory.writing():
                     return self.back_up(directory)
             except Interrupted:
@@ -184,6 +186,8 @@ class Command:
                     raise
                 self.notify('trying again: %s' % reason(error))
                 time.sleep(AFTER_REFUSAL)
+        self.notify('stopped while waiting for %s: the last commits may not be saved'
+                    % self.medium.path)
         return 0
 
     def back_up(self, directory: Directory) -> int:
@@ -202,7 +206,7 @@ class Command:
             if options.follow:
                 self.inform('following cluster %s until Ctrl-C or SIGTERM' % options.cluster)
                 try:
-                    backup.follow()
+                    backup.follow(options.interval)
                 finally:
                     options.full = backup.owes_full_backup      # see `write`
                 last = directory.current and directory.current.last
@@ -276,7 +280,7 @@ class Command:
             self.refuse_other_cluster(directory)
             with self.reading(directory):
                 status = self.compare(directory)
-        except (ClusterUnavailable, ClusterRefused):
+        except (ClusterUnavailable, ClusterRefused, BucketUnavailable):
             raise                       # that says nothing about the backup
         except Exception:
             self.report_check(directory, passed=False)
@@ -438,6 +442,7 @@ class Command:
             cluster = self.connect(read_only=False)
             side = stack.enter_context(closing(ClusterSide(cluster, spool, self.unavailable)))
             state, file = cluster.read_state(), branch.files[0]
+            refuse_blobs_of_cluster(directory.medium, state.buckets)
             if state.cluster_id == file.cluster_id:
                 # Half of a restore must not be taken for the last backup.
                 if state.history == file.history:

@@ -24,6 +24,7 @@ from ..store.directory import Directory
 from ..store.entries import REMOVED, STORED, STORED_BLOB, Entry, Oids
 from ..store.errors import FIND_COPY, BackupError
 from ..store.file_format import Name, Summary, Writer
+from ..store.overlap import refuse_blobs_of_cluster
 from ..store.tasks import in_thread
 from .forgotten import Completion, ForgottenBlobs
 from .ownership import check_owner
@@ -266,6 +267,7 @@ class Copying:
     def _writing(self, writer: Writer, tip: Tip, state: State, seconds: float,
                  pace: Pace) -> Callable[[], Summary | None]:
         """Return a function that writes the file as `_write_file` does, in any thread."""
+        refuse_blobs_of_cluster(self._directory.medium, state.buckets)
         holes = Holes(state, self._previous(tip),
                       [branch.last for branch in self._directory.branches])
         known = Reuse(self._directory, writer, tip.copy)

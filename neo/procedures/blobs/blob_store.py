@@ -4,6 +4,7 @@ from argparse import Namespace
 from contextlib import closing, suppress
 from typing import Any
 
+from ...backup.store.overlap import backup_around
 from ...client.blobs.bucket.names import BLOBS
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.deletion import ownership
@@ -39,7 +40,10 @@ def change(options: Namespace, answers: Admins, tls: dict[str, Any]) -> str:
         bucket = wanted._replace(id=owner.bucket) if owner else wanted
         known = bucket_of(settings, bucket.id)
         if owner is None:
-            _check_not_nested(bucket, options.timeout)
+            _check_not_nested(client)
+        if known != bucket and (backup := backup_around(client)):
+            raise Nothing('%s overlaps the backup in %s: choose another prefix'
+                          % (url_of(bucket), url_of(backup)))
         takes_over = owner is not None and owner.cluster_id != description.cluster_id
         if owner and takes_over and not options.take_over:
             if (known, settings.current) != (bucket, bucket.id):
@@ -81,15 +85,13 @@ def _named(options: Namespace, settings: BlobSettings) -> Bucket:
     return Bucket(os.urandom(8), name, prefix, options.endpoint or '')
 
 
-def _check_not_nested(bucket: Bucket, timeout: float) -> None:
+def _check_not_nested(client: BucketClient) -> None:
     """Refuse a prefix inside that of another cluster, as far as the credentials can tell."""
-    prefix = bucket.prefix
-    while prefix := prefix.rpartition('/')[0]:
-        above = bucket._replace(prefix=prefix)
-        with suppress(BucketRefused), closing(BucketClient(above, timeout)) as client:
-            if owner := ownership.read(client):
+    for parent in client.parents():
+        with suppress(BucketRefused):
+            if owner := ownership.read(parent):
                 raise Nothing('%s is inside %s, which belongs to cluster %s: choose another prefix'
-                              % (url_of(bucket), url_of(above), owner.cluster))
+                              % (url_of(client.bucket), url_of(parent.bucket), owner.cluster))
 
 
 def _check_copy(options: Namespace, description: Any, tls: dict[str, Any], bucket: Bucket) -> None:

@@ -12,19 +12,25 @@ from .sites import Site
 
 
 @pytest.fixture
-def site() -> Iterator[Site]:
+def kind_of_medium() -> str:
+    """See `on_both_media`."""
+    return 'directory'
+
+
+@pytest.fixture
+def site(kind_of_medium: str) -> Iterator[Site]:
     """In memory, where an fsync costs nothing."""
     with Cluster(storages=2, admin=True) as cluster, tempfile.TemporaryDirectory(
             dir=in_memory()) as directory:
         cluster.wait_running()
-        yield Site(cluster, Path(directory))
+        yield Site(cluster, Path(directory), kind_of_medium)
 
 
 @pytest.fixture
-def single(tmp_path: Path) -> Iterator[Site]:
+def single(tmp_path: Path, kind_of_medium: str) -> Iterator[Site]:
     with Cluster(admin=True, mysql=()) as cluster:
         cluster.wait_running()
-        yield Site(cluster, tmp_path)
+        yield Site(cluster, tmp_path, kind_of_medium)
 
 
 @pytest.fixture

@@ -17,6 +17,7 @@ from ZODB.serialize import ObjectWriter
 from ZODB.utils import p64, u64, z64
 
 from neo.backup.backup import Backup
+from neo.backup.medium.bucket import BucketMedium
 from neo.backup.retention.consolidation import consolidate
 from neo.backup.retention.merging import LONG_GRACE, remove_merged
 from neo.backup.retention.old_full_backups import remove_expired
@@ -30,6 +31,7 @@ from neo.protocol.packets import Truncate
 from neo.scripts import neobackup
 
 from ..daemons import Cluster
+from .media import Prefix, in_bucket
 
 KEEP = 90 * 86400
 BLOB = ObjectWriter().serialize(Blob())
@@ -40,10 +42,12 @@ Contents = dict[int, tuple[int, bytes, bytes | None]]
 def run(*arguments: Any) -> tuple[int, str]:
     """The exit status of neobackup, and all that it says.  This process stays as it was."""
     handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+    words = [word for argument in arguments
+             for word in (argument.words if isinstance(argument, Prefix) else [str(argument)])]
     mask, said = os.umask(0o022), io.StringIO()
     try:
         with redirect_stdout(said), redirect_stderr(said):
-            status = neobackup.main(list(map(str, arguments)))
+            status = neobackup.main(words)
     except SystemExit as end:
         status = int(end.code or 0)
     finally:
@@ -93,8 +97,9 @@ def references(data: bytes) -> list[bytes]:
 class Site:
     OIDS = 12
 
-    def __init__(self, cluster: Cluster, directory: Path) -> None:
-        self.cluster, self.directory, self.folder = cluster, directory, directory / 'backup'
+    def __init__(self, cluster: Cluster, directory: Path, medium: str = 'directory') -> None:
+        self.cluster, self.directory = cluster, directory
+        self.folder: Path = in_bucket() if medium == 'bucket' else directory / 'backup'
         self.storage = cluster.client(cache_size=0)
         self.said: list[str] = []
 
@@ -139,6 +144,10 @@ class Site:
         return contents(self.storage, self.OIDS)
 
     # -- its backups ----------------------------------------------------------------------------
+    def open(self) -> Directory:
+        place: object = self.folder
+        return Directory(BucketMedium(place.bucket) if isinstance(place, Prefix) else str(place))
+
     def back_up(self, *options: Any) -> str:
         return succeeds(self.folder, *address(self.cluster), *options)
 
@@ -146,7 +155,7 @@ class Site:
         """`stop` is called after each transaction."""
         def connect() -> Source:
             return Source('test', self.cluster.client(read_only=True, cache_size=0))
-        with Directory(str(self.folder)).writing() as folder, closing(Backup(
+        with self.open().writing() as folder, closing(Backup(
                 folder, connect, Progress(io.StringIO()), self.said.append, stop,
                 **options)) as backup:
             backup.run()
@@ -155,7 +164,7 @@ class Site:
         """Run the chores of `--keep 90d`, 90 days after that time, until they have nothing left to
         do.  Unless `removes`, stop where they would wait before they remove anything."""
         state = self.state_at(moment + KEEP)
-        with Directory(str(self.folder)).writing() as folder:
+        with self.open().writing() as folder:
             for _ in range(50):
                 before = set(folder.intact)
                 if removes:

@@ -1,14 +1,15 @@
 """`--check` with a cluster.  test_random.py shows that packs and truncations are no differences."""
 import pytest
 
-from neo.backup.store.directory import Directory
 from neo.backup.store.entries import METADATA, STORED, STORED_BLOB
 from neo.protocol.limits import BLOB_CHUNK
 
+from .media import on_both_media
 from .sites import Site, address, fails, succeeds
 from .test_losses import lose
 
 
+@on_both_media
 def test_it_says_how_far_the_backup_is_behind(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     first = site.commit({0: b'root 1 2', 1: b'one'}, {2: b'2' * (BLOB_CHUNK + 1)})
     site.commit({1: b'two'})
@@ -37,7 +38,7 @@ def test_it_finds_what_differs_on_either_side(single: Site) -> None:
     skipped = site.commit({7: b'not saved'})
     site.commit({8: b'last'})
     site.back_up()
-    with Directory(str(site.folder)).writing() as directory:
+    with site.open().writing() as directory:
         assert directory.current
         file, = directory.current.files
         entries = list(directory.stored_entries(directory.current.chain, file.name.last))

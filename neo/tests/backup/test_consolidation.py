@@ -25,6 +25,7 @@ from neo.protocol.limits import MiB
 
 from ..full_disk import SmallDisk
 from .handmade import add, begun, corrupt, on_disk, path_of, summary
+from .media import on_both_media
 from .sites import KEEP, Site, address, fails, succeeds
 from .test_expiry import in_format_1, to_format_1
 from .test_facts import facts_of, undoable
@@ -48,7 +49,7 @@ def records(path: Path, point: int) -> list[tuple[int, int]]:
 
 
 def preview(site: Site, moment: float) -> str:
-    with Directory(str(site.folder)).reading() as folder:
+    with site.open().reading() as folder:
         return '\n'.join(Preview(folder, site.state_at(moment + KEEP), KEEP).lines())
 
 
@@ -106,6 +107,7 @@ def test_expired_files_become_the_full_backup_of_that_time(site: Site,
         site.commit({}, undo=first)
 
 
+@on_both_media
 def test_the_command_consolidates_and_an_object_that_the_cluster_has_lost_stays(
         single: Site) -> None:
     site = single
@@ -145,6 +147,7 @@ def test_a_rewrite_does_not_take_the_room_of_increments(site: Site) -> None:
         disk.close()
 
 
+@on_both_media
 def test_the_end_of_a_truncated_branch_expires(site: Site) -> None:
     site.commit({0: b'root'})
     site.back_up()

@@ -12,12 +12,13 @@ from neo.cluster.ids import tid_at
 from neo.migrate.migration import Interrupted
 
 from .handmade import Format1Writer
+from .media import on_both_media
 from .sites import Site, fails
 from .test_folder import DAY, copies_after_expiry, later, three_files
 
 
 def in_format_1(site: Site) -> None:
-    with Directory(str(site.folder)).writing() as folder:
+    with site.open().writing() as folder:
         to_format_1(folder)
 
 
@@ -38,6 +39,7 @@ def interrupted_full_backup(site: Site) -> None:
             site.back_up_with(chain([False] * steps, repeat(True)).__next__, full=True)
 
 
+@on_both_media
 def test_an_unfinished_full_backup_replaces_nothing(site: Site) -> None:
     three_files(site)
     interrupted_full_backup(site)
@@ -67,15 +69,16 @@ def test_a_damaged_blob_that_stops_the_expiry_is_an_error(site: Site) -> None:
     assert len(site.files()) == 1 and site.restored() == site.contents()
 
 
+@on_both_media
 def test_nothing_is_reported_as_removed_while_somebody_reads(site: Site) -> None:
     site.commit({0: b'root'})
     site.back_up()
     site.back_up('--full')
     site.said.clear()
-    with Directory(str(site.folder)).reading():
+    with site.open().reading():
         assert copies_after_expiry(site, 91) == {1, 2} and not site.said
     assert 'full backup 1 expires on' in site.back_up('--keep', '90d', '-n')
-    with Directory(str(site.folder)).reading() as folder:
+    with site.open().reading() as folder:
         assert 'would remove full backup 1,' in next(
             Preview(folder, later(site, 91), 90 * DAY).lines())
     assert copies_after_expiry(site, 91) == {2}

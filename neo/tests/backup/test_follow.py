@@ -11,12 +11,12 @@ from neo.backup.backup import Backup
 from neo.backup.saving.appending import Copying
 from neo.backup.source.source import Source
 from neo.backup.store.branches import Branch
-from neo.backup.store.directory import Directory
 from neo.migrate.progress import Progress
 from neo.protocol.limits import MiB
 
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
+from .media import on_both_media
 from .sites import Site
 from .test_losses import lose
 
@@ -41,7 +41,7 @@ def following(site: Site) -> Iterator[Gate]:
     def connect() -> Source:
         return Source('test', site.cluster.client(read_only=True, cache_size=0))
     gate = Gate()
-    with Directory(str(site.folder)).writing() as directory, closing(Backup(
+    with site.open().writing() as directory, closing(Backup(
             directory, connect, Progress(io.StringIO()), site.said.append, gate, full=True)
             ) as gate.backup, ThreadPoolExecutor() as pool:
         running = pool.submit(gate.backup.follow)
@@ -55,7 +55,7 @@ def following(site: Site) -> Iterator[Gate]:
 
 
 def current(site: Site) -> Branch:
-    with Directory(str(site.folder)).reading() as directory:
+    with site.open().reading() as directory:
         assert directory.current
         return directory.current
 
@@ -64,6 +64,7 @@ def await_backup(site: Site, tid: int) -> None:
     wait_for(lambda: current(site).last == tid, 'the backup of a commit')
 
 
+@on_both_media
 def test_commits_do_not_wait_for_a_full_backup_nor_fall_behind_when_it_takes_over(
         single: Site) -> None:
     site = single
@@ -81,6 +82,7 @@ def test_commits_do_not_wait_for_a_full_backup_nor_fall_behind_when_it_takes_ove
     assert site.restored() == site.contents()
 
 
+@on_both_media
 def test_a_truncation_meanwhile(single: Site) -> None:
     site = single
     first = site.commit({0: b'first'})
@@ -91,7 +93,7 @@ def test_a_truncation_meanwhile(single: Site) -> None:
         tid = site.commit({1: b'later'})
         gate.opened.set()
         await_backup(site, tid)
-    with Directory(str(site.folder)).reading() as directory:
+    with site.open().reading() as directory:
         assert not any(branch.problem for branch in directory.branches)
     assert site.restored() == site.contents()
 
@@ -102,7 +104,7 @@ def test_a_branch_that_gets_the_number_of_a_discarded_full_backup_keeps_deletion
     site.commit({0: b'root'})
     fork = site.commit({0: b'root 1', 1: b'deleted'})
     site.back_up()
-    with Directory(str(site.folder)).writing() as directory:
+    with site.open().writing() as directory:
         copying = Copying(directory, Source('test', site.storage), site.said.append,
                           gate)
         with closing(copying.copy_beside()) as steps:

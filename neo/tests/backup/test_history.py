@@ -17,7 +17,6 @@ from neo.backup.restoring.restore import BackupSide
 from neo.backup.source.chunks import BATCH
 from neo.backup.source.holes import Holes
 from neo.backup.source.source import State
-from neo.backup.store.directory import Directory
 from neo.backup.store.entries import RECORD, REMOVED, TRANSACTION
 from neo.backup.store.errors import BackupError
 from neo.backup.store.file_format import Hole
@@ -28,6 +27,7 @@ from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import StoredMetadata
 
 from ..daemons import Cluster, wait_for
+from .media import on_both_media
 from .sites import Site, address, contents, fails, succeeds
 
 
@@ -79,7 +79,7 @@ def test_no_clock_says_what_followed_the_last_transaction(site: Site) -> None:
 def test_the_clock_of_an_older_neobackup_is_not_trusted(site: Site) -> None:
     tid = site.commit({0: b'data'})
     site.back_up()
-    with Directory(str(site.folder)).writing() as folder, folder.new_file() as writer:
+    with site.open().writing() as folder, folder.new_file() as writer:
         first, = folder.intact.values()
         folder.add(writer, first._replace(name=first.name._replace(after=tid), upto=tid + 1000))
     site.refused('--at', hex(tid + 1))
@@ -88,7 +88,7 @@ def test_the_clock_of_an_older_neobackup_is_not_trusted(site: Site) -> None:
 def test_a_hole_within_a_hole_counts_as_packed(site: Site) -> None:
     tid = site.commit({0: b'data'})
     site.back_up()
-    with Directory(str(site.folder)).writing() as folder, folder.new_file() as writer:
+    with site.open().writing() as folder, folder.new_file() as writer:
         first, = folder.intact.values()
         for number in range(1, 8):
             writer.add((TRANSACTION, tid + number, ' ', b'', b'', b'', ()))
@@ -102,6 +102,7 @@ def test_a_hole_within_a_hole_counts_as_packed(site: Site) -> None:
         assert restored[-1].revisions == [(0, b'undone', None)]
 
 
+@on_both_media
 def test_a_pack_removes_only_what_was_not_backed_up(site: Site) -> None:
     saved = site.commit({0: b'root 1 2', 1: b'one', 2: b'two', 3: b'garbage'})
     then = site.contents()
@@ -115,6 +116,7 @@ def test_a_pack_removes_only_what_was_not_backed_up(site: Site) -> None:
     assert site.restored() == site.contents() and set(site.contents()) == {0, 1}
 
 
+@on_both_media
 def test_a_blob_is_packed_away_while_it_is_read(site: Site) -> None:
     site.commit({0: b'root 1'})
     old = site.commit({}, {1: bytes(BATCH * BLOB_CHUNK + 1)})     # more than is read ahead
@@ -138,7 +140,7 @@ def test_a_run_goes_on_if_a_pack_overtakes_it(site: Site) -> None:
 def test_an_undo_points_to_what_another_copy_has_packed(site: Site) -> None:
     site.commit({0: b'data'})
     site.back_up()
-    with Directory(str(site.folder)).writing() as folder, folder.new_file() as writer:
+    with site.open().writing() as folder, folder.new_file() as writer:
         first, = folder.intact.values()
         tid = first.name.last
         for entry in [(TRANSACTION, tid + 1, ' ', b'', b'', b'', (1,)), (REMOVED, 1),
@@ -161,6 +163,7 @@ def test_a_record_is_missing_that_no_pack_has_removed() -> None:
         holes.end(state, True)
 
 
+@on_both_media
 def test_a_truncation_begins_a_branch(site: Site) -> None:
     kept = site.commit({0: b'kept'})
     removed = site.commit({0: b'removed'})
@@ -176,6 +179,7 @@ def test_a_truncation_begins_a_branch(site: Site) -> None:
     assert 'branch 2: continues from branch 1' in succeeds('--list', site.folder)
 
 
+@on_both_media
 def test_a_truncation_while_it_reads(site: Site) -> None:
     kept = site.commit({0: b'kept'})
     site.commit({0: b'removed'})
@@ -260,6 +264,7 @@ def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
     assert site.restored('--at', hex(lost)) == then
 
 
+@on_both_media
 def test_a_restore_into_the_same_cluster(site: Site) -> None:
     early = site.commit({0: b'one'}, {1: b'blob'})
     then = site.contents()
@@ -271,7 +276,7 @@ def test_a_restore_into_the_same_cluster(site: Site) -> None:
     assert 'is not empty' in fails(*restore)
     site.truncate(0)
     assert 'is empty' in site.back_up()
-    with Directory(str(site.folder)).writing():
+    with site.open().writing():
         assert 'another neobackup' in fails(*restore)
     succeeds(*restore, '--at', hex(early))
     assert site.contents() == then

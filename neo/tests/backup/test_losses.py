@@ -12,7 +12,6 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from neo.backup.source.source import Source
-from neo.backup.store.directory import Directory
 from neo.backup.store.entries import STORED
 from neo.backup.store.errors import LostObjects
 from neo.client.core.client import Client
@@ -26,6 +25,7 @@ from neo.standby.rescued import rescues
 
 from ..advice import advised
 from ..daemons import Cluster, wait_for
+from .media import on_both_media
 from .sites import Site, address, contents, fails, succeeds
 from .test_folder import copies_after_expiry, flip
 from .test_restores import stored
@@ -205,6 +205,7 @@ def test_a_blob_that_all_copies_lack_is_not_taken_for_packed(replicated: Site) -
     assert 'is missing' in fails(site.folder, *address(site.cluster))
 
 
+@on_both_media
 def test_a_full_backup_that_lacks_a_live_object_is_not_kept(single: Site) -> None:
     site = single
     site.commit({0: b'root 1 2 3', 1: PICKLE, 2: b'deleted', 3: b'old', 4: b'garbage'})
@@ -277,7 +278,7 @@ def test_a_mirror_that_keeps_a_removed_full_backup_restores_the_latest_state(sin
     site.back_up()
     site.back_up('--full')
     shutil.copytree(site.folder, mirror)
-    with Directory(str(site.folder)).writing() as folder:
+    with site.open().writing() as folder:
         assert folder.remove(folder.branches[-1].names)
     kept = site.commit({1: b'two'})
     site.commit({1: b'truncated'})

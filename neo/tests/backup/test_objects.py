@@ -7,9 +7,11 @@ from ZODB.blob import Blob
 from ZODB.utils import p64
 
 from ..daemons import Cluster
+from .media import on_both_media
 from .sites import BLOB, Site, address, fails, succeeds
 
 
+@on_both_media
 def test_what_is_gone_comes_back_and_the_rest_stays(site: Site) -> None:
     with closing(ZODB.DB(site.cluster.client(server_sync=True))) as db:
         with db.transaction() as connection:

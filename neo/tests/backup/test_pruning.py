@@ -11,7 +11,6 @@ from ZODB.utils import u64, z64
 
 from neo.backup.saving.appending import Copying
 from neo.backup.source.source import Source
-from neo.backup.store.directory import Directory
 from neo.backup.store.entries import TRANSACTION
 from neo.client.core.client import Client
 from neo.client.core.reads.scans import SerialsChunk
@@ -27,6 +26,7 @@ from ..advice import advised
 from ..daemons import Cluster
 from ..migrate.copies import silence
 from ..migrate.test_neomigrate import neomigrate
+from .media import on_both_media
 from .sites import Site, address, contents, fails, succeeds
 from .test_facts import as_of_2_1, facts_of
 from .test_history import at_call
@@ -39,7 +39,7 @@ def tids(site: Site) -> list[int]:
 
 def backed_up(site: Site) -> list[int]:
     """Return the transactions of the newest branch."""
-    with Directory(str(site.folder)).reading() as folder:
+    with site.open().reading() as folder:
         branch = folder.branches[-1]
         return [entry[1] for entry in folder.entries(branch.chain, branch.last)
                 if entry[0] == TRANSACTION]
@@ -99,6 +99,7 @@ def test_each_directory_that_is_used_again_holds_for_itself(site: Site) -> None:
     assert copies(site) == {'0001'} and site.restored() == site.contents()
 
 
+@on_both_media
 def test_an_overtaken_backup_starts_a_full_backup(site: Site) -> None:
     first = site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
     site.back_up()
@@ -108,6 +109,7 @@ def test_an_overtaken_backup_starts_a_full_backup(site: Site) -> None:
     assert site.restored('--at', hex(first))[1][1] == b'deleted'
 
 
+@on_both_media
 def test_an_interrupted_full_backup_is_overtaken(site: Site) -> None:
     site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
     site.commit({0: b'root 1 2'})
@@ -126,7 +128,7 @@ def test_a_backup_is_overtaken_while_it_reads(site: Site) -> None:
     site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
     site.back_up()
     site.commit({0: b'root 1 2'})
-    with Directory(str(site.folder)).writing() as folder, closing(
+    with site.open().writing() as folder, closing(
             site.cluster.client(cache_size=0)) as storage:
         source, calls = Source('test', storage), count()
 
@@ -153,7 +155,7 @@ def test_a_pack_empties_a_transaction_while_a_full_backup_reads(site: Site, prun
     def pack() -> None:
         site.commit({1: b'new'})
         site.pack()
-    with Directory(str(site.folder)).writing() as folder, closing(
+    with site.open().writing() as folder, closing(
             site.cluster.client(cache_size=0)) as storage:
         copying = Copying(folder, Source('test', storage), site.said.append, at_call(0, pack))
         while not copying.copy_all(30):

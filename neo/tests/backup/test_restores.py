@@ -14,7 +14,6 @@ from ZODB.utils import u64
 from neo.backup.restoring.into_cluster import ClusterRestore
 from neo.backup.restoring.restore import BackupSide, ClusterSide, Restore
 from neo.backup.source.source import Source
-from neo.backup.store.directory import Directory
 from neo.client.blobs.record import parse
 from neo.client.core.upkeep.digests import RecordsWithChunks
 from neo.client.packing.deletions import Change, deletion, return_of
@@ -28,6 +27,7 @@ from neo.protocol.types import CHUNKS, MAX_TID, Encoding
 from ..buckets import use_bucket
 from ..daemons import Cluster
 from .handmade import Format1Writer
+from .media import on_both_media
 from .sites import Site, address, contents, fails, succeeds
 
 
@@ -51,7 +51,7 @@ def restore(site: Site, cluster: Cluster, stop: Callable[[], bool] = lambda: Fal
             point: int = 0, logical: bool = False, **options: Any) -> Any:
     """Restore with a checkpoint after each batch."""
     spool = str(site.directory)
-    with Directory(str(site.folder)).reading() as folder, closing(ClusterSide(
+    with site.open().reading() as folder, closing(ClusterSide(
             Source('test', cluster.client()), spool, lambda _: None)) as destination:
         branch = folder.branches[-1]
         sides = BackupSide(folder, branch, point or branch.last, spool), destination
@@ -77,7 +77,7 @@ def begin_in_format_1(site: Site) -> None:
     """Make the first backup as NEO 2.1 does."""
     site.cluster.drop_policies()
     site.back_up()
-    with Directory(str(site.folder)).writing() as folder:
+    with site.open().writing() as folder:
         (file, last), = folder.branches[0].chain
         with closing(Format1Writer(folder.contents)) as writer:
             for entry in folder.entries([(file, last)], last):
@@ -85,6 +85,7 @@ def begin_in_format_1(site: Site) -> None:
             folder.add(writer, file)
 
 
+@on_both_media
 def test_a_restore_is_an_exact_copy(site: Site, other: Cluster) -> None:
     site.storage = site.cluster.client(cache_size=0, compress=True)
     site.commit({3: b'x' * 1000, 0: b'root 1 2'}, {1: os.urandom(3 * MiB), 2: b''})
@@ -124,6 +125,7 @@ def test_a_standby_gets_the_metadata_of_packed_transactions(site: Site, other: C
         restore(site, other, for_standby=True)
 
 
+@on_both_media
 def test_resuming_reads_only_what_is_left(site: Site, other: Cluster) -> None:
     for oid in range(1, 12):
         site.commit({0: b'root'}, {oid: os.urandom(MiB)})
@@ -195,6 +197,7 @@ def test_a_resumed_restore_deletes_what_a_pack_has_removed(site: Site, other: Cl
     assert 1 not in site.contents()
 
 
+@on_both_media
 def test_a_branch_may_mix_both_formats(site: Site, other: Cluster) -> None:
     for oid in range(1, 5):
         replaced = site.commit({0: b'root'}, {oid % 3 + 1: os.urandom(4 * BLOB_CHUNK + 5000)})
@@ -203,7 +206,7 @@ def test_a_branch_may_mix_both_formats(site: Site, other: Cluster) -> None:
     site.commit({}, undo=replaced)
     site.commit({}, {5: os.urandom(MiB)})
     site.back_up()
-    with Directory(str(site.folder)).reading() as folder:
+    with site.open().reading() as folder:
         assert [file.format for file in folder.branches[0].files] == [1, 2]
     restore(site, other, point=replaced)
     resumed = restore(site, other)

@@ -20,6 +20,7 @@ from neo.protocol.packets import DescribeSite, Truncate
 from ..advice import advised
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
+from .media import on_both_media
 from .sites import Site, address, contents, fails, references, run, succeeds
 from .test_restores import restore, stored
 
@@ -55,6 +56,7 @@ def check_same(site: Site, lyon: Cluster, exactly: bool = True) -> None:
         assert contents(storage, site.OIDS) == site.contents()
 
 
+@on_both_media
 def test_a_seeded_standby_follows_from_the_end_of_the_backup(site: Site, lyon: Cluster) -> None:
     site.commit({0: b'root 1 2 3', 1: b'one'}, {2: b'replaced', 3: os.urandom(2 * BLOB_CHUNK + 1)})
     site.back_up()
@@ -127,6 +129,7 @@ def test_the_upstream_has_pruned_past_the_backup(site: Site, lyon: Cluster) -> N
     check_same(site, lyon, exactly=False)
 
 
+@on_both_media
 def test_references_are_kept_and_pinned(site: Site, lyon: Cluster) -> None:
     bucket = use_bucket(site.cluster)
     assert not site.cluster.ctl('set', 'blob-grace', '1h')[1]

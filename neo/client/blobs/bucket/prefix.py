@@ -3,6 +3,7 @@ from base64 import b64encode
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
+from copy import copy
 from functools import partial
 from hashlib import sha256
 from itertools import islice
@@ -74,6 +75,17 @@ class BucketClient:
     def fence_with(self, fence: Fence) -> None:
         self._s3.fence = fence
         self._s3.close()
+
+    def at(self, prefix: str) -> 'BucketClient':
+        """Return a client for another prefix of the bucket, which shares the connections."""
+        other = copy(self)
+        other.bucket, other._prefix = self.bucket._replace(prefix=prefix), prefix + '/'
+        return other
+
+    def parents(self) -> Iterator['BucketClient']:
+        prefix = self.bucket.prefix
+        while prefix := prefix.rpartition('/')[0]:
+            yield self.at(prefix)
 
     def url(self, key: str) -> str:
         return 's3://%s/%s%s' % (self.bucket.name, self._prefix, key)

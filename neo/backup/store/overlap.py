@@ -1,0 +1,63 @@
+"""A backup never shares a prefix with blobs: whatever clears or expires one would hit the other.
+
+A store has many addresses, so its objects decide, as far as the credentials can read them."""
+from collections.abc import Iterable
+from contextlib import suppress
+
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.deletion import ownership
+from ...client.exception import BucketRefused
+from ...cluster.table.blob_settings import overlap, url_of
+from ...protocol.types import Bucket
+from ..medium.bucket import BucketMedium
+from ..medium.file_locks import LOCK
+from ..medium.interface import Medium
+from .errors import BackupError
+from .file_format import Extent, Name
+
+
+def refuse_any_blobs(medium: Medium) -> None:
+    """Raise BackupError if any cluster has its blobs at or above the backup, or below a new one."""
+    if not isinstance(medium, BucketMedium):
+        return
+    client = medium.client
+    for prefix in client, *client.parents():
+        _refuse_owned(medium, prefix)
+    for listed in () if medium.exists(LOCK) else client.list():
+        folder, _, name = listed.key.rpartition('/')
+        if folder and name == ownership.OWNER:
+            _refuse_owned(medium, client.at('%s/%s' % (client.bucket.prefix, folder)))
+
+
+def refuse_blobs_of_cluster(medium: Medium, buckets: Iterable[Bucket]) -> None:
+    """Raise BackupError if the backup overlaps one of these prefixes."""
+    if not isinstance(medium, BucketMedium):
+        return
+    backup = medium.client.bucket
+    for bucket in buckets:
+        if backup.endpoint and overlap(backup, bucket):
+            raise _overlap_error(medium, bucket, 'this cluster')
+        if overlap(backup, bucket._replace(endpoint=backup.endpoint)):
+            _refuse_owned(medium, medium.client.at(bucket.prefix))
+
+
+def _refuse_owned(medium: Medium, prefix: BucketClient) -> None:
+    with suppress(BucketRefused):
+        if owner := ownership.read(prefix):
+            raise _overlap_error(medium, prefix.bucket, 'cluster ' + owner.cluster)
+
+
+def _overlap_error(medium: Medium, bucket: Bucket, cluster: str) -> BackupError:
+    return BackupError('%s overlaps %s, where %s keeps its blobs: give the backup another prefix,'
+                       ' preferably in another bucket' % (medium.path, url_of(bucket), cluster))
+
+
+def backup_around(client: BucketClient) -> Bucket | None:
+    """Return the prefix of a backup that is this one, or contains it."""
+    for prefix in client, *client.parents():
+        with suppress(BucketRefused):
+            keys = (listed.key for start in (LOCK, '0')
+                    for listed in prefix.list(start, recursive=False))
+            if any(key == LOCK or Extent.parse(key) or Name.parse(key) for key in keys):
+                return prefix.bucket
+    return None
