@@ -2,12 +2,14 @@
 import re
 import time
 from pathlib import Path
+from tempfile import mkdtemp
 
 import pytest
 
 from neo.backup.retention.clock import DAY, RECORD, ClockGuard
 from neo.backup.store.directory import Directory
 from neo.cluster.ids import tid_at
+from neo.local.process import Process
 
 from ..life.clocks import Clock
 from .sites import Site, address
@@ -49,12 +51,15 @@ def test_the_cluster_and_the_backup_share_a_wrong_clock(site: Site) -> None:
         (tid_at(time.time() + clock.offset), ' ', b'', b'', b'', [(0, b'later', None)])]]))
 
     def back_up(*options: str) -> str:
-        output = site.directory / 'said'
-        output.write_text('')
-        arguments = [str(site.folder), *address(site.cluster), '--keep', '90d', *options]
-        run = clock.spawn('neo.scripts.neobackup', arguments, str(site.directory), str(output))
-        assert run.wait(120) == 0, output.read_text()
-        return output.read_text()
+        arguments = [site.folder, *address(site.cluster), '--keep', '90d', *options]
+        run = Process('backup', 'neo.scripts.neobackup', arguments,
+                      Path(mkdtemp(dir=site.directory)), clock.spawn)
+        run.start()
+        try:
+            assert run.wait(120) == 0, run.log()
+        finally:
+            run.kill()
+        return str(run.log())
 
     assert 'nothing expires until' in back_up('-n')
     consent, = re.findall(r'360.0 days seem .* run this command once with (\S+)', back_up())
