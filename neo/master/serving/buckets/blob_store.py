@@ -1,4 +1,7 @@
 """The commands that set where new blobs go, and that forget a prefix (docs/blobs-in-s3.md)."""
+from collections.abc import Callable
+from functools import partial
+
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.blob_settings import (FORGOTTEN, bucket_of, is_forgotten, location_of,
                                              store_text, suspension_text, undo_advice, why_invalid,
@@ -9,8 +12,10 @@ from ....protocol.types import MAX_ID, BlobSettings, Bucket, NodeKind
 from ...announcements import ordered
 from ..parts import MasterWithServing
 
+NewId = Callable[[], int]       # returns a random generation
 
-def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, str]:
+
+def _changed(before: BlobSettings, packet: SetBlobStore, new_id: NewId) -> tuple[BlobSettings, str]:
     """Return the new settings, and the answer for the operator.  Raises Refused."""
     bucket, buckets, moved = packet.bucket, before.buckets, ''
     if bucket is not None:
@@ -25,6 +30,8 @@ def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, 
     settings = before._replace(current=bucket and bucket.id, buckets=buckets, above=above)
     if bucket is not None and packet.adopts:
         settings = with_suspension(settings, 'a change of blob-store to existing objects')
+        # All clusters begin with the same generation, and the prefix may have its markers.
+        settings = settings._replace(generation=new_id())
         moved += '; ' + suspension_text(settings)
     if len(buckets) > MAX_BUCKETS:
         raise refused('the blobs are already in %d prefixes, which is the limit: empty one with'
@@ -32,39 +39,24 @@ def _changed(before: BlobSettings, packet: SetBlobStore) -> tuple[BlobSettings, 
                       ' blob-grace', MAX_BUCKETS)
     if why := why_invalid(settings):
         raise refused('%s', why)
+    if bucket is not None and is_forgotten(before, bucket.id):
+        settings = _recalled(settings, bucket, new_id)
+        moved += '. It is no longer forgotten'
+        if not packet.adopts:
+            moved += '; ' + suspension_text(settings)
     return settings, store_text(settings) + moved
 
 
-@handles(SetBlobStore, sender=NodeKind.ADMIN)
-def set_blob_store(master: MasterWithServing, peer: Peer, packet: SetBlobStore,
-                   request_id: int) -> None:
-    master.status.check_runs()
-    table = master.tables.newest
-    master.check_writable()
-    settings, text = _changed(table.policies.blobs, packet)
-    if packet.bucket is not None and packet.adopts:
-        # All clusters begin with the same generation, and the prefix may have its markers.
-        settings = settings._replace(generation=master.rnd.randint(1, MAX_ID))
-    if packet.bucket is not None and is_forgotten(table.policies.blobs, packet.bucket.id):
-        settings = _recalled(master, settings, packet.bucket)
-        text += '. It is no longer forgotten'
-        if not packet.adopts:
-            text += '; ' + suspension_text(settings)
-    _apply(master, peer, request_id, settings, packet, text)
-
-
-@handles(ForgetBucket, sender=NodeKind.ADMIN)
-def forget_bucket(master: MasterWithServing, peer: Peer, packet: ForgetBucket,
-                  request_id: int) -> None:
-    master.status.check_runs()
-    master.check_writable()
-    settings, bucket = master.tables.newest.policies.blobs, packet.bucket
+def _forgotten(settings: BlobSettings, packet: ForgetBucket,
+               new_id: NewId) -> tuple[BlobSettings, str]:
+    """Return the new settings, and the answer for the operator.  Raises Refused."""
+    bucket = packet.bucket
     if bucket not in settings.buckets:
         raise refused('the cluster no longer has a prefix at that location')
     location, verb = location_of(bucket), 'would be' if packet.dry_run else 'is'
     was_forgotten = is_forgotten(settings, bucket.id)
     if packet.undo and was_forgotten:
-        settings = _recalled(master, settings, bucket)
+        settings = _recalled(settings, bucket, new_id)
         text = '%s %s used again' % (location, verb)
         if not packet.dry_run:
             text += '. Let each backup run once; ' + suspension_text(settings)
@@ -78,19 +70,27 @@ def forget_bucket(master: MasterWithServing, peer: Peer, packet: ForgetBucket,
     else:
         settings = with_round(settings, bucket.id, FORGOTTEN)
         text = '%s %s forgotten, which deletes nothing. %s' % (location, verb, undo_advice(bucket))
-    _apply(master, peer, request_id, settings, packet, text)
+    return settings, text
 
 
-def _recalled(master: MasterWithServing, settings: BlobSettings, bucket: Bucket) -> BlobSettings:
+def _recalled(settings: BlobSettings, bucket: Bucket, new_id: NewId) -> BlobSettings:
     """Return the settings with a forgotten bucket in use again.  Nobody could write a pin there
     meanwhile.  A round without a list voids all confirmations, and restarts the grace period."""
-    settings = with_round(settings, bucket.id, master.rnd.randint(1, MAX_ID))
+    settings = with_round(settings, bucket.id, new_id())
     return with_suspension(settings, 'the return of a forgotten prefix')
 
 
-def _apply(master: MasterWithServing, peer: Peer, request_id: int, settings: BlobSettings,
-           packet: SetBlobStore | ForgetBucket, text: str) -> None:
+@handles(SetBlobStore, ForgetBucket, sender=NodeKind.ADMIN)
+def set_blob_store(master: MasterWithServing, peer: Peer, packet: SetBlobStore | ForgetBucket,
+                   request_id: int) -> None:
+    master.status.check_runs()
     table = master.tables.newest
+    master.check_writable()
+    new_id = partial(master.rnd.randint, 1, MAX_ID)
+    if isinstance(packet, ForgetBucket):
+        settings, text = _forgotten(table.policies.blobs, packet, new_id)
+    else:
+        settings, text = _changed(table.policies.blobs, packet, new_id)
     policies = table.policies._replace(blobs=settings)
     if packet.dry_run or policies == table.policies == master.tables.in_force.policies:
         master.answer(peer, request_id, packet.Answer(text))
