@@ -338,6 +338,7 @@ class Backup:
             if error.errno not in FULL_DISK:
                 raise
             problem = 'cannot replace a missing or damaged blob file: %s' % error.strerror
+        self.copying.pinning.is_needed = bool(repair.referenced)
         if problem and problem != self._blob_problem:
             self._notify(problem)
         self._repair, self._has_blobs, self._blob_problem = None, repair.is_complete, problem

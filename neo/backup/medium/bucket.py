@@ -123,4 +123,4 @@ class BucketMedium(Medium):
             lock = self.stat(LOCK)
         incarnation = ('%s %s\n' % (self.location, lock.version)).encode()
         key = zlib.crc32(incarnation) or 1
-        return Identity(key, 'backup-%08x' % key, 'backup ' + self.location, incarnation)
+        return Identity(key, 'backup-%08x' % key, 'backup ' + self.location)

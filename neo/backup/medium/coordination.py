@@ -17,7 +17,6 @@ class Identity(NamedTuple):
     key_of_hold: int            # by which the cluster knows it; 32 bits, not 0
     pin: str                    # the name of its pins
     holder: str                 # who has these pins, for people
-    incarnation: bytes          # changes also if a copy takes the place of the original
 
 
 class Coordination(ABC):

@@ -54,8 +54,7 @@ class FileLocks(Coordination):
         path, found = os.path.realpath(self._path), os.fstat(lock)
         key = zlib.crc32(os.pread(lock, 16, 0) + os.fsencode(path)) or 1
         return Identity(key, 'backup-%08x' % zlib.crc32(b'%d' % found.st_ino, key),
-                        'backup %s on %s' % (path, socket.gethostname()),
-                        b'%d %d\n' % (found.st_ino, found.st_ctime_ns))
+                        'backup %s on %s' % (path, socket.gethostname()))
 
 
 @contextmanager

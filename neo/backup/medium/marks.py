@@ -1,20 +1,22 @@
 """A set of names in a medium, which also works where nothing may be deleted."""
 from .interface import Medium
 
+CLEARED = b'cleared\n'          # in the file of a mark that could not be removed
+
 
 class Marks:
-    """Each name is an empty file in the `folder`.  One that is not empty was withdrawn."""
+    """Each name is an empty file in the `folder`."""
 
-    def __init__(self, medium: Medium, folder: str) -> None:
+    def __init__(self, medium: Medium, folder: str = '') -> None:
         self._medium, self._folder = medium, folder
 
     def read(self) -> set[str]:
         return {file.name.rpartition('/')[2] for file in self._medium.files(self._folder)
-                if not file.size}
+                if file.size != len(CLEARED)}
 
     def __contains__(self, name: str) -> bool:
         try:
-            return not self._medium.stat(self._path(name)).size
+            return self._medium.stat(self._path(name)).size != len(CLEARED)
         except FileNotFoundError:
             return False
 
@@ -25,7 +27,7 @@ class Marks:
         try:
             self._medium.remove(self._path(name))
         except PermissionError:
-            self._medium.put(self._path(name), b'withdrawn\n')
+            self._medium.put(self._path(name), CLEARED)
 
     def _path(self, name: str) -> str:
-        return self._folder + '/' + name
+        return self._folder + '/' + name if self._folder else name

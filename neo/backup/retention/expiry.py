@@ -9,7 +9,7 @@ from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged, LostObjects
 from .clock import ClockGuard
 from .consolidation import consolidate
-from .merging import merge, remove_merged, remove_old_extents
+from .merging import merge, remove_merged, remove_old_extents, remove_spare
 from .old_full_backups import expired_copies, remove_expired
 from .unused_contents import is_in_doubt, sweep
 
@@ -56,6 +56,7 @@ def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
         directory.contents.remove_notes(directory.branches[-1].last)
     yield from merge(directory, keep)
     remove_old_extents(directory, now)
+    yield from remove_spare(directory, notify)
     yield from remove_merged(directory, now)
     may_expire = clock.allows(state.time, directory.medium.coordination.notify)
     if may_expire:

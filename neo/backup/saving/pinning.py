@@ -38,6 +38,7 @@ class Pinning:
         self._needs: dict[Name, set[bytes]] = {}        # the buckets that each file refers to
         self.references = flags.is_set(self._directory, CHOICE)
         self.was_unpinned = False
+        self.is_needed = False          # references were seen, whatever has become of NAME.pin
 
     @property
     def name_in_use(self) -> str:
@@ -115,7 +116,7 @@ class Pinning:
         """Confirm the rounds that are due, and remove the pins once nothing needs them.  No other
         chore may be running.  Raises an error of the bucket, or BackupError."""
         directory, current = self._directory, self._directory.current
-        if current is not None and (self.references or pin_names(directory)):
+        if current is not None and (self.references or self.is_needed or pin_names(directory)):
             buckets = {**buckets_of(directory), **{bucket.id: bucket for bucket in state.buckets}}
             for bucket in state.forgotten:
                 buckets.pop(bucket.id, None)
@@ -153,6 +154,7 @@ class Pinning:
         if failures:
             raise failures[0]
         if not has_pins:
+            self.is_needed = False
             for name in pin_names(self._directory):
                 flags.change(self._directory, name + PIN, False)
             self._notify('%s no longer references any blob: its pin was removed'

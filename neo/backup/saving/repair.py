@@ -25,7 +25,7 @@ from ..store.tasks import STEP, in_thread
 from ..store.workers import Workers
 from ..verifying.inventory import Inventory, Seen, file_of, list_contents, list_objects
 from ..verifying.losses import NAMED
-from ..verifying.referenced import buckets_of
+from ..verifying.referenced import buckets_of, pin_names
 
 BATCH = 100                     # replacements that are made durable together
 
@@ -63,7 +63,7 @@ class Repair:
         current = directory.current
         self._latest = {file.name: last for file, last in current.chain} if current else {}
         self._objects: dict[bytes, Inventory | None] = {}       # None: it cannot be listed
-        self._referenced: set[bytes] = set()                    # ids of buckets
+        self.referenced: set[bytes] = set()     # buckets, by the files that were read
         self._cancelled = Event()
         self._replaced = 0
         self.is_complete, self.problem = True, ''
@@ -85,7 +85,7 @@ class Repair:
                          % self._replaced)
         yield from self._report_losses(harmed)
         buckets = {id: found and found.fingerprint for id, found in self._objects.items()
-                   if known or id in self._referenced}
+                   if known or id in self.referenced}
         seen = Seen(set(map(str, {*self._files} - {*harmed})), self._own.fingerprint, buckets)
         if seen != self._seen:
             seen.write(contents)
@@ -99,7 +99,8 @@ class Repair:
         for id, earlier in self._seen.buckets.items():
             found = yield from self._list(id)
             is_unchanged &= found.has_earlier if found else not (earlier or id in self.errors)
-        return is_unchanged
+        may_lack_pin = self._seen.buckets and not pin_names(self._directory)
+        return is_unchanged and not may_lack_pin
 
     def _list(self, id: bytes) -> Generator[None, None, Inventory | None]:
         if id not in self._objects:
@@ -135,7 +136,7 @@ class Repair:
     def _has_object(self, blob: IndexedBlob) -> Generator[None, None, bool]:
         """The operator knows of the blobs in a bucket that is forgotten, or retired and gone."""
         assert blob.reference
-        self._referenced.add(blob.reference.bucket)
+        self.referenced.add(blob.reference.bucket)
         if found := (yield from self._list(blob.reference.bucket)):
             return found.has(blob.reference.key, blob.size)
         return blob.reference.bucket not in self.errors

@@ -40,7 +40,7 @@ class Directory:
         self.unswept = 0                # the removals since the last sweep: see sweep.py
         self.claims: set[str] = set()   # cluster ids, in hex
         self.turns = 0                  # how often another process has written: see `give_turn`
-        self.identity = Identity(0, '', '', b'')                # set by `writing`
+        self.identity = Identity(0, '', '')                     # set by `writing`
         self._stamps: dict[Name, tuple[int, str] | None] = {}   # size and version at load
         self._is_writer = False
         self._harmed: set[int] = set()  # branches in which a writer reads all summaries too

@@ -1,14 +1,10 @@
 """Empty files that record a yes or no, also where the credentials cannot delete."""
+from ..medium.marks import Marks
 from .directory import Directory
-
-CLEARED = b'cleared\n'          # in the file of a flag that could not be removed
 
 
 def is_set(directory: Directory, name: str) -> bool:
-    try:
-        return directory.medium.stat(name).size != len(CLEARED)
-    except FileNotFoundError:
-        return False
+    return name in Marks(directory.medium)
 
 
 def change(directory: Directory, name: str, value: bool) -> None:
@@ -16,10 +12,7 @@ def change(directory: Directory, name: str, value: bool) -> None:
     if value == is_set(directory, name):
         return
     if value:
-        directory.medium.put(name)
+        Marks(directory.medium).add(name)
     else:
-        try:
-            directory.medium.remove(name)
-        except PermissionError:
-            directory.medium.put(name, CLEARED)
+        Marks(directory.medium).remove(name)
     directory.sync()

@@ -215,7 +215,7 @@ def test_referenced_blobs_are_pinned_found_and_verified(single: Site, store: Sto
     last = site.commit({}, {1: b'second', 2: b'second'})
     site.back_up()
     # Without that file, each run would read the index of every file again.
-    assert not store.downloads() and os.listdir(site.folder / 'blobs') == [SEEN]
+    assert not store.downloads() and [*site.folder.glob('blobs/*')] == [site.folder / SEEN]
     assert 'only referenced: 3 blob revisions' in succeeds('--list', site.folder)
     succeeds('--check', site.folder)
     assert store.downloads() == 2 and site.restored() == site.contents()

@@ -78,6 +78,8 @@ def a_restore_gives_all_that_is_left(subject: Subject, case: Case) -> None:
                             lost)
     else:
         assert_restored(subject, found, subject.last, lost)
+        if case.name.endswith('.neobackup') and case.harm != 'delete':
+            assert 'pack-gc' in found.said.partition(case.name)[2], found.said
 
 
 def the_next_backup_repairs_or_fails(subject: Subject, case: Case) -> None:

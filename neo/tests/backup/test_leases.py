@@ -28,7 +28,7 @@ def process(bucket: Bucket, proxy: FaultyStore | None = None,
     client = BucketClient(bucket._replace(endpoint=proxy.endpoint) if proxy else bucket)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(leases, 'TERM', term)
-        found = Leases(client, lambda: Identity(1, '', '', b''))
+        found = Leases(client, lambda: Identity(1, '', ''))
     client.delete(['connected'])
     list(client.list())
     return found, client

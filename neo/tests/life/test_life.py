@@ -119,6 +119,14 @@ def test_requests_survive_killed_and_stopped_readers(life: Life) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize('backup', ['back_up', 'back_up_off_site'])
+def test_backups_outlive_damage(life: Life, backup: str) -> None:
+    for name in backup, *['blob', 'damage_backup', 'pack', 'damage_backup'] * 2, 'restore':
+        life.do(name)
+        life.check()
+
+
+@pytest.mark.long
 @pytest.mark.parametrize('names', [
     'drill', 'lose_site resume', 'lose_all_copies', 'back_up_standby_twice', 'abandon_connection',
     'store_unreadable_garbage', 'back_up retire_backup retire_standby'])

@@ -7,9 +7,17 @@ from pathlib import Path
 
 from ZODB.utils import p64, u64
 
+from ....backup.medium.bucket import BucketMedium
+from ....backup.medium.interface import Medium
+from ....backup.medium.local import LocalMedium
 from ....backup.store.directory import Directory
 from ....backup.store.errors import BackupError
+from ....cluster.table.blob_settings import arguments_of
 from ....local.process import poll
+from ....protocol.types import Bucket
+from ...backup.damage import HARMS, harmed
+from ...buckets import new_prefix
+from ...servers.seaweedfs import program
 from ..clocks import DAY
 from ..life import Life, operation
 from ..model import (EMPTY, Version, Violation, dangling, difference, load, misdirected, read,
@@ -23,15 +31,25 @@ KEEP = 30                       # days
 
 @dataclass
 class Backup:
-    """`heads` are the versions that its cluster had at each run."""
+    """`heads` are the versions that its cluster had at each run.  In a `bucket`, the `path` is
+    only its name."""
 
     path: Path
     heads: list[Version] = field(default_factory=list)
     oids: set[int] = field(default_factory=set)
+    bucket: Bucket | None = None
+
+    @property
+    def place(self) -> list[str]:
+        """Its arguments for neobackup."""
+        return arguments_of(self.bucket).split() if self.bucket else [str(self.path)]
+
+    def medium(self) -> closing[Medium]:
+        return closing(BucketMedium(self.bucket) if self.bucket else LocalMedium(str(self.path)))
 
     def spans(self) -> list[tuple[int, int, int]]:
         """List what it offers, as `--list` does: branch, first tid, last tid."""
-        with Directory(str(self.path)).reading() as folder:
+        with self.medium() as medium, Directory(medium).reading() as folder:
             return [(branch.number, *span) for branch in folder.branches for span in branch.spans()]
 
     def points(self) -> list[tuple[int, Version]]:
@@ -46,14 +64,18 @@ class Backup:
             raise Violation('wrong point in time', '%#018x is restored as %s' % (tid, found))
 
 
-def backup_of(life: Life, site: Site) -> Backup | None:
-    return life.backups.get((site.name, site.generation))
+def _key(site: Site, off_site: bool) -> tuple[str, int]:
+    return site.name + '-off-site' * off_site, site.generation
+
+
+def backup_of(life: Life, site: Site, off_site: bool = False) -> Backup | None:
+    return life.backups.get(_key(site, off_site))
 
 
 def _restored(life: Life, backup: Backup, *options: object, may_fail: bool = False) -> Version:
     """Restore into a FileStorage, and return its version; EMPTY after a refusal."""
     path = life.directory / life.unique('restored')
-    arguments = '--restore', backup.path, '--to-filestorage', path, '-b', '%s.blobs' % path
+    arguments = '--restore', *backup.place, '--to-filestorage', path, '-b', '%s.blobs' % path
     if not may_fail:
         life.must('neobackup', *arguments, *options)
     elif life.command('neobackup', *arguments, *options)[1]:
@@ -63,25 +85,31 @@ def _restored(life: Life, backup: Backup, *options: object, may_fail: bool = Fal
 
 def _interrupt(life: Life, *arguments: object) -> None:
     """Kill neobackup at a random time, unless it has ended by then."""
+    if '--endpoint' in arguments:       # its lease would keep the next command waiting for a minute
+        return
     process = life.start('neobackup', *arguments)
     poll(lambda: not process.runs, life.rnd.uniform(.02, .2))
     life.say('neobackup is killed -> %d' % process.kill())
 
 
-def _back_up(life: Life, site: Site, *options: str) -> None:
-    key = site.name, site.generation
-    backup = life.backups.get(key) or Backup(life.directory / ('%s-%d.backup' % key))
+def _back_up(life: Life, site: Site, *options: str, off_site: bool = False,
+             excuses: tuple[str, ...] = ()) -> None:
+    """It may fail with a message that has one of the `excuses`."""
+    key = _key(site, off_site)
+    backup = life.backups.get(key) or Backup(life.directory / ('%s-%d.backup' % key),
+                                             bucket=new_prefix() if off_site else None)
     before = life.offered_by(site) if site.upstream else site.head
     if before is EMPTY:
         return
     options += life.rnd.choice([(), (), (), ('--reference-blobs',), ('--include-blobs',)])
     if life.rnd.random() < .15:
-        _interrupt(life, backup.path, *site.address, *options)
-    said, status = life.command('neobackup', backup.path, *site.address, '--background-share', 100,
-                                *options, clock=life.backup_clock)
+        _interrupt(life, *backup.place, *site.address, *options)
+    said, status = life.command('neobackup', *backup.place, *site.address,
+                                '--background-share', 100, *options, clock=life.backup_clock)
     if status:
         # A lost record is a reason to fail; so is a standby that was emptied meanwhile.
-        if life.damaged or site.upstream and life.offered_by(site) is not before:
+        is_excused = life.damaged or any(excuse in said for excuse in excuses)
+        if is_excused or site.upstream and life.offered_by(site) is not before:
             backup.heads.append(before)
             return
         raise Violation('refused', said)
@@ -101,6 +129,42 @@ def back_up(life: Life) -> None:
 @operation(1.5, then='expire days_pass skew_backup_clock restore')
 def full_backup(life: Life) -> None:
     _back_up(life, life.live, '--full')
+
+
+@operation(1.5, when=lambda life: program(), then='back_up_off_site damage_backup restore')
+def back_up_off_site(life: Life) -> None:
+    options = life.rnd.choice([(), (), ('--full',), ('--keep', '%dd' % KEEP)])
+    _back_up(life, life.live, *options, off_site=True)
+
+
+def _own_backups(life: Life) -> list[Backup]:
+    return [*filter(None, [backup_of(life, life.live), backup_of(life, life.live, True)])]
+
+
+@operation(2, when=lambda life: _own_backups(life) and not life.damaged,
+           then='verify_backups restore expire damage_backup')
+def damage_backup(life: Life) -> None:
+    """The next backup must fail, or be restorable.  Another copy supplies what stays damaged."""
+    backup, harm = life.rnd.choice(_own_backups(life)), life.rnd.choice(HARMS)
+    off_site = bool(backup.bucket)
+    with backup.medium() as medium:
+        # With a new lock, the cluster would list the backup twice.
+        names = [file.name for file in medium.files(recursive=True) if file.name != 'lock']
+        name = life.rnd.choice(sorted(names))
+        life.say('%s %s' % (harm, name))
+        intact = medium.get(name)
+        if (data := harmed(intact, harm)) is None:
+            medium.remove(name)
+        else:
+            medium.put(name, data)
+        if harm == 'flip':
+            life.command('neobackup', '--check', *backup.place)
+        _back_up(life, life.live, off_site=off_site,
+                 excuses=('is lost: ' + name, 'may reference any blob'))
+        if life.command('neobackup', '--check', *backup.place)[1]:
+            medium.put(name, intact)
+            _back_up(life, life.live, off_site=off_site)
+            life.must('neobackup', '--check', *backup.place)
 
 
 @operation(1.5, when=lambda life: life.other.upstream, then='restore_point')
@@ -195,7 +259,7 @@ def consolidate(life: Life) -> None:
 def verify_backups(life: Life) -> None:
     """Check each backup, and restore some of the points in time that it offers."""
     for backup in life.backups.values():
-        life.must('neobackup', '--check', backup.path)
+        life.must('neobackup', '--check', *backup.place)
         points = [(branch, version.tid) for branch, version in backup.points()]
         points += [(branch, tid) for branch, *ends in backup.spans() for tid in ends]
         for branch, tid in life.rnd.sample(points, min(3, len(points))):
@@ -207,7 +271,7 @@ def compare_backup(life: Life) -> None:
     """Whatever has happened since the backup, only a lost record is a difference."""
     backup = backup_of(life, life.live)
     assert backup
-    said, status = life.command('neobackup', '--check', backup.path, *life.live.address)
+    said, status = life.command('neobackup', '--check', *backup.place, *life.live.address)
     if status and not life.damaged and 'no transaction of the current timeline' not in said:
         raise Violation('backup differs', said)
 
@@ -239,6 +303,8 @@ def restore_state(life: Life) -> None:
 def copy_backup(life: Life) -> None:
     """Copy a backup in the order of its names, and stop early."""
     backup = life.rnd.choice(list(life.backups.values()))
+    if backup.bucket:
+        return
     copy, paths = Backup(life.directory / life.unique('copy')), sorted(backup.path.rglob('*'))
     copy.path.mkdir()
     for path in paths[:life.rnd.randint(1, len(paths))]:
@@ -271,9 +337,9 @@ def restore(life: Life) -> None:
     if life.rnd.random() < .3:
         at += '--no-history',
     while life.rnd.random() < .4:       # with another encoding, it is resumed the slow way
-        _interrupt(life, '--restore', backup.path, *site.address, *at,
+        _interrupt(life, '--restore', *backup.place, *site.address, *at,
                    *life.rnd.choice([(), (), ('--compress', 'zlib')]))
-    life.must('neobackup', '--restore', backup.path, *site.address, *at)
+    life.must('neobackup', '--restore', *backup.place, *site.address, *at)
     site.head = site.imported = expected
     site.oids |= backup.oids
 
@@ -292,7 +358,7 @@ def seed_standby(life: Life) -> None:
     site.wait()
     site.head = site.packed = EMPTY
     life.one_of(['commit', 'delete', 'pack'])
-    arguments = '--restore', backup.path, *site.address, '--standby'
+    arguments = '--restore', *backup.place, *site.address, '--standby'
     if life.rnd.random() < .3:
         _interrupt(life, *arguments)
     said, status = life.command('neobackup', *arguments)
@@ -315,7 +381,7 @@ def restore_object(life: Life) -> None:
     at = '--at', hex(version.tid), '--branch', branch
     then = _restored(life, backup, *at).objects
     oid = life.rnd.choice(sorted(references(site.head.objects[0]).values()))
-    if life.command('neobackup', '--restore', backup.path, *site.address, '--object', hex(oid),
+    if life.command('neobackup', '--restore', *backup.place, *site.address, '--object', hex(oid),
                     *at)[1]:
         return
     with closing(site.client(read_only=True)) as storage:
