@@ -126,7 +126,7 @@ def remove_replaced(directory: Directory, names: list[Name], replacements: set[N
     """Remove files in steps.  Return False if a reader interrupts that, or if one of their
     `replacements` no longer counts as intact.  Raises Damaged if one has just been harmed."""
     steps = directory.remove_in_steps(names, frees_contents)
-    while all(map(directory.is_still_intact, replacements)):
+    while directory.are_still_intact(replacements):
         try:
             next(steps)
         except StopIteration as end:

@@ -42,6 +42,7 @@ def remove_expired(directory: Directory, state: State, keep: float,
     for name in sorted(replacements):
         for _ in directory.frames(name):
             yield
+        directory.expect_contents(name)
         for blob in directory.blobs(name):
             if blob.included and directory.contents.name(blob.digest) not in lost:
                 for _ in directory.contents.read(blob.digest, blob.size):

@@ -105,7 +105,7 @@ def _fetch(contents: Contents, source: Source, blobs: list[IndexedBlob], cancell
     def check(tid: int) -> None:
         if cancelled.is_set():
             raise Cancelled
-    workers, failures = Workers(), dict[Reference, int]()
+    workers, failures = Workers(contents.medium.is_remote), dict[Reference, int]()
     with closing(Additions(contents, workers)) as additions, closing(workers), closing(Downloads(
             additions, source.buckets.client, check, check, failures, True)) as downloads:
         for blob in blobs:

@@ -162,7 +162,7 @@ class Repair:
         return is_listed and name in self._directory.intact
 
     def _replace(self, blobs: list[IndexedBlob]) -> None:
-        workers = Workers()
+        workers = Workers(self._contents.medium.is_remote)
         with closing(Additions(self._contents, workers)) as additions, closing(workers):
             for blob in blobs:
                 file = file_of(self._contents, blob)

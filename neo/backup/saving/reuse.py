@@ -76,6 +76,8 @@ class Reuse:
         found = self._indexes.pop(name, None)
         if found is None:
             found = Digests()
+            if name.copy != self._copy:
+                self._directory.expect_contents(name)
             with suppress(Damaged):
                 found = Digests(self._directory.blobs(name))
         if len(self._indexes) >= CACHED:

@@ -125,7 +125,7 @@ class Downloads:
                 raise Vanished
             return                      # one reading finds all the failures of the file
         if file is not None:
-            self._additions.keep(file, reference.digest, size)
+            self._additions.workers.submit(self._additions.keep, file, reference.digest, size)
             self._unsaved += size
             if self._unsaved >= CHECKPOINT:     # an interrupted backup need not download them again
                 self._additions.publish()

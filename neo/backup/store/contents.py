@@ -12,7 +12,9 @@ from typing import Any, BinaryIO
 
 from ...protocol.limits import MiB
 from ..medium.interface import UNFINISHED, Medium, NewFile
+from ..medium.listings import Lookup
 from ..medium.marks import Marks
+from ..medium.read_ahead import ReadAhead
 from .checksums_and_encryption import TAG, Encryption, content_name, seal_of
 from .entries import LOST, REFERENCED, Entry
 from .errors import BackupError, Damaged, DamagedContent
@@ -37,12 +39,18 @@ class Contents:
         self.medium, self.key = medium, key
         self.read_referenced: Callable[[Entry], Iterator[bytes]] = _not_included
         self._damaged, self.lost = Marks(medium, DAMAGED), Marks(medium, ACCEPTED)
+        self.lookup, self.ahead = Lookup(medium, BLOBS, 0), ReadAhead(self._read, Damaged)
         self._lock = threading.Lock()
         # The names that each open writer relies on, and those that each sweep has to spare.
         self._held: dict[object, set[str]] = {}
         self._spared: dict[object, set[str]] = {}
 
     # -- reading ----------------------------------------------------------------------------------
+    def refresh(self, expected: int = 0) -> None:
+        """Forget what was listed or read ahead.  There are about so many contents, if not 0."""
+        self.lookup = Lookup(self.medium, BLOBS, expected or self.lookup.expected)
+        self.ahead.forget()
+
     def name(self, digest: bytes) -> str:
         return content_name(digest, self.key)
 
@@ -57,7 +65,7 @@ class Contents:
     def is_present(self, digest: bytes, size: int) -> bool:
         """Return whether the file exists with the right size, without reading it."""
         try:
-            return self.medium.stat(self.path(self.name(digest))).size == self.file_size(size)
+            return self.lookup.has(self.path(self.name(digest)), self.file_size(size))
         except OSError as error:
             if error.errno not in (errno.EIO, errno.ENOENT):
                 raise
@@ -65,7 +73,10 @@ class Contents:
 
     def is_usable(self, digest: bytes, size: int) -> bool:
         """Return whether the file is present, and was not found damaged."""
-        return self.is_present(digest, size) and self.name(digest) not in self._damaged
+        name = self.name(digest)
+        if not self.is_present(digest, size):
+            return False
+        return not (self.lookup.has(DAMAGED + '/' + name, 0) and name in self._damaged)
 
     def is_intact(self, digest: bytes, size: int) -> bool:
         with suppress(Damaged):
@@ -80,6 +91,9 @@ class Contents:
 
     def read(self, digest: bytes, size: int) -> Generator[bytes, None, None]:
         """Yield the bytes in pieces.  Raises Damaged, at the latest instead of the last piece."""
+        return self.ahead.read(digest, size)
+
+    def _read(self, digest: bytes, size: int) -> Generator[bytes, None, None]:
         name = self.name(digest)
         try:
             with self.medium.open(self.path(name)) as file:
@@ -176,7 +190,10 @@ class Contents:
             with self._lock, suppress(FileNotFoundError):
                 if name not in self._spared[remove]:
                     size = self.medium.stat(self.path(name)).size
-                    self.medium.remove(self.path(name))
+                    try:
+                        self.medium.remove(self.path(name))
+                    finally:
+                        self.refresh()
                     self.unmark(name)
                     return size
             return 0
@@ -271,7 +288,9 @@ class Additions:
         contents, files = self.contents, [file for file, _ in self._new.values()]
         contents.medium.publish(files, [BLOBS + '/' + part for part in self._parts])
         self._temporary.difference_update(files)
-        self.written += sum(contents.file_size(size) for _, size in self._new.values())
+        for name, (_, size) in self._new.items():
+            contents.lookup.add(contents.path(name), contents.file_size(size))
+            self.written += contents.file_size(size)
         if files:
             for name in self._new.keys() & contents.marked():
                 contents.unmark(name)
@@ -308,7 +327,8 @@ class NewContent:
 
     def end(self) -> Future[tuple[int, bytes]]:
         """Return the size and the digest, once they are known."""
-        if self._previous is not None or self._waiting_size >= LARGE:
+        is_slow = self._waiting_size >= LARGE or self._additions.contents.medium.is_remote
+        if self._previous is not None or is_slow:
             return self._submit(self._end)
         done = Future[tuple[int, bytes]]()      # a thread would cost more than it saves
         done.set_result(self._run(self._end, None, self._waiting))

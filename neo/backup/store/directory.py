@@ -1,24 +1,28 @@
 """A backup directory: its files, and the locks for reading, adding and removing them."""
 from bisect import bisect_left
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Collection, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TypeVar
 
+from ...client.exception import NEOStorageError
 from ...protocol.limits import MiB
-from ..medium.coordination import Identity
+from ..medium.coordination import Identity, LeaseLost
 from ..medium.interface import UNFINISHED, Listed, Medium
 from ..medium.local import as_medium
+from ..medium.read_ahead import ReadAhead
 from .branches import Branch, branches_of
+from .catalog import Catalog, Stamp
 from .contents import Contents
 from .entries import STARTS, Entry, logical, stored
 from .errors import BackupError, Damaged
-from .file_format import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer, read_entries,
-                          read_frames, read_index, read_summary)
+from .file_format import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer, blobs_in,
+                          entries_in, read_entries, read_frames, read_index, read_summary)
 
 T = TypeVar('T')
 UNSWEPT = UNFINISHED + 'sweep'  # an empty file: there may be contents that no file names
 CLAIM = '.cluster'              # ends an empty file in a bucket, which is named by the cluster id
+UNCATALOGED = 50                # files: a long run adds so many to the catalog at once
 STEP_BYTES, STEP_FILES = 256 * MiB, 1000        # that are removed at once by a chore
 
 
@@ -41,7 +45,10 @@ class Directory:
         self.claims: set[str] = set()   # cluster ids, in hex
         self.turns = 0                  # how often another process has written: see `give_turn`
         self.identity = Identity(0, '', '')                     # set by `writing`
-        self._stamps: dict[Name, tuple[int, str] | None] = {}   # size and version at load
+        self._stamps: dict[Name, Stamp | None] = {}     # at load
+        self._listed: dict[str, Listed] = {}            # the last listing of a remote medium
+        self._catalog = Catalog(self.medium, key)
+        self._ahead = ReadAhead[Name](lambda name, _: read_frames(self.medium, name, key), Damaged)
         self._is_writer = False
         self._harmed: set[int] = set()  # branches in which a writer reads all summaries too
         self._branches: list[Branch] | None = None
@@ -54,6 +61,10 @@ class Directory:
             self.refresh()
             if not self.branches:
                 raise BackupError('there is no backup in %s' % self.path)
+            if self.medium.is_remote:
+                in_use = [(file.name, self.size([file.name]))
+                          for branch in self.branches for file in branch.files]
+                self._ahead.expect(lambda: in_use)
             yield self
 
     @contextmanager
@@ -62,6 +73,7 @@ class Directory:
         with self._exclusive(self.medium.coordination.writing()) as self.identity:
             self._recover()
             yield self
+            self._save_catalog()
 
     @contextmanager
     def expiring(self) -> Iterator['Directory']:
@@ -72,6 +84,7 @@ class Directory:
         with self._exclusive(self.medium.coordination.expiring()):
             self._recover()
             yield self
+            self._save_catalog()
 
     def inspect(self) -> None:
         """Read what a writer would, without a lock: files may seem damaged or missing."""
@@ -134,7 +147,10 @@ class Directory:
 
     # -- contents -----------------------------------------------------------------------------
     def refresh(self) -> None:
-        listing = self.medium.names()
+        self.contents.refresh()
+        if self.medium.is_remote and not self._stamps:
+            self._catalog.load()
+        listing = self._list()
         self.claims = {name.removesuffix(CLAIM) for name in listing if name.endswith(CLAIM)}
         extents = set(filter(None, map(Extent.parse, listing[:bisect_left(listing, '0001')])))
         if extents != self.extents:
@@ -142,11 +158,12 @@ class Directory:
         self.covered = {}
         # A reader lists again, because the writer adds an extent after the files that it counts.
         names = set(self._uncovered(listing) if self._is_writer else
-                    filter(None, map(Name.parse, self.medium.names())))
+                    filter(None, map(Name.parse, self._list())))
         for name in self._stamps.keys() - names:
             self.forget(name)
         for name in sorted(names - self.covered.keys()):
             self._update(name)
+        self.contents.refresh(sum(file.blobs for file in self.intact.values()))
         if len({file.cluster_id for file in self.intact.values()}) > 1:
             raise BackupError('%s holds files of several clusters: use one directory for each'
                               % self.path)
@@ -155,6 +172,12 @@ class Directory:
         if harmed:
             self._harmed |= harmed
             self.refresh()
+
+    def _list(self) -> list[str]:
+        if not self.medium.is_remote:
+            return self.medium.names()
+        self._listed = {file.name: file for file in self.medium.files()}
+        return sorted(self._listed)
 
     def _uncovered(self, listing: list[str]) -> Iterator[Name]:
         """Yield the names in a sorted listing, and skip those that go into `covered`."""
@@ -182,6 +205,16 @@ class Directory:
     def is_still_intact(self, name: Name) -> bool:
         """Return whether a file counts as intact.  One that has changed since it was listed is read
         again, which may raise Damaged."""
+        self._listed.pop(str(name), None)
+        return self._is_intact_as_listed(name)
+
+    def are_still_intact(self, names: Collection[Name]) -> bool:
+        if self.medium.is_remote and len(names) > 1:
+            self._list()
+            return all(map(self._is_intact_as_listed, names))
+        return all(map(self.is_still_intact, names))
+
+    def _is_intact_as_listed(self, name: Name) -> bool:
         stamp = self._stamp(name)
         if name in self.intact and stamp != self._stamps.get(name):
             for _ in self.frames(name):
@@ -195,13 +228,14 @@ class Directory:
 
     def _load(self, name: Name) -> None:
         self.forget(name)
-        self._stamps[name] = self._stamp(name)
+        stamp = self._stamps[name] = self._stamp(name)
         try:
-            self.intact[name] = read_summary(self.medium, name, self.key)
+            self.intact[name] = (self._catalog.summary(name, stamp)
+                                 or read_summary(self.medium, name, self.key))
         except Damaged as error:
             self.damaged[name] = str(error)
 
-    def _stamp(self, name: Name) -> tuple[int, str] | None:
+    def _stamp(self, name: Name) -> Stamp | None:
         try:
             found = self.stat(name)
         except OSError:
@@ -233,7 +267,7 @@ class Directory:
         return next(iter(self.intact.values()), None)
 
     def stat(self, name: Name | Extent) -> Listed:
-        return self.medium.stat(str(name))
+        return self._listed.get(str(name)) or self.medium.stat(str(name))
 
     def size(self, names: Iterable[Name]) -> int:
         return sum((self._stamps.get(name) or self._stamp(name) or (0,))[0] for name in names)
@@ -257,13 +291,24 @@ class Directory:
             self._stamps.setdefault(name, None)
             if name in self.covered:
                 # Or the refresh would take the damage for a repair, and trust the file's summary.
+                self._listed.pop(str(name), None)
                 self._stamps[name] = self._stamp(name)
                 self.refresh()
             raise
 
     def blobs(self, name: Name) -> Iterator[IndexedBlob]:
         """Yield the blobs of a file that have a content file or a reference.  Raises Damaged."""
-        return read_index(self.medium, name, self.key)
+        frames = self._catalog.index(name, self._stamps.get(name))
+        yield from read_index(self.medium, name, self.key) if frames is None else blobs_in(frames)
+
+    def expect_contents(self, name: Name) -> None:
+        """Note that the contents of this file may be read next, in their order."""
+        if self.medium.is_remote:
+            self.contents.ahead.expect(partial(self._contents_of, name))
+
+    def _contents_of(self, name: Name) -> Iterator[tuple[bytes, int]]:
+        with suppress(Damaged):
+            yield from ((blob.digest, blob.size) for blob in self.blobs(name) if blob.included)
 
     def set_damaged(self, name: Name, error: str) -> None:
         """Stop using a file, until it changes."""
@@ -286,7 +331,8 @@ class Directory:
             if file.name.after >= point:
                 return
             last = min(last, point)
-            for entry in read_entries(self.medium, file.name, self.key):
+            self.expect_contents(file.name)
+            for entry in entries_in(self._ahead.read(file.name, self.size([file.name]))):
                 if entry[0] in STARTS and entry[1] > last:
                     break
                 yield entry
@@ -300,10 +346,20 @@ class Directory:
             self.medium.put(summary.cluster_id.hex() + CLAIM)
             self.claims = {summary.cluster_id.hex()}
         writer.finish(summary)
+        self._listed.pop(str(summary.name), None)
         self._load(summary.name)
         if summary.name in self.damaged:
             raise Damaged('a file just written to %s cannot be read back: %s' % (
                 self.path, self.damaged[summary.name]))
+        self._save_catalog(UNCATALOGED)
+
+    def _save_catalog(self, least: int = 1) -> None:
+        """Save it if it lacks so many files.  After a failure, a later call makes up for it."""
+        if self.medium.is_remote:
+            files = {name: stamp for name in self.intact if (stamp := self._stamps[name])}
+            if len(self._catalog.lacking(files)) >= least:
+                with suppress(NEOStorageError, LeaseLost):
+                    self._catalog.save(files)
 
     def sync(self) -> None:
         """Make durable which files exist, contents aside."""

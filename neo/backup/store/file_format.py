@@ -6,9 +6,9 @@ import re
 import struct
 import zlib
 from collections import deque
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 import msgpack
@@ -146,7 +146,7 @@ class Writer:
         self._file.write(header + checksum(header))
         self.size = START
         self._pack = msgpack.Packer().pack
-        self._workers = Workers()
+        self._workers = Workers(self._medium.is_remote)
         self.contents = Additions(contents, self._workers)
         self._tid = 0
         self._blob: tuple[Entry, NewContent] | None = None      # its chunks are arriving
@@ -334,13 +334,17 @@ def read_summary(medium: str | Medium, name: Name, key: bytes | None) -> Summary
 def read_frames(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[bytes]:
     """Yield the frames as passed to `Writer.add_frame`.  Raises Damaged."""
     with _opened(medium, name, key) as opened:
-        yield from opened.frames(0, START, opened.end)
+        yield from opened.frames()
 
 
 def read_entries(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[Entry]:
     """Yield the entries as the file has them: a merged one can have both kinds.  Raises Damaged."""
+    return entries_in(read_frames(medium, name, key))
+
+
+def entries_in(frames: Iterable[bytes]) -> Iterator[Entry]:
     entries = msgpack.Unpacker(use_list=False, max_buffer_size=0)
-    for frame in read_frames(medium, name, key):
+    for frame in frames:
         if frame[:1] != INDEX:
             data = memoryview(frame)[1:]
             entries.feed(zlib.decompress(data) if frame[:1] == ZLIB else data)
@@ -350,17 +354,31 @@ def read_entries(medium: str | Medium, name: Name, key: bytes | None) -> Iterato
 def read_index(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[IndexedBlob]:
     """Yield the blobs that have a digest, in no particular order.  Raises Damaged."""
     with _opened(medium, name, key) as opened:
-        for number, place in opened.index_frames:
-            stop = min(opened.end, place + LENGTH.size + 2 * FRAME)
-            with closing(opened.frames(number, place, stop)) as frames:
-                frame = next(frames)
-            yield from _index_of(frame)
+        yield from blobs_in(opened.read_index())
+
+
+def blobs_in(index_frames: Iterable[bytes]) -> Iterator[IndexedBlob]:
+    for frame in index_frames:
+        yield from _index_of(frame)
+
+
+class Excerpt(NamedTuple):
+    """Parts of a file, without their seals."""
+    format: int
+    summary: bytes
+    index_frames: tuple[bytes, ...] | None
+
+
+def read_excerpt(medium: Medium, name: Name, key: bytes | None, most: int) -> Excerpt:
+    """Leave out the index if it has more than so many blobs.  Raises Damaged."""
+    with _opened(medium, name, key) as opened:
+        index = tuple(opened.read_index()) if opened.summary.blobs <= most else None
+        return Excerpt(opened.summary.format, opened.packed_summary, index)
 
 
 def read_notes(contents: Contents) -> Iterator[IndexedBlob]:
     """Yield the blobs that an interrupted writer has saved."""
-    for note in contents.notes():
-        yield from _index_of(note)
+    return blobs_in(contents.notes())
 
 
 def _index_of(frame: bytes) -> list[IndexedBlob]:
@@ -373,6 +391,7 @@ class Ranges:
 
     def __init__(self, medium: Medium, name: str) -> None:
         self._medium, self._name = medium, name
+        self.gap = 2 * FRAME if medium.is_remote else EDGE      # cheaper to read than to skip
         with medium.open(name, 0, EDGE) as stream:
             self.size, self.head = stream.size, stream.read(EDGE)
         self._tail, self._tail_start = self.head, max(0, self.size - EDGE)
@@ -399,20 +418,40 @@ class Opened(NamedTuple):
     summary: Summary
     end: int                    # of its frames
     index_frames: tuple[tuple[int, int], ...]
+    packed_summary: bytes
 
-    def frames(self, number: int, place: int, stop: int) -> Generator[bytes, None, None]:
-        """Yield the frames between two offsets.  The first one has this number."""
-        if place >= stop:
-            return
-        with self.file.open(place, stop) as read:
-            while place < stop:
-                length = int.from_bytes(read(LENGTH.size), 'big')
-                fits = length <= min(2 * FRAME, stop - place - LENGTH.size)
-                frame = self.seal.open(number, read(length)) if fits else None
-                if frame is None:
-                    raise Damaged('%s is damaged after byte %d' % (self.summary.name, place))
+    def frames(self) -> Iterator[bytes]:
+        number, place = 0, START
+        with self.file.open(place, self.end) as read:
+            while place < self.end:
+                frame, place = self._frame(read, number, place)
                 yield frame
-                number, place = number + 1, place + LENGTH.size + length
+                number += 1
+
+    def read_index(self) -> Iterator[bytes]:
+        """Yield the INDEX frames.  A merged file has many, close to each other."""
+        runs: list[list[tuple[int, int]]] = []
+        for number, place in self.index_frames:
+            if not runs or place - runs[-1][-1][1] > self.file.gap:
+                runs.append([])
+            runs[-1].append((number, place))
+        for run in runs:
+            reached, stop = run[0][1], min(self.end, run[-1][1] + LENGTH.size + 2 * FRAME)
+            with self.file.open(reached, stop) as read:
+                for number, place in run:
+                    read(place - reached)
+                    frame, reached = self._frame(read, number, place)
+                    yield frame
+
+    def _frame(self, read: Callable[[int], bytes], number: int, place: int) -> tuple[bytes, int]:
+        """Return the next frame, and the offset of its end."""
+        length = int.from_bytes(read(LENGTH.size), 'big')
+        stop = place + LENGTH.size + length
+        fits = length <= 2 * FRAME and stop <= self.end
+        frame = self.seal.open(number, read(length)) if fits else None
+        if frame is None:
+            raise Damaged('%s is damaged after byte %d' % (self.summary.name, place))
+        return frame, stop
 
 
 @contextmanager
@@ -452,17 +491,22 @@ def _read_summary(file: Ranges, name: Name, seal: Seal, format: int) -> Opened:
     if START <= end and stop - end <= 16 * FRAME:
         data = seal.open(SUMMARY, file.read(end, stop))
     found = data and msgpack.unpackb(data, use_list=False)
-    if not found or found['end'] != end:
+    if not data or not found or found['end'] != end:
         raise Damaged('%s is truncated, or damaged at its end' % (name,))
     if Name(*found['name']) != name:
         raise Damaged('%s was renamed: its original name is %s' % (name, Name(*found['name'])))
-    found.update(name=name, format=format, omitted=Omitted(*found.get('omitted', ())),
+    return Opened(file, seal, summary_of(data, format), end, found.get('index', ()), data)
+
+
+def summary_of(packed: bytes, format: int) -> Summary:
+    found = msgpack.unpackb(packed, use_list=False)
+    found.update(name=Name(*found['name']), format=format,
+                 omitted=Omitted(*found.get('omitted', ())),
                  holes=tuple([Hole(*hole) for hole in found['holes']]))
     facts = found.get('facts')
     found['facts'] = facts and _facts_of(facts)
     found.setdefault('pruned', 0)
-    return Opened(file, seal, Summary(*[found[field] for field in Summary._fields]), end,
-                  found.get('index', ()))
+    return Summary(*[found[field] for field in Summary._fields])
 
 
 def _facts_of(values: tuple[Any, ...]) -> Facts:

@@ -7,16 +7,17 @@ from typing import Any, TypeVar
 
 T = TypeVar('T')
 THREADS = max(2, min(4, len(os.sched_getaffinity(0))))
+REQUESTS = 16                   # threads that mostly wait for a remote medium
 
 
 class Workers:
     """Starts tasks in the order of their submission, so a task may wait for an earlier one.  At
     most `limit` tasks are unfinished, which bounds the memory."""
 
-    limit = 2 * THREADS
-
-    def __init__(self) -> None:
-        self._pool = ThreadPoolExecutor(THREADS, 'neobackup')
+    def __init__(self, is_remote: bool = False) -> None:
+        threads = REQUESTS if is_remote else THREADS
+        self.limit = 2 * threads
+        self._pool = ThreadPoolExecutor(threads, 'neobackup')
         self._running: deque[Future[Any]] = deque()
 
     def submit(self, function: Callable[..., T], *arguments: Any) -> Future[T]:
@@ -31,4 +32,4 @@ class Workers:
             self._running.popleft().result()
 
     def close(self) -> None:
-        self._pool.shutdown()
+        self._pool.shutdown(cancel_futures=True)

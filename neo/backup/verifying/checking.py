@@ -124,7 +124,7 @@ def read_all(directory: Directory, progress: Progress) -> list[str]:
             position, count = position + size, count + transactions
             progress.update(position, count)
 
-    with closing(Workers()) as workers:
+    with closing(Workers(directory.medium.is_remote)) as workers:
         for task, size, transactions in tasks():
             running.append((workers.submit(task), size, transactions))
             finish(workers.limit - 1)

@@ -1,9 +1,7 @@
 """Which contents and objects exist, from listings alone (docs/design/backups.md, "Damage")."""
 import os
-from collections import defaultdict
 from collections.abc import Collection, Iterable
 from contextlib import suppress
-from hashlib import blake2b
 from typing import NamedTuple
 
 import msgpack
@@ -11,6 +9,7 @@ import msgpack
 from ...client.blobs.bucket.names import BLOBS as OBJECTS
 from ...client.blobs.bucket.names import reference_of
 from ...client.blobs.bucket.prefix import BucketClient
+from ..medium.listings import FileSet
 from ..store.checksums_and_encryption import seal_of
 from ..store.contents import BLOBS, SALT, Contents
 from ..store.file_format import FORMAT, IndexedBlob
@@ -26,19 +25,18 @@ class Fingerprint(NamedTuple):
     total: int = 0              # the sum of all hashes
 
 
-class Inventory:
+class Inventory(FileSet):
     """Takes the name, size and time of each file, and keeps 8 bytes of it.  `has_earlier` says
     that all files of the `earlier` listing are still there; a wrong time can only make it false."""
 
     def __init__(self, files: Iterable[tuple[str, int, float]],
                  earlier: Fingerprint | None = None) -> None:
-        self._hashes = defaultdict[bytes, bytearray](bytearray)         # by their first 2 bytes
+        super().__init__()
         before = earlier or Fingerprint()
         were_newest, newest = set(before.newest), list[bytes]()
         latest, total, total_before = 0.0, 0, 0
         for name, size, time in files:
-            hashed = _hash(name, size)
-            self._hashes[hashed[:2]] += hashed[2:]
+            hashed = self.add(name, size)
             total += int.from_bytes(hashed)
             if time < before.time or hashed in were_newest:
                 total_before += int.from_bytes(hashed)
@@ -48,19 +46,6 @@ class Inventory:
                 newest.append(hashed)
         self.fingerprint = Fingerprint(latest, tuple(sorted(newest)), total % 2**64)
         self.has_earlier = earlier is not None and earlier.total == total_before % 2**64
-
-    def has(self, name: str, size: int) -> bool:
-        hashed = _hash(name, size)
-        return hashed[2:] in self._hashes.get(hashed[:2], b'')
-
-    def add(self, name: str, size: int) -> None:
-        """Add a file that was not listed.  The fingerprint stays."""
-        hashed = _hash(name, size)
-        self._hashes[hashed[:2]] += hashed[2:]
-
-
-def _hash(name: str, size: int) -> bytes:
-    return blake2b(b'%s %d' % (os.fsencode(name), size), digest_size=10).digest()
 
 
 def file_of(contents: Contents, blob: IndexedBlob) -> tuple[str, int]:
