@@ -1,0 +1,91 @@
+"""Compares a backup in a bucket with one in a directory: `tools/bench --backup-bucket`.
+
+The two take turns, and each ratio is the median of those of the pairs.  The S3 server shares the
+processors and the disk, so its own CPU time is shown too.
+"""
+import json
+import os
+import resource
+import sys
+import tempfile
+from contextlib import closing
+from pathlib import Path
+from random import Random
+from statistics import median
+from typing import Any
+
+import ZODB
+from persistent.list import PersistentList
+from ZODB.blob import Blob
+
+from .backup import Figures, run
+from .peers import NEO, ROOT, BenchError
+
+from neo.client.Storage import Storage
+from neo.tests.servers.seaweedfs import SeaweedFS, isolate_aws, program
+
+VIDEO = 20_000_000              # bytes
+
+
+def fill(peer: NEO, megabytes: int) -> None:
+    """Add pages of 250 KB on average: 60 records of text, a picture with two thumbnails, and for
+    one page in 250 a video."""
+    rnd = Random(0)
+    words = [rnd.randbytes(4).hex() for _ in range(2000)]
+    with closing(ZODB.DB(Storage(peer.address, 'bench'), cache_size=100)) as db:
+        for number in range(1, 4 * megabytes + 1):
+            sizes = [rnd.randrange(most) for most in (10_000, 40_000, 170_000)]
+            if not number % 250:
+                sizes.append(VIDEO)
+            texts = [PersistentList([' '.join(rnd.choices(words, k=100))]) for _ in range(60)]
+            with db.transaction() as connection:
+                connection.add(PersistentList(texts + [Blob(os.urandom(size)) for size in sizes]))
+
+
+def cpu_of(server: SeaweedFS) -> float:
+    assert server.process
+    fields = Path('/proc/%d/stat' % server.process.pid).read_text().rpartition(')')[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf('SC_CLK_TCK')
+
+
+def measure(server: SeaweedFS, job: str, peer: NEO, *arguments: str) -> Figures:
+    def used() -> float:
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    own, of_server = used(), cpu_of(server)
+    seconds, memory = run(sys.executable, ROOT / 'neobackup', *arguments, '-m', peer.address,
+                          '-c', 'bench')
+    return {job + ' (s)': seconds, job + ' (s of CPU)': used() - own,
+            job + ' (s of CPU in the store)': cpu_of(server) - of_server,
+            job + ' (MB of memory)': memory}
+
+
+def there_and_back(server: SeaweedFS, peer: NEO, *place: str) -> Figures:
+    found = measure(server, 'backup', peer, *place)
+    with NEO() as empty:
+        return found | measure(server, 'restore', empty, *place, '--restore')
+
+
+def backup_bucket(options: Any) -> None:
+    if program() is None:
+        raise BenchError('--backup-bucket needs SeaweedFS: run tools/install-s3-servers')
+    isolate_aws(os.environ)
+    local, remote = [], []
+    with SeaweedFS() as server, NEO() as peer:
+        fill(peer, options.backup_bucket)
+        for number in range(1 if options.quick else options.rounds or 3):
+            with tempfile.TemporaryDirectory(prefix='bench-') as folder:
+                local.append(there_and_back(server, peer, folder))
+            remote.append(there_and_back(server, peer, 's3://neo/backup-%d' % number,
+                                         '--endpoint', server.endpoint))
+    found = {name: {title: median(figures[title] for figures in rounds) for title in rounds[0]}
+             for name, rounds in (('directory', local), ('bucket', remote))}
+    found['bucket / directory'] = {
+        job: median(far[job + ' (s)'] / near[job + ' (s)'] for near, far in zip(local, remote))
+        for job in ('backup', 'restore')}
+    if options.json:
+        print(json.dumps(found, indent=2))
+        return
+    for name, figures in found.items():
+        print('%s, %d MB:' % (name, options.backup_bucket))
+        for title, value in figures.items():
+            print('    %-40s %.2f' % (title, value))
