@@ -27,7 +27,7 @@ from ..former import Releases
 from ..process.test_blob_commands import Operator
 from .sites import address, fails, succeeds
 from .test_buckets import Store
-from .test_follow import await_backup
+from .test_follow import await_backup, current
 
 GONE = error(404, 'NoSuchBucket')
 
@@ -121,7 +121,7 @@ def test_a_retired_bucket_does_not_stop_referencing_backups(site: Operator, stor
     store.inject(GONE)
     last = site.commit({2: b'later'})
     forget = forgetting(fails(site.folder, *address(site.cluster)))
-    assert site.cluster.describe().backup.last.tid == last      # only the pin has failed
+    assert current(site).last == last       # the commits are saved even so
     assert '0 current blobs and 0 older revisions' in site.ctl(*forget)
     store.requests.clear()
     site.back_up()
