@@ -84,7 +84,7 @@ class Repair:
             self._notify('replaced missing or damaged blob files with data from the cluster: %d'
                          % self._replaced)
         yield from self._report_losses(harmed)
-        buckets = {id: found and found.fingerprint for id, found in self._objects.items()
+        buckets = {id: found.fingerprint if found else None for id, found in self._objects.items()
                    if known or id in self.referenced}
         seen = Seen(set(map(str, {*self._files} - {*harmed})), self._own.fingerprint, buckets)
         if seen != self._seen:

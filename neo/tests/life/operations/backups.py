@@ -213,7 +213,11 @@ def stop_continuous_backup(life: Life) -> None:
 
 @operation(2, when=lambda life: backup_of(life, life.live),
            then='verify_backups restore_point expire')
-def expire(life: Life, *options: str) -> None:
+def expire(life: Life) -> None:
+    _expire(life)
+
+
+def _expire(life: Life, *options: str) -> None:
     """Back up with `--keep`.  One wrong clock must not cost any recent point in time."""
     backup = backup_of(life, life.live)
     assert backup
@@ -247,7 +251,7 @@ def consolidate(life: Life) -> None:
     let_days_pass(life, 2 * KEEP + 1)
     mirror = Backup(life.directory / life.unique('mirror'))
     for _ in range(2):                  # the second run removes what the first has replaced
-        expire(life, '--trust-clock')
+        _expire(life, '--trust-clock')
         shutil.copytree(backup.path, mirror.path, dirs_exist_ok=True)
     life.say('%d files are rewritten' % len(list(backup.path.glob('*.r*.neobackup'))))
     found, expected = _restored(life, mirror), _restored(life, backup)
