@@ -86,7 +86,7 @@ class SimulatedClient(BucketClient):
         return self.size(reference.key) == size
 
     def list(self, start: str = '', after: str = '', scope: Any = None,
-             page: int = PAGE) -> Iterator[Listed]:
+             page: int = PAGE, recursive: bool = True) -> Iterator[Listed]:
         order, position = self._store.order, ''
         while True:
             self._perform()

@@ -8,9 +8,12 @@ import pytest
 from ..protocol.packets import SetBlobStore
 from ..protocol.types import Bucket
 from .daemons import Cluster
+from .servers.garage import Garage
+from .servers.minio import MinIO
 from .servers.s3_server import S3Server
 from .servers.seaweedfs import SeaweedFS
 
+STORES = [SeaweedFS, *[pytest.param(kind, marks=pytest.mark.long) for kind in (MinIO, Garage)]]
 Server = TypeVar('Server', bound=S3Server)
 _running: dict[type[S3Server], Any] = {}
 

@@ -15,12 +15,12 @@ from neo.protocol.limits import MiB
 
 from .. import bucket_faults as faults
 from ..bucket_faults import Exchange, Fault, FaultyStore
-from ..buckets import new_prefix, server
+from ..buckets import STORES, new_prefix, running
 
 
-@pytest.fixture
-def store() -> Iterator[FaultyStore]:
-    with FaultyStore(server().endpoint) as store:
+@pytest.fixture(params=STORES)
+def store(request: pytest.FixtureRequest) -> Iterator[FaultyStore]:
+    with FaultyStore(running(request.param).endpoint) as store:
         yield store
 
 
@@ -101,9 +101,8 @@ def test_an_outage_or_a_refusal_is_neither_damage_nor_success(
 
 
 def test_a_writer_aborts_abandoned_uploads_of_its_own_backup(medium: BucketMedium) -> None:
-    with closing(server().client()) as s3:
-        for name in 'file', 'blobs/ab/content', 'nested/file':
-            s3.create_multipart_upload(Bucket='neo', Key=medium.client.bucket.prefix + '/' + name)
+    for name in 'file', 'blobs/ab/content', 'nested/file':
+        medium.client._request('create_multipart_upload', name)
     with medium.coordination.writing():
         assert [upload.key for upload in medium.client.unfinished()] == ['nested/file']
 

@@ -17,16 +17,13 @@ from ...client.exception import BrokenData, BucketRefused, BucketUnavailable, Mi
 from ...protocol.limits import MiB
 from .. import bucket_faults as faults
 from ..bucket_faults import Exchange, FaultyStore
-from ..buckets import new_prefix, running
-from ..servers.garage import Garage
-from ..servers.minio import MinIO
+from ..buckets import STORES, new_prefix, running
 from ..servers.seaweedfs import SeaweedFS
 
 SMALL, LARGE = os.urandom(5000), os.urandom(PART + 1000)
 
 
-@pytest.fixture(scope='module', params=[
-    SeaweedFS, *[pytest.param(kind, marks=pytest.mark.long) for kind in (MinIO, Garage)]])
+@pytest.fixture(scope='module', params=STORES)
 def proxy(request: pytest.FixtureRequest) -> Iterator[FaultyStore]:
     with FaultyStore(running(request.param).endpoint) as store:
         yield store
