@@ -225,7 +225,7 @@ def test_follow_collects_commits_and_saves_them_when_it_is_stopped(
 def test_follow_outlasts_outages_and_reports_only_what_is_saved(
         single: Site, proxy: FaultyStore) -> None:
     site, saved, follower = single, 0, None
-    for outage in [(away, '', ''), (slow_down, 'PUT', '/blobs/'), (away, 'GET', '.neobackup')]:
+    for outage in [(away, '', ''), (slow_down, 'PUT', '/blobs/'), (away, 'GET', '/0001-')]:
         proxy.inject(*outage)
         follower = follower or follow(site, '--interval', 1)
         failures = follower.log().count('trying again')
@@ -253,7 +253,7 @@ def test_an_unreadable_store_is_neither_damage_nor_loss(
     site.back_up()
     before = sorted(site.folder.glob('*'))
     monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
-    for path in '.neobackup', '/blobs/', 'blobs%2F':
+    for path in '/0001-', '/blobs/', 'blobs%2F':
         proxy.inject(fault, 'GET', path)
         said = fails('--check', site.folder)
         if path != 'blobs%2F':          # a listing
@@ -269,7 +269,7 @@ def test_a_file_that_could_not_be_read_is_read_again(
     single.back_up()
     monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
     directory = single.open()
-    proxy.inject(away, 'GET', '.neobackup', s3.ATTEMPTS)
+    proxy.inject(away, 'GET', '/0001-', s3.ATTEMPTS)
     with pytest.raises(BucketUnavailable):
         directory.refresh()
     directory.refresh()
