@@ -228,12 +228,13 @@ class Directory:
 
     def _load(self, name: Name) -> None:
         self.forget(name)
-        stamp = self._stamps[name] = self._stamp(name)
+        stamp = self._stamp(name)
         try:
             self.intact[name] = (self._catalog.summary(name, stamp)
                                  or read_summary(self.medium, name, self.key))
         except Damaged as error:
             self.damaged[name] = str(error)
+        self._stamps[name] = stamp      # only now: after an outage, the file is read again
 
     def _stamp(self, name: Name) -> Stamp | None:
         try:

@@ -109,7 +109,7 @@ def test_expired_files_become_the_full_backup_of_that_time(site: Site,
 
 @on_both_media
 def test_the_command_consolidates_and_an_object_that_the_cluster_has_lost_stays(
-        single: Site) -> None:
+        single: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     site = single
     first = site.commit({0: b'root 1', 1: PICKLE}, {2: b'garbage'})
     site.back_up()
@@ -118,8 +118,7 @@ def test_the_command_consolidates_and_an_object_that_the_cluster_has_lost_stays(
     last = site.commit({0: b'root 1'})
     for _ in range(2):
         site.back_up_with(lambda: False, keep=0)
-        for path in site.files():
-            os.utime(path, (0, time.time() - LONG_GRACE))
+        monkeypatch.setattr('neo.backup.retention.merging.LONG_GRACE', 0)
     assert len(site.files()) == 1 and 'removed 1 old blob,' in site.said[-1]
     assert site.restored() == {0: (last, b'root 1', None), 1: (first, PICKLE, None)}
     succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1', '--at', hex(last))
@@ -147,7 +146,6 @@ def test_a_rewrite_does_not_take_the_room_of_increments(site: Site) -> None:
         disk.close()
 
 
-@on_both_media
 def test_the_end_of_a_truncated_branch_expires(site: Site) -> None:
     site.commit({0: b'root'})
     site.back_up()

@@ -240,7 +240,7 @@ def later(site: Site, days: int, tid_days: int | None = None) -> State:
 
 
 def copies_after_expiry(site: Site, days: int, tid_days: int | None = None) -> set[int]:
-    with Directory(str(site.folder)).writing() as folder:
+    with site.open().writing() as folder:
         list(remove_expired(folder, later(site, days, tid_days), 90 * DAY, site.said.append))
         return {branch.copy for branch in folder.branches}
 

@@ -263,14 +263,39 @@ def test_an_unreadable_store_is_neither_damage_nor_loss(
     assert sorted(site.folder.glob('*')) == before
 
 
+@pytest.mark.long
+@pytest.mark.parametrize('options', [(), ('--no-history',)])
+def test_a_restore_continues_after_an_outage(single: Site, proxy: FaultyStore, options: Any,
+                                             monkeypatch: pytest.MonkeyPatch) -> None:
+    site = single
+    site.commit({0: b'root'})
+    site.commit({}, {1: b'blob'})
+    site.back_up()
+    monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
+    proxy.inject(away, 'GET', '/blobs/', 5 * s3.ATTEMPTS)
+    with Cluster() as new:
+        command = '--restore', site.folder, *address(new), '--lost-blobs', *options
+        if options:
+            said = fails(*command)
+            proxy.heal()
+            said += succeeds(*command)
+        else:
+            said = succeeds(*command)
+        assert 'is unavailable' in said and 'lost' not in said
+        assert Site(new, site.directory).contents()[1][2] == b'blob'
+
+
 def test_a_file_that_could_not_be_read_is_read_again(
         single: Site, proxy: FaultyStore, monkeypatch: pytest.MonkeyPatch) -> None:
     single.commit({0: b'root'})
     single.back_up()
     monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
     directory = single.open()
-    proxy.inject(away, 'GET', '/0001-', s3.ATTEMPTS)
+    for path in single.folder.glob('catalog/*'):
+        directory.medium.remove(str(path))
+    proxy.inject(away, 'GET', '/0001-')
     with pytest.raises(BucketUnavailable):
         directory.refresh()
+    proxy.heal()
     directory.refresh()
     assert directory.current and not directory.current.problem

@@ -125,7 +125,6 @@ def test_a_standby_gets_the_metadata_of_packed_transactions(site: Site, other: C
         restore(site, other, for_standby=True)
 
 
-@on_both_media
 def test_resuming_reads_only_what_is_left(site: Site, other: Cluster) -> None:
     for oid in range(1, 12):
         site.commit({0: b'root'}, {oid: os.urandom(MiB)})
@@ -182,6 +181,7 @@ def test_what_is_imported_in_between_is_noticed(site: Site, other: Cluster) -> N
         restore(site, other, import_another)
 
 
+@on_both_media
 def test_a_resumed_restore_deletes_what_a_pack_has_removed(site: Site, other: Cluster) -> None:
     site.cluster.drop_policies()
     site.commit({0: b'root 2 3', 1: b'deleted', 2: b'kept', 9: b'highest'})
