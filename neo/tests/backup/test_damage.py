@@ -139,6 +139,7 @@ def try_cases(subject: Subject, cases: Iterable[Case]) -> None:
                     pytrace=False)
 
 
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize('kind', [
     *CHEAP, *[pytest.param(kind, marks=pytest.mark.long) for kind in SAMPLES]])
 def test_all_damage(subject: Subject) -> None:

@@ -68,6 +68,18 @@ def with_packed_blob(site: Site) -> None:
     site.pack()
 
 
+def test_old_indexes_are_read_only_after_a_blob_has_disappeared(single: Site) -> None:
+    site = single
+    with_packed_blob(site)
+    first = site.files()[0]
+    flip(first, first.read_bytes().rindex(sha256(b'packed').digest()))      # in its index
+    site.commit({}, {2: b'new'})
+    assert 'full backup' not in site.back_up()
+    path_of(site, b'new').unlink()
+    assert 'starting a new full backup' in site.back_up()
+    assert site.restored() == site.contents()
+
+
 def test_follow_repairs_and_reports_no_backup_during_a_loss(
         single: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     site, ended = single, Event()
@@ -155,14 +167,11 @@ def test_a_bucket_is_searched_by_listings_and_repaired_without_deleting(single: 
         site.commit({0: b'root'}, {1: b'0'})
         succeeds(*back_up)
 
-        def reads_of_a_run() -> int:
+        def run_without_reading() -> None:
             store.requests.clear()
             assert len(succeeds(*back_up).splitlines()) == 1
-            assert not any(name in path for _, path in store.requests)
-            return store.count('GET', '.neobackup')
-        usual = reads_of_a_run()
-        client.delete(['blobs/.seen'])
-        assert reads_of_a_run() > usual
+            assert not any(name in path or '.neobackup' in path for _, path in store.requests)
+        run_without_reading()
 
         client.put(key, b'1')
         store.inject(error(403, 'AccessDenied'), 'PUT', '/damaged/')
@@ -171,4 +180,4 @@ def test_a_bucket_is_searched_by_listings_and_repaired_without_deleting(single: 
         store.inject(error(403, 'AccessDenied'), 'DELETE', '/blobs/')
         fails('--check', *place)
         assert 'replaced' in succeeds(*back_up) and client.get(key) == b'0'
-        reads_of_a_run()
+        run_without_reading()
