@@ -14,6 +14,7 @@ from ..migrate.cluster import report_backup
 from ..migrate.migration import Interrupted
 from ..migrate.progress import Progress
 from ..migrate.sides import reason
+from .medium.coordination import LeaseLost
 from .retention.clock import ClockGuard
 from .retention.consolidation import consolidate
 from .retention.merging import merge, remove_merged, remove_old_extents, remove_spare
@@ -168,7 +169,7 @@ class Backup:
                 self._reconnect()
             self._directory.refresh()
             self._report(self._catch_up())
-        except (TransientError, POSError, Interrupted) as error:
+        except (TransientError, POSError, Interrupted, LeaseLost) as error:
             self._notify('the last commits may not be saved: %s' % reason(error))
 
     def _follow(self, interval: float) -> None:

@@ -18,9 +18,10 @@ from ...client.blobs.bucket.prefix import BucketClient, Listed
 from ...client.exception import BucketRefused, NEOStorageError
 from ...migrate.migration import Interrupted
 from .coordination import Coordination, Identity, LeaseLost
+from .interface import UNFINISHED
 
 FOLDER = 'leases/'
-CONTENTS = 'blobs/'             # their names depend on their bytes, so they may arrive late
+UNFENCED = 'blobs/', UNFINISHED         # named by their bytes or at random, they may arrive late
 WRITE = 'write'                 # its holder alone changes the backup
 EXPIRE = 'expire'               # its holder alone merges and expires, whenever it also has WRITE
 WAIT = 'wait'                   # a backup asks an expiry for WRITE
@@ -79,8 +80,9 @@ class Leases(Coordination):
         self._renewer: threading.Event | None = None    # set to end that thread
         self._listing: list[Listed] = []
         self._now = self._now_seen = 0.0        # at most the store's time; when we learned that
-        self._keeps_turn_until = 0.0
+        self._keeps_turn_until = self._ignores_stop_until = 0.0
         self._is_writer, self._may_delete = False, True
+        self._has_turn = False          # WRITE was announced, and nobody else had it
         self._fence = Fence(self._window_of)
         client.fence_with(self._fence)
 
@@ -151,6 +153,8 @@ class Leases(Coordination):
                 self._keeps_turn_until = time.monotonic() + TURN * POLL
             return False
         self.settle()
+        if not is_expiry:               # a backup that is stopped has its last commits to save
+            self._ignores_stop_until = time.monotonic() + self._term
         self._release(WRITE)
         while not self._expected(WRITE) and waiting & {it.name for it in self._expected(kind)}:
             self._poll()
@@ -169,7 +173,7 @@ class Leases(Coordination):
         """Raise LeaseLost if a lapse is known, without a request."""
         oldest = time.monotonic() - USABLE * self._term
         has_lapsed = any(lease.has_lapsed or lease.sent < oldest for lease in self._exclusive())
-        if has_lapsed or WRITE not in self._held:
+        if has_lapsed or not self._has_turn:
             raise LeaseLost('the lease on %s has lapsed: the store was unavailable, or this process'
                             ' was suspended. The next run resumes' % self._url)
 
@@ -188,7 +192,7 @@ class Leases(Coordination):
 
     def _window_of(self, key: str, is_deletion: bool) -> Window | None:
         key = key.removeprefix(self._client.bucket.prefix).lstrip('/')
-        is_harmless = key.startswith(FOLDER) or key.startswith(CONTENTS) and not is_deletion
+        is_harmless = key.startswith(FOLDER) or key.startswith(UNFENCED) and not is_deletion
         if is_harmless or not self._is_writer:
             return None
         stamps = [lease.stamp for lease in self._exclusive()]
@@ -213,6 +217,7 @@ class Leases(Coordination):
                 self._poll()
         finally:
             self._release(WAIT)
+        self._has_turn = kind == WRITE
         if EXPIRE in self._held:
             self._keeps_turn_until = time.monotonic() + TURN * self._term
 
@@ -228,7 +233,7 @@ class Leases(Coordination):
 
     def _poll(self) -> None:
         time.sleep(POLL * random.uniform(.2, 1.8))      # rivals must not stay in step
-        if self.stop():
+        if self.stop() and time.monotonic() >= self._ignores_stop_until:
             raise Interrupted
         with self._lock:
             self._listing = list(self._client.list(FOLDER))
@@ -262,7 +267,7 @@ class Leases(Coordination):
             if self._renewer is None:
                 self._renewer = threading.Event()
                 threading.Thread(target=self._keep_renewing, args=(self._renewer,),
-                                 name='neobackup leases', daemon=True).start()
+                                 name='backup leases', daemon=True).start()
 
     def _keep_renewing(self, ended: threading.Event) -> None:
         pause = interval = RENEWAL * self._term
@@ -299,6 +304,8 @@ class Leases(Coordination):
     def _release(self, *kinds: str) -> None:
         """End leases.  If that fails, or a change may still arrive, they are left to lapse."""
         with self._lock:
+            if WRITE in kinds:
+                self._has_turn = False
             leases = [self._held[kind] for kind in kinds if kind in self._held]
             self._held = {kind: lease for kind, lease in self._held.items() if kind not in kinds}
             if not self._held and self._renewer is not None:

@@ -3,7 +3,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Generator, Hashable, Iterable
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import partial
 from typing import Generic, TypeVar
 
 from ...client.blobs.bucket.tasks import Task
@@ -18,14 +18,16 @@ class Order(Generic[Key]):
 
     def __init__(self, files: Callable[[], Iterable[tuple[Key, int]]]) -> None:
         self._list = files
+        self.files: list[tuple[Key, int]] = []
+        self._places: dict[Key, int] | None = None
 
-    @cached_property
-    def files(self) -> list[tuple[Key, int]]:
-        return list(dict.fromkeys(self._list()))
-
-    @cached_property
+    @property
     def places(self) -> dict[Key, int]:
-        return {key: at for at, (key, _) in enumerate(self.files)}
+        """Python 3.11's `cached_property` would hold a global lock during the requests."""
+        if self._places is None:
+            self.files = list(dict.fromkeys(self._list()))
+            self._places = {key: at for at, (key, _) in enumerate(self.files)}
+        return self._places
 
 
 class ReadAhead(Generic[Key]):

@@ -2,7 +2,7 @@
 from bisect import bisect_left
 from collections.abc import Collection, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
-from functools import cached_property, partial
+from functools import partial
 from typing import TypeVar
 
 from ...client.exception import NEOStorageError
@@ -50,6 +50,7 @@ class Directory:
         self._catalog = Catalog(self.medium, key)
         self._ahead = ReadAhead[Name](lambda name, _: read_frames(self.medium, name, key), Damaged)
         self._is_writer = False
+        self._may_remove = None if self.medium.is_remote else True
         self._harmed: set[int] = set()  # branches in which a writer reads all summaries too
         self._branches: list[Branch] | None = None
 
@@ -116,16 +117,17 @@ class Directory:
         self.medium.coordination.confirm()
         self.refresh()
 
-    @cached_property
+    @property
     def may_remove(self) -> bool:
         """Whether the writer's credentials can delete."""
-        if self.medium.is_remote:
+        if self._may_remove is None:
             try:
                 self.medium.remove(UNFINISHED + 'probe')
+                self._may_remove = True
             except PermissionError:
                 self.medium.coordination.confirm()      # a late request is refused too
-                return False
-        return True
+                self._may_remove = False
+        return self._may_remove
 
     @property
     def key_of_hold(self) -> int:

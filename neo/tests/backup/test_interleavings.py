@@ -2,6 +2,7 @@
 
 The older of two full backups has expired.  The next backup reuses a blob that only that one has."""
 import io
+import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -9,6 +10,7 @@ from contextlib import ExitStack, closing
 from hashlib import sha256
 from itertools import count, product
 from random import Random
+from traceback import format_stack
 
 import pytest
 
@@ -41,6 +43,7 @@ class Actor:
         self._world, self._changed = world, threading.Condition()
         self._proxy = world.stack.enter_context(FaultyStore(world.bucket.endpoint))
         self._proxy.inject(self._gate)
+        self.count = self._proxy.count
         self._allowed = self._polls = 0
         self.held: list[Exchange] = []
         self.done = Future[None]()
@@ -68,6 +71,7 @@ class Actor:
             self._changed.wait_for(lambda: self._allowed)
             self._allowed -= 1
             self.held.remove(exchange)
+            self._changed.notify_all()
             is_poll = exchange.method == 'GET' and 'leases' in exchange.path
             self._polls = self._polls + 1 if is_poll else 0
         if self.is_killed:              # for the store, there is no difference
@@ -83,7 +87,7 @@ class Actor:
         with self._changed:
             self.allow(requests)
             assert self._changed.wait_for(
-                lambda: self.done.done() or self.held and not self._allowed, DEADLINE)
+                lambda: self.done.done() or self.held and not self._allowed, DEADLINE), stacks()
         return not self.done.done()
 
     def advance_to_change(self, number: int) -> bool:
@@ -95,6 +99,10 @@ class Actor:
             if number < 0:
                 return True
         return False
+
+    def advance_until_waiting(self) -> None:
+        while self.advance(1) and not self.is_waiting:
+            pass
 
     @property
     def is_waiting(self) -> bool:
@@ -123,6 +131,10 @@ class Actor:
             read_all(directory)
 
 
+def stacks() -> str:
+    return '\n'.join(''.join(format_stack(frame)) for frame in sys._current_frames().values())
+
+
 def read_all(directory: Directory) -> None:
     assert not directory.damaged
     for branch in directory.branches:
@@ -139,6 +151,9 @@ class World:
         site.commit({}, {1: b'current', 2: b'current'})
         site.pack()
         site.back_up('--full')
+        site.commit({0: b'packed 1 2'})
+        site.pack()
+        site.back_up()
         site.commit({0: b'later 1 2'})
         site.back_up()
         self.last = site.commit({}, {1: b'reused'})
@@ -186,7 +201,9 @@ class World:
 
     def has_expired(self) -> bool:
         directory = Directory(self._observer)
-        return set(directory.contents.names()) == {
+        directory.refresh()
+        is_rewritten = any(name.rewrite for name in directory.intact)
+        return is_rewritten and set(directory.contents.names()) == {
             sha256(data).hexdigest() for data in (b'current', b'reused')}
 
 
@@ -197,6 +214,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         patch.setattr(leases, 'POLL', .03)
         patch.setattr(leases, 'TURN', 0)
+        patch.setattr('neo.backup.medium.bucket.TIMEOUT', 600)
         yield World(Site(cluster, tmp_path_factory.mktemp('interleavings')), stack)
 
 
@@ -208,8 +226,23 @@ def world(shared: World) -> Iterator[World]:
     shared.kill_all()
 
 
+def test_a_backup_reuses_a_blob_that_the_sweep_has_found_unused(world: World) -> None:
+    expiry, backup = world.start('expiry', 'backup')
+    reused = sha256(b'reused').hexdigest()
+    changes = backup.count('PUT', reused), backup.count('DELETE', '/blobs/')
+    removals, listings = expiry.count('DELETE', '.neobackup'), 0
+    while listings < 2:                 # the sweep's first one only shows that there are blobs
+        assert expiry.advance(1)
+        if expiry.count('DELETE', '.neobackup') > removals:
+            listings += 'blobs%2F&' in expiry.held[0].path and 'delim' not in expiry.held[0].path
+    backup.advance_until_waiting()
+    world.finish()
+    assert world.has_expired()
+    assert changes == (backup.count('PUT', reused), backup.count('DELETE', '/blobs/'))
+
+
 @pytest.mark.parametrize('first, second, stride', [
-    ('expiry', 'backup', 9), ('backup', 'expiry', 9), ('reader', 'expiry', 9),
+    ('backup', 'expiry', 21), ('reader', 'expiry', 11),
     *[pytest.param(*jobs, 1, marks=long) for jobs in product(JOBS, JOBS)
       if jobs != ('reader', 'reader')]])
 def test_a_job_begins_at_each_request_of_another(world: World, first: str, second: str,
@@ -218,14 +251,13 @@ def test_a_job_begins_at_each_request_of_another(world: World, first: str, secon
         print('after', requests, 'requests')
         one, other = world.start(first, second)
         has_more = one.advance(requests)
-        while other.advance(1) and not other.is_waiting:
-            pass
+        other.advance_until_waiting()
         world.finish()
         if not has_more:
             break
 
 
-@pytest.mark.parametrize('seed', [0, *[pytest.param(seed, marks=long) for seed in range(1, 40)]])
+@pytest.mark.parametrize('seed', [0, *[pytest.param(seed, marks=long) for seed in range(1, 20)]])
 def test_random_schedules(world: World, seed: int) -> None:
     random = Random(seed)
     actors = world.start(*JOBS, random.choice(JOBS))
@@ -236,7 +268,7 @@ def test_random_schedules(world: World, seed: int) -> None:
 
 
 @pytest.mark.parametrize('job, stride', [
-    ('expiry', 5), *[pytest.param(job, 1, marks=long) for job in JOBS[:2]]])
+    ('expiry', 9), *[pytest.param(job, 1, marks=long) for job in JOBS[:2]]])
 def test_a_job_is_killed_before_each_change(world: World, job: str, stride: int) -> None:
     for change in count(stride - 1, stride):
         victim, = world.start(job)

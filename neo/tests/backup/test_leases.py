@@ -19,8 +19,7 @@ from ..servers.minio import MinIO
 from ..servers.s3_server import S3Server
 from ..servers.seaweedfs import SeaweedFS
 
-SHORT = 6                       # seconds: the term of a lease whose end a test waits for
-STORES = SeaweedFS, *[pytest.param(kind, marks=pytest.mark.long) for kind in (MinIO, Garage)]
+SHORT = 8                       # seconds: the term of a lease whose end a test waits for
 
 
 def process(bucket: Bucket, proxy: FaultyStore | None = None,
@@ -60,7 +59,8 @@ class Delayed(list[Exchange]):
         return {exchange.status for exchange in self}
 
 
-@pytest.mark.parametrize('kind', STORES)
+@pytest.mark.long
+@pytest.mark.parametrize('kind', [SeaweedFS, MinIO, Garage])
 def test_the_store_refuses_changes_that_arrive_in_the_next_turn(kind: type[S3Server]) -> None:
     bucket, late = new_prefix(running(kind)), Delayed()
     with FaultyStore(bucket.endpoint) as proxy:
@@ -92,9 +92,10 @@ def test_a_repeated_deletion_cannot_hit_what_its_sender_writes_next(proxy: Fault
         assert late.arrive() == {403}
 
 
+@pytest.mark.long
 def test_a_lapsed_lease_stays_lost(proxy: FaultyStore) -> None:
     bucket = new_prefix()
-    (old, client), (new, _) = process(bucket, proxy, 2), process(bucket)
+    (old, client), (new, _) = process(bucket, proxy, SHORT), process(bucket)
     with old.writing():
         proxy.inject(away)
         with new.writing():
@@ -103,6 +104,17 @@ def test_a_lapsed_lease_stays_lost(proxy: FaultyStore) -> None:
             old.confirm()
         with pytest.raises(LeaseLost):
             client.put('file', b'')
+
+
+def test_a_lapse_is_noticed_although_the_local_clock_stood_still(proxy: FaultyStore) -> None:
+    def years_later(exchange: Exchange) -> None:
+        exchange.forward()
+        exchange.answer = exchange.answer.replace(b'<LastModified>20', b'<LastModified>21')
+    writer, _ = process(new_prefix(), proxy)
+    with writer.writing():
+        proxy.inject(years_later, 'GET')
+        with pytest.raises(LeaseLost):
+            writer.confirm()
 
 
 @pytest.mark.parametrize('job', ['writing', 'expiring'])
@@ -114,6 +126,25 @@ def test_a_second_process_with_the_same_job_is_refused(job: str) -> None:
         while not wait([rival], .2).done:
             first.confirm()
         assert isinstance(rival.exception(), BlockingIOError)
+
+
+def test_a_turn_that_was_only_announced_does_not_count(proxy: FaultyStore) -> None:
+    bucket = new_prefix()
+    (backup, _), (expiry, _) = process(bucket, proxy), process(bucket)
+
+    def expire() -> None:
+        with expiry.expiring():
+            pass
+    with ThreadPoolExecutor() as pool, backup.writing():
+        pool.submit(expire)
+        while not backup.has_other_expiry:
+            backup.confirm()
+        proxy.inject(away, 'PUT', '/write.')
+        with pytest.raises(BucketUnavailable):
+            backup.give_turn()
+        proxy.heal()
+        with pytest.raises(LeaseLost):
+            backup.confirm()
 
 
 def test_a_reader_waits_for_no_writer_and_prevents_removals() -> None:

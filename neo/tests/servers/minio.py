@@ -24,12 +24,15 @@ class MinIO(S3Server):
 
     def new_user(self, actions: Sequence[str] = ('s3:*',)) -> User:
         """Return a user who is allowed these actions, such as NO_DELETE, in all buckets."""
-        user, archive = User.random(), io.BytesIO()
         statement = {'Effect': 'Allow', 'Action': actions, 'Resource': ['arn:aws:s3:::*']}
+        return self.new_user_with({'Version': '2012-10-17', 'Statement': [statement]})
+
+    def new_user_with(self, policy: object) -> User:
+        user, archive = User.random(), io.BytesIO()
         # The other requests that add users need an encrypted body.
         with zipfile.ZipFile(archive, 'w') as files:
             for name, value in (
-                    ('policies', {'Version': '2012-10-17', 'Statement': [statement]}),
+                    ('policies', policy),
                     ('users', {'secretKey': user.secret_key, 'status': 'enabled'}),
                     ('user_mappings', {'version': 1, 'policy': user.access_key})):
                 files.writestr('iam-assets/%s.json' % name, json.dumps({user.access_key: value}))
