@@ -69,6 +69,13 @@ def test_buckets():
     assert 0 < found['storage writes per blob (KB)'] < 500
 
 
+@pytest.mark.skipif(program() is None,
+                    reason='no S3 server: install micromamba, then run tools/install-s3-servers')
+def test_backups_in_a_bucket():
+    found = json.loads(bench('--json', '--backup-bucket', '1'))['documents, bucket / directory']
+    assert found['backup'] > 0 and found['restore'] > 0
+
+
 def test_memory():
     found = json.loads(bench('--json', '--memory', '255'))
     assert [row['commits'] for row in found] == [255 * tenth // 10 for tenth in range(11)]

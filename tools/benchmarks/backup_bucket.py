@@ -25,16 +25,18 @@ from neo.client.Storage import Storage
 from neo.tests.servers.seaweedfs import SeaweedFS, isolate_aws, program
 
 VIDEO = 20_000_000              # bytes
+# For each kind of site: one page in so many has files, and the limits of their sizes.
+SITES = {'pictures with thumbnails': (1, (10_000, 40_000, 170_000)),
+         'documents': (10, (2_200_000,))}
 
 
-def fill(peer: NEO, megabytes: int) -> None:
-    """Add pages of 250 KB on average: 60 records of text, a picture with two thumbnails, and for
-    one page in 250 a video."""
+def fill(peer: NEO, megabytes: int, every: int, limits: tuple[int, ...]) -> None:
+    """Add pages of 250 KB on average: 60 records of text, files, and for one in 250 a video."""
     rnd = Random(0)
     words = [rnd.randbytes(4).hex() for _ in range(2000)]
     with closing(ZODB.DB(Storage(peer.address, 'bench'), cache_size=100)) as db:
         for number in range(1, 4 * megabytes + 1):
-            sizes = [rnd.randrange(most) for most in (10_000, 40_000, 170_000)]
+            sizes = [rnd.randrange(most) for most in limits if not number % every]
             if not number % 250:
                 sizes.append(VIDEO)
             texts = [PersistentList([' '.join(rnd.choices(words, k=100))]) for _ in range(60)]
@@ -65,13 +67,10 @@ def there_and_back(server: SeaweedFS, peer: NEO, *place: str) -> Figures:
         return found | measure(server, 'restore', empty, *place, '--restore')
 
 
-def backup_bucket(options: Any) -> None:
-    if program() is None:
-        raise BenchError('--backup-bucket needs SeaweedFS: run tools/install-s3-servers')
-    isolate_aws(os.environ)
+def compare(options: Any, site: str) -> dict[str, Figures]:
     local, remote = [], []
     with SeaweedFS() as server, NEO() as peer:
-        fill(peer, options.backup_bucket)
+        fill(peer, options.backup_bucket, *SITES[site])
         for number in range(1 if options.quick else options.rounds or 3):
             with tempfile.TemporaryDirectory(prefix='bench-') as folder:
                 local.append(there_and_back(server, peer, folder))
@@ -82,6 +81,15 @@ def backup_bucket(options: Any) -> None:
     found['bucket / directory'] = {
         job: median(far[job + ' (s)'] / near[job + ' (s)'] for near, far in zip(local, remote))
         for job in ('backup', 'restore')}
+    return found
+
+
+def backup_bucket(options: Any) -> None:
+    if program() is None:
+        raise BenchError('--backup-bucket needs SeaweedFS: run tools/install-s3-servers')
+    isolate_aws(os.environ)
+    found = {'%s, %s' % (site, name): figures for site in SITES
+             for name, figures in compare(options, site).items()}
     if options.json:
         print(json.dumps(found, indent=2))
         return

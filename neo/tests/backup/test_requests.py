@@ -16,6 +16,8 @@ from neo.backup.medium.bucket import BucketMedium
 from neo.backup.medium.listings import FEW
 from neo.backup.medium.transfers import PIECE
 from neo.backup.retention.unused_contents import sweep
+from neo.backup.saving.appending import Copying
+from neo.backup.source.source import Source
 from neo.backup.store.catalog import FOLDER, MANY
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import CHUNK, REFERENCED, STORED
@@ -94,6 +96,25 @@ def test_a_night_costs_no_more_requests_as_the_backup_ages(
 
     counts = [night() for _ in range(5)]
     assert counts[2] == counts[-1] < 100
+
+
+def test_a_blob_costs_one_request_each_way_and_an_idle_cluster_none(
+        single: Site, store: FaultyStore, medium: BucketMedium) -> None:
+    blobs = numbered(100)
+    single.commit({}, dict(enumerate(blobs)))
+    command = medium.path, '--endpoint', store.endpoint, *address(single.cluster)
+    succeeds(*command)
+    assert len(requests(store)) < len(blobs) + FEW + 60
+    with Directory(medium).writing() as folder:
+        copying = Copying(folder, Source('test', single.storage), print, lambda: False)
+        copying.catch_up()
+        requests(store)
+        copying.catch_up()              # --follow does this twice a second
+        assert not requests(store)
+    single.truncate(0)
+    succeeds(*command, '--restore')
+    assert store.count('GET', '/blobs/') == len(blobs)
+    assert len(requests(store)) < len(blobs) + FEW + 20
 
 
 @pytest.mark.parametrize('key', [None, KEY])

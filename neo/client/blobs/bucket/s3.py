@@ -6,6 +6,9 @@ import time
 from base64 import b64encode
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
+from datetime import datetime
+from email.utils import parsedate_to_datetime
 from hashlib import md5
 from traceback import walk_tb
 from typing import Any, TypeVar
@@ -95,6 +98,8 @@ class S3:
         from botocore.config import Config
         try:
             session, endpoint = self._session()
+            parsers = session._session.get_component('response_parser_factory')
+            parsers.set_parser_defaults(timestamp_parser=_parse_time)
             client = session.client(
                 's3', endpoint_url=endpoint or None, config=Config(
                     connect_timeout=timeout, read_timeout=timeout, tcp_keepalive=True,
@@ -246,6 +251,17 @@ def _of_answer(url: str, message: str, answer: dict[str, Any]) -> NEOStorageErro
     refused = Refused('%s. %s' % (message, ADVICE[code]) if code in ADVICE else message)
     refused.status, refused.code = status, code
     return refused
+
+
+def _parse_time(value: Any) -> Any:
+    """Parse the two usual forms quickly: botocore's parser takes most of the time of a listing."""
+    with suppress(ValueError, AttributeError):
+        if value.endswith('Z'):
+            return datetime.fromisoformat(value)
+        if value.endswith(' GMT'):
+            return parsedate_to_datetime(value)
+    from botocore.utils import parse_timestamp
+    return parse_timestamp(value)
 
 
 def content_md5(data: bytes) -> str:
