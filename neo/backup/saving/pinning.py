@@ -37,14 +37,14 @@ class Pinning:
         self._notified: set[str] = set()
         self._needs: dict[Name, set[bytes]] = {}        # the buckets that each file refers to
         self.references = flags.is_set(self._directory, CHOICE)
+        self._is_named = flags.is_set(self._directory, self._name + PIN)
         self.was_unpinned = False
         self.is_needed = False          # references were seen, whatever has become of NAME.pin
 
     @property
     def name_in_use(self) -> str:
         """The name of this directory's pins, or '' if it needs none."""
-        has_pins = self.references or flags.is_set(self._directory, self._name + PIN)
-        return self._name if has_pins else ''
+        return self._name if self.references or self._is_named else ''
 
     def choose(self, references: bool) -> None:
         """Record whether this and later runs only reference."""
@@ -70,6 +70,7 @@ class Pinning:
 
     def _pin(self, client: BucketClient, files: list[Name]) -> None:
         flags.change(self._directory, self._name + PIN, True)
+        self._is_named = True
         if pins.read(client, self._name) is None:
             is_needed = True
             with suppress(Damaged):
@@ -157,6 +158,7 @@ class Pinning:
             self.is_needed = False
             for name in pin_names(self._directory):
                 flags.change(self._directory, name + PIN, False)
+            self._is_named = False
             self._notify('%s no longer references any blob: its pin was removed'
                          % self._directory.path)
 

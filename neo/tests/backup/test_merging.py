@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from neo.backup.medium.local import LocalFile
 from neo.backup.retention.merging import (GRACE, MANY, PARTS, SMALL, SOME, merge, read_merged,
                                           remove_merged, remove_old_extents)
 from neo.backup.store.directory import Directory
@@ -50,7 +51,8 @@ def test_fewer_are_merged_before_a_large_file(folder: Directory) -> None:
 def test_large_files_are_not_merged(folder: Directory) -> None:
     for tid in range(MANY):
         with folder.new_file() as writer:
-            writer._file.write(bytes(SMALL - writer.size))      # its frames are never read
+            assert isinstance(writer._file, LocalFile)
+            writer._file._file.seek(SMALL)      # a sparse file, whose frames are never read
             writer.size = SMALL
             folder.add(writer, summary(tid, tid + 1))
     assert list(merge(folder)) == [] and len(on_disk(folder)) == MANY
