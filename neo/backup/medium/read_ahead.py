@@ -83,7 +83,8 @@ class ReadAhead(Generic[Key]):
             room -= file[1]
             if room < 0:
                 break
-            self._tasks[file] = self._tasks.pop(file, None) or Task(partial(self._whole, *file))
+            started = self._tasks.pop(file, None)       # it becomes the newest
+            self._tasks[file] = started or Task(partial(self._whole, *file))
 
     def _whole(self, key: Key, size: int) -> list[bytes]:
         return list(self._read(key, size))

@@ -69,7 +69,8 @@ def blobs_in(folder: Directory) -> list[bytes]:
     return [entry[1] for entry in folder.entries(branch.chain, branch.last) if entry[0] == CHUNK]
 
 
-@pytest.mark.parametrize('choice', ['--include-blobs', '--reference-blobs'])
+@pytest.mark.parametrize('choice', [pytest.param('--include-blobs', marks=pytest.mark.long),
+                                    '--reference-blobs'])
 def test_a_night_costs_no_more_requests_as_the_backup_ages(
         single: Site, store: FaultyStore, medium: BucketMedium, choice: str) -> None:
     bucket = use_bucket(single.cluster, new_prefix()._replace(endpoint=store.endpoint), above=10)
