@@ -241,13 +241,13 @@ def test_a_backup_reuses_a_blob_that_the_sweep_has_found_unused(world: World) ->
     assert changes == (backup.count('PUT', reused), backup.count('DELETE', '/blobs/'))
 
 
-@pytest.mark.parametrize('first, second, stride', [
-    ('backup', 'expiry', 21), ('reader', 'expiry', 11),
-    *[pytest.param(*jobs, 1, marks=long) for jobs in product(JOBS, JOBS)
-      if jobs != ('reader', 'reader')]])
+@pytest.mark.parametrize('first, second, start, stride', [
+    ('reader', 'expiry', 5, 11),
+    *[pytest.param(*jobs, start, 4, marks=long) for jobs in product(JOBS, JOBS)
+      for start in range(4) if jobs != ('reader', 'reader')]])
 def test_a_job_begins_at_each_request_of_another(world: World, first: str, second: str,
-                                                 stride: int) -> None:
-    for requests in count(stride // 2, stride):
+                                                 start: int, stride: int) -> None:
+    for requests in count(start, stride):
         print('after', requests, 'requests')
         one, other = world.start(first, second)
         has_more = one.advance(requests)
@@ -257,7 +257,8 @@ def test_a_job_begins_at_each_request_of_another(world: World, first: str, secon
             break
 
 
-@pytest.mark.parametrize('seed', [0, *[pytest.param(seed, marks=long) for seed in range(1, 20)]])
+@long
+@pytest.mark.parametrize('seed', range(20))
 def test_random_schedules(world: World, seed: int) -> None:
     random = Random(seed)
     actors = world.start(*JOBS, random.choice(JOBS))
