@@ -1,4 +1,4 @@
-"""Runs `neoctl init`, `deploy`, `install` and `uninstall`."""
+"""Runs `neoctl init`, `deploy`, `restore`, `install` and `uninstall`."""
 import json
 import os
 import shlex
@@ -14,8 +14,8 @@ def run(options: Namespace) -> None:
         raise UsageError('%s has no JSON output: its exit status says whether it succeeded'
                          % options.command)
     try:
-        {'init': init, 'deploy': deploy, 'install': install, 'uninstall': uninstall}[
-            options.command](options)
+        {'init': init, 'deploy': deploy, 'restore': restore, 'install': install,
+         'uninstall': uninstall}[options.command](options)
     except BrokenPipeError:
         raise
     except KeyboardInterrupt:
@@ -37,6 +37,11 @@ def init(options: Namespace) -> None:
 def deploy(options: Namespace) -> None:
     from .deploy.rollout import deploy
     deploy(options)
+
+
+def restore(options: Namespace) -> None:
+    from .deploy.restore import restore
+    restore(options)
 
 
 def install(options: Namespace) -> None:

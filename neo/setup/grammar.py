@@ -1,10 +1,10 @@
-"""The command lines of `neoctl init`, `deploy`, `install` and `uninstall`."""
+"""The command lines of `neoctl init`, `deploy`, `restore`, `install` and `uninstall`."""
 from argparse import SUPPRESS
 from typing import Any
 
 from ..configuration.options import MASTER_PORT, integer, seconds, typed
 
-COMMANDS = 'init', 'deploy', 'install', 'uninstall'
+COMMANDS = 'init', 'deploy', 'restore', 'install', 'uninstall'
 CLUSTER, OUT, DATA = 'main', 'neo-cluster', '/var/lib/neo'      # defaults
 
 
@@ -25,8 +25,11 @@ def add_setup_commands(commands: Any) -> None:
     add('-c', '--cluster', dest='name', metavar='NAME', help='cluster name (default: %s)' % CLUSTER)
     add('--out', '--dir', metavar='DIR', default=OUT, help='directory for the bundles and the'
         ' certificate authority (default: ./%s)' % OUT)
-    add('--backup', metavar='[HOST:]DIR', help='back up every night into this directory, on this'
-        ' host or else on the last one (default: no backup)')
+    add('--backup', metavar='[HOST:]DIR', help='back up every night into this directory, or'
+        ' encrypted into s3://BUCKET/PREFIX, on this host or else on the last one (default: no'
+        ' backup)')
+    add('--endpoint', metavar='URL', help="address of that bucket's store (default: as set before,"
+        ' at first Amazon S3)')
     add('--data', metavar='DIR', help='directory for the database on each machine (default: %s)'
         % DATA)
     add('--port', metavar='N', type=typed(integer(1026, 65525)), help='port of the masters; the'
@@ -54,6 +57,19 @@ def add_setup_commands(commands: Any) -> None:
         ' the changes made since')
     add('--dir', '--out', dest='directory', metavar='DIR', default=OUT, help='directory that'
         ' `neoctl init` wrote (default: ./%s)' % OUT)
+
+    add = command('restore', 'restore the backup from its bucket into the new cluster, after all'
+                  ' machines were lost and deployed again').add_argument
+    add('-n', '--dry-run', action='store_true', help='only list the backups, and show the plan')
+    add('-y', '--yes', action='store_true', help='do not ask before removing what was committed to'
+        ' the new cluster, or if a second site may have later data')
+    add('--at', metavar='TID|TIME', help='restore this point in time (default: the latest)')
+    add('--branch', metavar='N', help='restore this branch (default: the newest)')
+    add('--from', dest='source', metavar='URL', help='restore the backup of an earlier cluster, as'
+        ' listed by -n (default: that of the latest)')
+    add('--lost-blobs', action='store_true', help='restore all the rest if blobs are lost')
+    add('--dir', '--out', dest='directory', metavar='DIR', help='directory of the bundles (default:'
+        " ./%s; the backup's machine needs none)" % OUT)
 
     add = command('uninstall', "remove NEO's services and programs from this machine. Keeps the"
                   ' data, the backups and the configuration').add_argument

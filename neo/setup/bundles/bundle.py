@@ -14,6 +14,7 @@ from .layout import Layout
 from .release import Release
 
 FORMAT = 1
+BUCKET_FORMAT = 2                # NEO 2.2 would take the URL of a backup for a directory
 MANIFEST, CHECKSUMS = 'bundle.json', 'SHA256SUMS'
 RELEASE = 'etc/neo/release/'     # NEO 2.2 refuses a bundle with files elsewhere
 CONSTRAINTS = RELEASE + 'constraints.txt'
@@ -34,13 +35,18 @@ class Bundle(NamedTuple):
     extras: tuple[str, ...] = ()
     settings: Mapping[str, bytes] = {}
 
+    @property
+    def backs_up_to_bucket(self) -> bool:
+        return self.layout.backs_up_to_bucket and self.host == self.layout.backup_host
+
     def packed(self) -> bytes:
         members = {path[1:]: data for path, data in self.files.items()}
         if self.release:
             members[RELEASE + self.release.wheel_name] = self.release.wheel
             members[CONSTRAINTS] = self.release.constraints.encode()
         members[MANIFEST] = json.dumps({
-            'format': FORMAT, 'host': self.host, 'created': self.created,
+            'format': BUCKET_FORMAT if self.backs_up_to_bucket else FORMAT,
+            'host': self.host, 'created': self.created,
             'cluster': asdict(self.layout), 'release': self.release and self.release[:2],
             'extras': self.extras,
             'settings': {name: b64encode(data).decode() for name, data in self.settings.items()},
@@ -77,7 +83,7 @@ def unpack_bundle(packed: bytes, path: str) -> Bundle:
         if members.pop(CHECKSUMS) != _checksums(members):
             raise ValueError('wrong checksum')
         manifest = json.loads(members.pop(MANIFEST))
-        if manifest['format'] != FORMAT:
+        if manifest['format'] not in (FORMAT, BUCKET_FORMAT):
             raise UsageError('%s was written by a later release of NEO: upgrade NEO on this machine'
                              % path)
         release = None

@@ -14,6 +14,7 @@ OTHER = '/other-site'           # the subdirectory with the certificate for the 
 SYSTEMD, SUPERVISOR, LOGROTATE = '/etc/systemd/system', '/etc/supervisor/conf.d', '/etc/logrotate.d'
 CURRENT, RELEASES = '/opt/neo', '/opt/neo-releases'
 PROGRAMS = CURRENT + '/bin'     # in the templates; `install` puts the real directory in its place
+BACKUP_JOB = 'neo.scripts.setup.backup_job'
 EVERYWHERE = '0.0.0.0'
 SECTIONS = {MASTER: 'master', STORAGE: 'storage_1', ADMIN: 'admin'}
 
@@ -143,9 +144,15 @@ def _services(layout: Layout, host: str) -> dict[str, str]:
         for job in 'neobackup', 'neobackup-check':
             for directory, name in ((SYSTEMD, job + '.service'), (SYSTEMD, job + '.timer'),
                                     (SUPERVISOR, job + '.conf')):
-                files['%s/%s' % (directory, name)] = template('backup/' + name).replace(
-                    '/backup/test', layout.backup_directory)
+                files['%s/%s' % (directory, name)] = _backup_service(layout, name)
     return files
+
+
+def _backup_service(layout: Layout, name: str) -> str:
+    text = template('backup/' + name)
+    if layout.backs_up_to_bucket:
+        text = text.replace('/bin/neobackup ', '/bin/python -m %s ' % BACKUP_JOB)
+    return text.replace('/backup/test', layout.backup_directory)
 
 
 def machine_files(layout: Layout, host: str, ca: Path, other: Site | None) -> dict[str, str]:

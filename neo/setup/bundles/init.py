@@ -11,13 +11,14 @@ from datetime import datetime, timezone
 from pathlib import Path, PurePosixPath
 
 from ...cluster.nodes import roles
+from ...cluster.table.blob_settings import SCHEME, parse_endpoint, parse_url
 from ...configuration.options import MASTER_PORT, UsageError
 from ...ctl.commands import AUTHORITY_LIFETIME, LIFETIME
 from ...disk import fsync_path, make_directories
 from ...procedures import certificates
 from ..changes import locked
 from ..grammar import CLUSTER, DATA
-from . import config_files, hosts_and_masters, sites, writing
+from . import backup_secrets, config_files, hosts_and_masters, sites, writing
 from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MONITOR, OPERATOR, READ_ONLY,
                      STORAGE, Layout, Site, file_name, guest_name, is_loopback, is_within)
 from .release import own_release
@@ -36,6 +37,8 @@ def run(options: Namespace) -> list[str]:
     if options.hosts and options.other_site is not None:
         raise UsageError('--other-site joins two clusters that exist: first create this one without'
                          ' it')
+    if options.endpoint is not None:
+        options.endpoint = _endpoint(options)
     changes = options.renew or {options.add, options.remove, options.other_site} != {None}
     if not changes and (options.hosts or options.backup is None):
         return create(options, out)
@@ -78,9 +81,32 @@ def directory(option: str, text: str) -> str:
     return str(path)
 
 
-def set_backup(layout: Layout, text: str) -> None:
+def _endpoint(options: Namespace) -> str:
+    if SCHEME not in (options.backup or ''):
+        raise UsageError('--endpoint is an option of --backup s3://BUCKET/PREFIX')
+    try:
+        return parse_endpoint(options.endpoint)
+    except ValueError as error:
+        raise UsageError('--endpoint: %s' % error)
+
+
+def _backup_location(text: str) -> tuple[str, str]:
+    """Return the host, which may be empty, and the directory or URL."""
+    named, scheme, rest = text.partition(SCHEME)
+    if scheme and named[-1:] in ('', ':'):
+        try:
+            return named[:-1], SCHEME + '/'.join(parse_url(SCHEME + rest))
+        except ValueError as error:
+            raise UsageError('--backup: %s' % error)
+    if '://' in text:
+        raise UsageError('--backup: give a directory, or s3://BUCKET/PREFIX and the address of the'
+                         ' store with --endpoint')
     named, _, path = ('', '', text) if text.startswith('/') else text.rpartition(':')
-    path = directory('--backup', path)
+    return named, directory('--backup', path)
+
+
+def set_backup(layout: Layout, text: str) -> None:
+    named, path = _backup_location(text)
     host = host_name(named) if named else layout.backup_host or layout.hosts[-1]
     if host not in layout.hosts:
         raise UsageError('--backup: %s is not one of the hosts, %s'
@@ -122,6 +148,8 @@ def create(options: Namespace, out: Path) -> list[str]:
         now = datetime.now(timezone.utc)
         certificates.init(draft / CA, AUTHORITY_LIFETIME, False, now)
         issue(draft, [*hosts, *HOLDERS], now)
+        if layout.backs_up_to_bucket:
+            backup_secrets.create(draft, options.endpoint)
         write(layout, draft, final, now, None)
         draft.rename(final)
     except BaseException:
@@ -133,6 +161,7 @@ def create(options: Namespace, out: Path) -> list[str]:
             % out,
             *['It is inside a checkout of NEO: move it out before you copy the checkout anywhere.']
             * any((parent / 'tools/install').exists() for parent in final.parents),
+            *_backup_advice(options, layout, out),
             'Next, run: ' + deploy_command(out)]
 
 
@@ -182,6 +211,10 @@ def advice(layout: Layout, out: Path) -> list[str]:
     return lines
 
 
+def _backup_advice(options: Namespace, layout: Layout, out: Path) -> list[str]:
+    return backup_secrets.advice(out) if options.backup and layout.backs_up_to_bucket else []
+
+
 # -- changes ------------------------------------------------------------------------------------
 def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     layout, out = own
@@ -189,6 +222,8 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
         raise UsageError('%s has the cluster %s, not %s' % (out, layout.name, options.name))
     now = datetime.now(timezone.utc)
     certificates.authority(out / CA, now)
+    if layout.backs_up_to_bucket:
+        backup_secrets.read_key(own)
     host, holders, had_backup = None, [], layout.backup
     if options.add is not None:
         host = host_name(options.add)
@@ -200,8 +235,13 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
         holders = [*layout.hosts, *HOLDERS]
     if options.backup is not None:
         set_backup(layout, options.backup)
+        if layout.backs_up_to_bucket:
+            backup_secrets.check_settings(out, read_settings(*own).files)
+            backup_secrets.create(out, options.endpoint)
     for site in filter(None, (own, other)):     # before a certificate is changed
         found = read_settings(*site)
+        if site.layout.backs_up_to_bucket:
+            backup_secrets.added_to(found.files, site)
         for each in site.layout.hosts:
             found.apply(config_files.neo_conf(site.layout, each, None), site.layout, each)
     if other:
@@ -221,7 +261,8 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     if host and options.add and layout.backup == had_backup:
         return ['Wrote %s, for %s: %s.' % (bundle_path(out, host), host, _jobs(layout, host)),
                 'Next, run: ' + deploy_command(out)]
-    written = [*overview(layout, out), *(overview(*other) if other else ()), '']
+    written = [*overview(layout, out), *(overview(*other) if other else ()), '',
+               *_backup_advice(options, layout, out)]
     if other and options.other_site:
         return [*written, '1. Run: %s; %s' % (deploy_command(other.out), deploy_command(out)),
                 '2. On the site that is still empty, run: neoctl standby',

@@ -7,6 +7,7 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from ...cluster.addresses import readable
+from ...cluster.table.blob_settings import SCHEME
 from ...configuration.option_values import PAGE_PORT
 from ...configuration.options import ADMIN_PORT, MASTER_PORT, UsageError
 from ...runtime.network.host_addresses import Address, resolve
@@ -59,6 +60,10 @@ class Layout:
     @property
     def backup_directory(self) -> str:
         return '%s/%s' % (self.backup, self.name)
+
+    @property
+    def backs_up_to_bucket(self) -> bool:
+        return self.backup is not None and self.backup.startswith(SCHEME)
 
     @property
     def client_directory(self) -> str:

@@ -8,11 +8,11 @@ from pathlib import Path
 from ...configuration.conf_syntax import UsageError
 from ..changes import write_file
 from ..grammar import OUT
-from . import config_files, settings
+from . import backup_secrets, config_files, settings
 from .bundle import Bundle, read_bundle
 from .config_files import NEO_CONF
 from .layout import APPLICATION, CA, Layout, Site, file_name
-from .release import PACKAGE, Release, own_release, package_files, zipped
+from .release import PACKAGE, Release, order, own_release, package_files, zipped
 from .sites import LAYOUT
 
 INSTALLER = 'install.pyz'
@@ -51,10 +51,20 @@ def make_bundles(site: Site, other: Site | None, release: Release | None, now: i
         texts[NEO_CONF] = found.apply(texts[NEO_CONF], layout, host)
         bundles[host] = Bundle(layout, host, now, _encoded(texts), release, (*extras, *zstd),
                                found.files)
+        if bundles[host].backs_up_to_bucket:
+            bundles[host] = _with_bucket_backup(bundles[host], site)
     texts = config_files.application_files(layout, out / CA, other)
     bundles[None] = Bundle(layout, None, now, _encoded(texts), release,
                            tuple(extra for extra in extras if extra == 's3'))
     return bundles
+
+
+def _with_bucket_backup(bundle: Bundle, site: Site) -> Bundle:
+    if bundle.release and order(bundle.release.version)[:2] <= (2, 2):
+        raise UsageError('NEO 2.2 cannot back up into a bucket: first run `neoctl init --backup'
+                         ' DIR%s`' % directory_option(site.out))
+    return bundle._replace(extras=tuple(dict.fromkeys([*bundle.extras, 's3', 'encryption'])),
+                           settings=backup_secrets.added_to(dict(bundle.settings), site))
 
 
 def _encoded(texts: dict[str, str]) -> dict[str, bytes]:

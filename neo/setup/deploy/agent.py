@@ -23,7 +23,7 @@ from ...runtime.security.protection import ProtectionError
 from ..bundles.bundle import unpack_bundle
 from ..bundles.config_files import CURRENT, ETC
 from ..changes import changing_machine, os_error_text, read_json
-from ..install import release_switch, restarts
+from ..install import bucket_backup, release_switch, restarts
 from ..install.environments import Environment
 from ..install.machine import RECORD, Machine, Mode
 
@@ -128,6 +128,12 @@ class Agent:
 
     def join(self) -> bool:
         return self._planned().joining().finish()
+
+    def probe_backup(self) -> str | None:
+        return bucket_backup.probe(read_json(RECORD))
+
+    def restore(self, arguments: list[str]) -> str | None:
+        return bucket_backup.restore(read_json(RECORD), arguments)
 
 
 def _serve(agent: Agent) -> None:

@@ -17,7 +17,7 @@ from ..bundles.config_files import CURRENT
 from ..bundles.layout import Site
 from ..bundles.release import Release, own_release
 from ..changes import locked
-from ..install import restarts
+from ..install import bucket_backup, restarts
 from ..install.machine import STOP_TIMEOUT, Mode
 from ..install.upgrade_and_downgrade import is_after_2_2
 from . import target
@@ -101,6 +101,7 @@ class Rollout:
         elif len(self._chosen) == len(layout.hosts):
             raise UsageError('%s cannot reach the other machines: open the ports, and repeat this'
                              ' command' % waiting[0])
+        self._probe_backup()
 
     # -- the plan -------------------------------------------------------------------------------
     def _show(self, plans: dict[Connection, Any], are_new: bool) -> None:
@@ -159,6 +160,16 @@ class Rollout:
 
         restarts.wait(attempt, self._options.timeout or STOP_TIMEOUT, machine.say,
                       machine.host + ': ')
+
+    def _probe_backup(self) -> None:
+        """This comes last, so that an outage of the store holds up no other change."""
+        layout, out = self._site
+        for machine in self._chosen:
+            if machine.host == layout.backup_host and (awaited := machine.ask('probe_backup')):
+                _say(bucket_backup.restore_advice(awaited, writing.directory_option(out)))
+                if layout.other_site:
+                    _say('If the other site has survived, make this cluster its standby instead:'
+                         ' see docs/second-site.md')
 
     def _report(self, release: Release) -> None:
         """Show the cluster's state; raise UsageError if it does not serve."""

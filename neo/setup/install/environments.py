@@ -16,7 +16,7 @@ from .services import call
 DOWNLOAD_TIMEOUT = 1800.0       # seconds for pip or apt
 # The package by which each extra is recognized.
 EXTRAS = {'tls': 'cryptography', 'mysql': 'mysqlclient', 'pymysql': 'pymysql', 's3': 'boto3',
-          'prometheus': 'prometheus-client', 'zstd': 'zstandard'}
+          'prometheus': 'prometheus-client', 'zstd': 'zstandard', 'encryption': 'cryptography'}
 TOOLS = DISTRIBUTION, 'pip', 'setuptools', 'wheel'
 # Runs in the other environment, which may have any release.
 INSPECT = '''

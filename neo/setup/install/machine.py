@@ -13,12 +13,13 @@ from ... import __version__
 from ...configuration.conf_syntax import UsageError, one_line
 from ...protocol.types import NodeInfo, NodeKind
 from ...runtime.network.host_addresses import Address
+from ..bundles.backup_secrets import KEY
 from ..bundles.bundle import Bundle
 from ..bundles.config_files import CURRENT, ETC, NEO_CONF, OTHER, PROGRAMS, SECTIONS, tls_paths
 from ..bundles.layout import ADMIN, MASTER, STORAGE
 from ..bundles.release import order
 from ..changes import Changes, check_identity, identity, is_owner, read_json, write_file
-from . import checks, release_switch, restarts
+from . import bucket_backup, checks, release_switch, restarts
 from .checks import USER
 from .configuration import Configuration, options_of
 from .joining import Joining
@@ -141,7 +142,9 @@ class Machine:
         if self.changes.is_first:
             checks.check_names(others)
             checks.check_space(self._layout.data_directory, SPACE)
-        if self._has_backup:
+        if self._bundle.backs_up_to_bucket:
+            bucket_backup.check_secrets(self._bundle.settings)
+        elif self._has_backup:
             checks.check_reachable(self._layout.backup_directory)
             if not is_owner(USER, self._layout.backup_directory):
                 checks.check_backups(self._layout.backup_directory)
@@ -189,7 +192,7 @@ class Machine:
                 write_file, self._marker, json.dumps(identity(self._bundle)).encode(), 0o644))
         if isinstance(self._manager, Supervisor):
             changes.directory(LOGS, USER, 0o750)
-        if self._has_backup:
+        if self._has_backup and not layout.backs_up_to_bucket:
             changes.disk(layout.backup_directory, USER, 0o700)
 
     def _plan_files(self) -> None:
@@ -207,9 +210,11 @@ class Machine:
         for path, data in site_files.items():
             changes.file(path, data, 0o700 if data.startswith(b'#!') else 0o600, USER)
         for path in changes.record.get('site files', ()):
-            if path not in site_files:
+            if path not in site_files and path != '%s/%s' % (ETC, KEY):     # perhaps the last copy
                 changes.remove(path)
         changes.finally_record('site files', sorted(site_files))
+        job = [self._directory + '/python', self._layout.backup_directory]
+        changes.record[bucket_backup.COMMAND] = job if self._bundle.backs_up_to_bucket else None
         if not os.path.lexists(NEOCTL_CONF):
             changes.add('link %s to neo.conf' % NEOCTL_CONF,
                         partial(os.symlink, 'neo.conf', NEOCTL_CONF))
@@ -458,3 +463,5 @@ def install(bundle: Bundle, mode: Mode, dry_run: bool, scratch: str) -> None:
     joining = Machine(bundle, mode, scratch).joining()
     if joining.finish():
         joining.report()
+    if awaited := bucket_backup.probe(read_json(RECORD)):
+        print(bucket_backup.restore_advice(awaited))

@@ -1,0 +1,183 @@
+"""Runs neobackup on the right generation of a site's backup in a bucket.
+
+    python -m neo.scripts.setup.backup_job URL -f FILE [OPTION…]    with any options of neobackup
+    python -m neo.scripts.setup.backup_job URL -f FILE --probe      for `deploy` and `install`
+    python -m neo.scripts.setup.backup_job URL -f FILE --restore    for `neoctl restore`
+
+The key is beside FILE.
+"""
+import sys
+from argparse import ArgumentParser, Namespace
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from transaction.interfaces import TransientError
+from ZODB.POSException import POSError
+
+from ...backup.restoring.restore import facts_at
+from ...backup.store.branches import choose
+from ...backup.store.directory import Directory
+from ...cluster.formatting import printable
+from ...cluster.ids import tid_text
+from ...cluster.monitoring.summary import Nothing
+from ...cluster.table.blob_settings import bucket_of, location_of, url_of
+from ...configuration import options as node_options
+from ...configuration.conf_syntax import UsageError
+from ...migrate.sides import MigrationError, reason
+from ...protocol.types import NO_POLICIES, BlobSettings
+from ...runtime.ask import NoAnswer
+from ...runtime.security.protection import ProtectionError
+from ...setup.backups import generations
+from ...setup.backups.generations import Generation, Generations
+from ...setup.backups.recovery import Recovery, check_is_latest
+from ...setup.bundles.backup_secrets import KEY
+from ...setup.install.bucket_backup import NEEDS_OPERATOR, RESULT, restore_advice
+from .. import neobackup, neoctl
+from ..neomigrate import INTERRUPTED
+
+NO_CLUSTER = UsageError, NoAnswer, Nothing
+
+
+class NeedsOperator(Exception):
+    pass
+
+
+class Job:
+    """`arguments` are passed on to neobackup."""
+
+    def __init__(self, options: Namespace, arguments: list[str]) -> None:
+        self._options, self._arguments = options, arguments
+        self._common = ['-f', options.file,
+                        '--encryption-key', str(Path(options.file).with_name(KEY))]
+        self._generations = Generations(options.url)
+
+    def _recovery(self) -> Recovery:
+        return Recovery(neoctl.parser().parse_args(['-f', self._options.file]), self._generations)
+
+    def _neoctl(self, *arguments: str) -> None:
+        neoctl.run(neoctl.parser().parse_args(['-f', self._options.file, *arguments]))
+
+    @contextmanager
+    def _reading(self, generation: Generation) -> Iterator[Directory]:
+        _, options = neobackup.parse(['--list', generation.url, *self._common])
+        with neobackup.Command(options).directory().reading() as directory:
+            yield directory
+
+    def back_up(self) -> int:
+        recovery = self._recovery()
+        if awaited := recovery.awaited():
+            raise UsageError(restore_advice(awaited))
+        preview = ['--dry-run'] if self._options.dry_run else []
+        return neobackup.main([recovery.own.url, *self._common, *self._arguments, *preview])
+
+    def probe(self) -> int:
+        url = self._options.url
+        if not generations.probe(url):
+            print('note: the credentials cannot delete in %s, so another machine has to expire old'
+                  ' backups: see docs/backups.md' % url)
+        for generation in self._generations.written[-1:]:
+            with self._reading(generation):     # it refuses another key
+                pass
+        with suppress(*NO_CLUSTER):             # other machines may not be installed yet
+            recovery = self._recovery()
+            if awaited := recovery.awaited():
+                raise NeedsOperator(awaited)
+            url = recovery.own.url
+        print('the bucket is writable: encrypted backups go to ' + url)
+        return 0
+
+    # -- restoring --------------------------------------------------------------------------------
+    def restore(self) -> int:
+        options = self._options
+        for generation in self._generations.written if options.dry_run else ():
+            print(generation.url + ':')
+            neobackup.main(['--list', generation.url, *self._common])
+        source = self._source()
+        command = ['--restore', source.url, *self._common, *self._arguments]
+        _, wanted = neobackup.parse(command)
+        with self._reading(source) as directory:
+            branch, point = choose(directory.branches, wanted.at, wanted.branch)
+            blobs = (facts_at(directory, branch, point).policies or NO_POLICIES).blobs
+        admin = node_options.read('neoadmin', '', ['-f', options.file, '-s', 'admin'])
+        recovery = self._recovery()
+        risks = recovery.risks(has_other_site=bool(admin.upstream_cluster))
+        if options.dry_run:
+            print(*risks, 'would restore %s from %s' % (tid_text(point), source.url), sep='\n')
+            return 0
+        if risks and printable('. '.join(risks)) != options.accepted:
+            raise NeedsOperator('. '.join(risks))
+        if recovery.must_be_emptied:
+            self._neoctl('truncate', '0x0', '--yes')
+        if not recovery.table.policies.blobs.buckets:
+            self._take_over(blobs)
+        if neobackup.main(command):
+            raise UsageError('the restore of %s has not finished. Keep the applications stopped;'
+                             ' the same command resumes it' % source.url)
+        if source != recovery.own:
+            print('Backups now go to %s. Nothing in %s expires any more: delete it once you no'
+                  ' longer need its points in time' % (recovery.own.url, source.url))
+        print('Next, start the applications')
+        return 0
+
+    def _source(self) -> Generation:
+        """Return the generation of --from, or else the last one whose first backup has finished."""
+        written, named = self._generations.written, self._options.source
+        for generation in reversed(written):
+            if named is not None:
+                if generation.url == named.rstrip('/'):
+                    return generation
+            elif self._was_completed(generation):
+                check_is_latest(generation, written)
+                return generation
+            else:
+                print('skipping %s: its first backup has not finished' % (generation,))
+        raise UsageError('there is no complete backup in %s' % (named or self._options.url))
+
+    def _was_completed(self, generation: Generation) -> bool:
+        """Damage must be reported, and not lead to an older backup."""
+        with self._reading(generation) as directory:
+            return any(branch.complete or branch.problem for branch in directory.branches)
+
+    def _take_over(self, blobs: BlobSettings) -> None:
+        """Give the new cluster the prefix in which the lost one kept its blobs."""
+        bucket = bucket_of(blobs, blobs.current)
+        if bucket is None:
+            return
+        endpoint = ['--endpoint', bucket.endpoint] if bucket.endpoint else []
+        if blobs.grace != NO_POLICIES.blobs.grace:
+            self._neoctl('set', 'blob-grace', '%ds' % blobs.grace)
+        try:
+            self._neoctl('set', 'blob-store', url_of(bucket), *endpoint, '--take-over',
+                         '--above', str(blobs.above))
+        except NO_CLUSTER as error:
+            raise UsageError('the blobs belong in %s: %s. If that store is lost, choose another'
+                             ' with `neoctl set blob-store URL`. Then repeat this command'
+                             % (location_of(bucket), error))
+
+
+def main(arguments: list[str] | None = None) -> int:
+    parser = ArgumentParser(description=__doc__, allow_abbrev=False)
+    parser.add_argument('url')
+    parser.add_argument('-f', dest='file', required=True)
+    parser.add_argument('--from', dest='source')
+    parser.add_argument('--accepted')
+    for flag in '--probe', '--restore', '--dry-run':
+        parser.add_argument(flag, action='store_true')
+    options, others = parser.parse_known_args(arguments)
+    try:
+        job = Job(options, others)
+        if options.probe:
+            return job.probe()
+        return job.restore() if options.restore else job.back_up()
+    except (NeedsOperator, *NO_CLUSTER, *ProtectionError, MigrationError, POSError, TransientError,
+            OSError) as error:
+        text = reason(error) if isinstance(error, (POSError, OSError)) else str(error)
+        print(RESULT + printable(text), file=sys.stderr)
+        return NEEDS_OPERATOR if isinstance(error, NeedsOperator) else 1
+    except KeyboardInterrupt:
+        return INTERRUPTED
+
+
+if __name__ == '__main__':
+    sys.exit(main())

@@ -1,0 +1,1 @@
+"""The backup that `neoctl init --backup s3://` sets up, and `neoctl restore`."""

@@ -1,0 +1,81 @@
+"""The backups of a site's successive clusters (docs/design/setup.md, "Backups in a bucket").
+
+Each cluster writes to a prefix of its own, such as `main/2-5f0c91ab`: a number, and its id."""
+import os
+import re
+from contextlib import closing
+from typing import NamedTuple
+
+from ...backup.store.file_format import Extent, Name
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.exception import BucketRefused
+from ...cluster.ids import tid_text
+from ...cluster.table.blob_settings import parse_url
+from ...configuration.conf_syntax import UsageError
+from ...protocol.types import Bucket
+
+PROFILE = 'neobackup'
+NAME = re.compile(r'([1-9][0-9]*)-([0-9a-f]{8})')
+
+
+class Generation(NamedTuple):
+    """`last` is the highest tid in the names of its files, or 0."""
+    number: int
+    cluster: str
+    url: str
+    last: int = 0
+
+    def __str__(self) -> str:
+        return '%s, up to %s' % (self.url, tid_text(self.last))
+
+
+def _client(url: str) -> closing[BucketClient]:
+    return closing(BucketClient(Bucket(bytes(8), *parse_url(url), ''), profile=PROFILE))
+
+
+class Generations:
+    """The generations below a URL.  `written` are those with transactions, oldest first."""
+
+    def __init__(self, url: str) -> None:
+        self._url = url
+        with _client(url) as client:
+            self._all = sorted(
+                Generation(int(found[1]), found[2], client.url(name), _last_tid(client, name))
+                for name in client.subdirectories() if (found := NAME.fullmatch(name)))
+        self.written = [generation for generation in self._all if generation.last]
+
+    def of(self, cluster_id: bytes) -> Generation:
+        """Return the generation that a cluster has, or would begin."""
+        cluster = cluster_id[:4].hex()
+        number = 1 + max([generation.number for generation in self._all], default=0)
+        new = Generation(number, cluster, '%s/%d-%s' % (self._url, number, cluster))
+        return next((found for found in self._all if found.cluster == cluster), new)
+
+
+def _last_tid(client: BucketClient, directory: str) -> int:
+    # The names begin with a padded number, unlike those of the many blobs.
+    names = [listed.key.partition('/')[2] for listed in client.list(directory + '/0')]
+    return max([parsed.last for name in names
+                if (parsed := Name.parse(name) or Extent.parse(name))], default=0)
+
+
+def probe(url: str) -> bool:
+    """Write, read and list an object beside the generations.  Return whether it was deleted."""
+    data = os.urandom(8)
+    key = '.probe-' + data.hex()
+    with _client(url) as client:
+        client.put(key, data)
+        try:
+            if client.get(key) != data or not any(client.list(key)):
+                raise UsageError('%s does not show an object that was just written' % url)
+        finally:
+            is_deleted = _delete(client, key)
+    return is_deleted
+
+
+def _delete(client: BucketClient, key: str) -> bool:
+    try:
+        client.delete([key])
+    except BucketRefused:
+        return False
+    return True

@@ -1,0 +1,95 @@
+"""Whether a cluster may be backed up beside its predecessors, or restored from one of them."""
+from argparse import Namespace
+from contextlib import closing
+
+from ZODB.utils import u64
+
+from ...client.tool_storages import WorkerStorage
+from ...cluster.ids import tid_text
+from ...cluster.table.partition_table import PartitionTable
+from ...configuration.conf_syntax import UsageError
+from ...procedures.admin_connection import Admins, admin_addresses, admin_protection, tls_files
+from ...procedures.truncation import masters
+from ...protocol.packets import DescribeCluster
+from ...protocol.types import ClusterState, NodeKind
+from .generations import Generation, Generations
+
+
+class _Reader(WorkerStorage):
+    _client_name = 'backup job'
+
+
+class Recovery:
+    """The state of the cluster that neoctl's `options` name, at one time."""
+
+    def __init__(self, options: Namespace, generations: Generations) -> None:
+        self._answers = Admins(admin_addresses(options), None, admin_protection(options))
+        self._written = generations.written
+        self._describe()
+        self.own = generations.of(self._found.cluster_id)
+        self._first = 0
+        if self._found.last_tid and self._written and not self.own.last:
+            with closing(_Reader(masters(self._found), self._found.cluster, read_only=True,
+                                 wait=False, **tls_files(options))) as storage:
+                oldest = next(storage.iterator(), None)
+            self._first = u64(oldest.tid) if oldest else 0
+            self._describe()            # a restore marks the cluster before its first transaction
+
+    def _describe(self) -> None:
+        self._found = found = self._answers(DescribeCluster())
+        if found.state != ClusterState.RUNNING or not (found.table and found.cluster_id):
+            raise UsageError('the cluster is not running: %s' % (found.reason or 'try again'))
+        self.table = PartitionTable.unpack(found.table)
+
+    @property
+    def _continues_site(self) -> bool:
+        """Whether the cluster has the site's data: its history begins before a backup ends."""
+        return bool(self._found.last_tid and self.own.last) or any(
+            0 < self._first <= generation.last for generation in self._written)
+
+    def awaited(self) -> str | None:
+        """Return why the cluster must not be backed up before a restore, or None."""
+        if self.table.restoring:
+            return 'The backup is only partly restored'
+        if not self._written or self.own.last or self.table.follows or self._continues_site:
+            return None
+        return 'The bucket has the backup of an earlier cluster: %s' % (self._written[-1],)
+
+    @property
+    def must_be_emptied(self) -> bool:
+        return bool(self._found.last_tid) and not self.table.restoring
+
+    def risks(self, has_other_site: bool) -> list[str]:
+        """Return what the operator has to accept before a restore; raise UsageError."""
+        found, risks = self._found, []
+        other = found.site.other if found.site else None
+        if self.table.follows:
+            raise UsageError('this cluster is a standby, and gets its data from the other site')
+        if self._continues_site and not self.table.restoring:
+            raise UsageError("the cluster has the site's data, up to %s, and no restore is"
+                             ' unfinished. To replace that data, see "Restore a backup" in'
+                             ' docs/backups.md' % tid_text(found.last_tid))
+        if applications := [node.name for node in found.nodes
+                            if node.kind == NodeKind.CLIENT and node.name.startswith('pid ')]:
+            raise UsageError('applications are connected (%s): stop them, and repeat this command'
+                             % ', '.join(applications))
+        if other and other.last_tid:
+            risks.append('The other site, %s, has data up to %s. Unless that is unusable, make this'
+                         ' cluster its standby instead (docs/second-site.md)'
+                         % (other.cluster, tid_text(other.last_tid)))
+        elif has_other_site and not other:
+            risks.append('The other site does not answer. Unless it is lost too, it has later data'
+                         ' than the backup, and both sites could accept writes')
+        if self.must_be_emptied:
+            risks.append('An application has committed to the new cluster, from %s to %s. The'
+                         ' restore removes these transactions'
+                         % (tid_text(self._first), tid_text(found.last_tid)))
+        return risks
+
+
+def check_is_latest(chosen: Generation, written: list[Generation]) -> None:
+    """An earlier cluster may have lived on, or a later one may have got only part of its data."""
+    longest = max(written, key=lambda generation: generation.last)
+    if longest.number <= chosen.number and longest.last > chosen.last:
+        raise UsageError('the latest cluster has the backup %s, but an earlier one has %s: choose'
+                         ' one with --from URL' % (chosen, longest))
