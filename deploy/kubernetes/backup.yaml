@@ -1,12 +1,14 @@
-# A nightly backup of the cluster of neo.yaml, to a volume of its own, and a weekly check.
+# A nightly, encrypted backup of the cluster of neo.yaml into a bucket, a weekly check, and the
+# restore.  Create the Secret `neo-backup` first: see docs/containers.md.
 apiVersion: v1
-kind: PersistentVolumeClaim
+kind: ConfigMap
 metadata:
   name: neo-backup
-spec:
-  accessModes: [ReadWriteOnce]
-  resources:
-    requests: {storage: 50Gi}
+data:
+  # A prefix belongs to one cluster: after a restore into a new one, raise the number.
+  BACKUP_URL: s3://backups/main/1
+  BACKUP_KEY_FILE: /run/secrets/neo-backup/backup.key
+  AWS_CONFIG_FILE: /run/secrets/neo-backup/backup-aws.conf
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -33,21 +35,22 @@ spec:
           containers:
             - name: backup
               image: registry.example.com/neo:2.3
-              command: [neobackup, /var/backups/main, --keep, 90d]
+              command: [neobackup, $(BACKUP_URL), --encryption-key, $(BACKUP_KEY_FILE), --keep, 90d]
               envFrom:
                 - configMapRef: {name: neo}
+                - configMapRef: {name: neo-backup}
                 - secretRef: {name: neo-s3, optional: true}
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities: {drop: [ALL]}
               volumeMounts:
                 - {name: secret, mountPath: /run/secrets/neo, readOnly: true}
-                - {name: backup, mountPath: /var/backups}
+                - {name: backup, mountPath: /run/secrets/neo-backup, readOnly: true}
           volumes:
             - name: secret
               secret: {secretName: neo, defaultMode: 288}   # 0440
             - name: backup
-              persistentVolumeClaim: {claimName: neo-backup}
+              secret: {secretName: neo-backup, defaultMode: 288}
 ---
 # Reads the backup, and compares it with the cluster. Alert on failures of this job.
 apiVersion: batch/v1
@@ -75,18 +78,63 @@ spec:
           containers:
             - name: check
               image: registry.example.com/neo:2.3
-              command: [neobackup, --check, /var/backups/main, -c, main]
+              command: [neobackup, --check, $(BACKUP_URL), --encryption-key, $(BACKUP_KEY_FILE), -c, main]
               envFrom:
                 - configMapRef: {name: neo}
+                - configMapRef: {name: neo-backup}
                 - secretRef: {name: neo-s3, optional: true}
               securityContext:
                 allowPrivilegeEscalation: false
                 capabilities: {drop: [ALL]}
               volumeMounts:
                 - {name: secret, mountPath: /run/secrets/neo, readOnly: true}
-                - {name: backup, mountPath: /var/backups}
+                - {name: backup, mountPath: /run/secrets/neo-backup, readOnly: true}
           volumes:
             - name: secret
               secret: {secretName: neo, defaultMode: 288}   # 0440
             - name: backup
-              persistentVolumeClaim: {claimName: neo-backup}
+              secret: {secretName: neo-backup, defaultMode: 288}
+---
+# Never runs by itself. To restore: kubectl create job restore --from=cronjob/neo-restore
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: neo-restore
+spec:
+  schedule: "@yearly"
+  suspend: true
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 0
+      template:
+        spec:
+          restartPolicy: Never
+          enableServiceLinks: false
+          automountServiceAccountToken: false
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 1000
+            runAsGroup: 1000
+            fsGroup: 1000
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: {type: RuntimeDefault}
+          containers:
+            - name: restore
+              image: registry.example.com/neo:2.3
+              command: [neobackup, --restore, $(BACKUP_URL), --encryption-key, $(BACKUP_KEY_FILE), -c, main]
+              envFrom:
+                - configMapRef: {name: neo}
+                - configMapRef: {name: neo-backup}
+                - secretRef: {name: neo-s3, optional: true}
+              securityContext:
+                allowPrivilegeEscalation: false
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                - {name: secret, mountPath: /run/secrets/neo, readOnly: true}
+                - {name: backup, mountPath: /run/secrets/neo-backup, readOnly: true}
+          volumes:
+            - name: secret
+              secret: {secretName: neo, defaultMode: 288}   # 0440
+            - name: backup
+              secret: {secretName: neo-backup, defaultMode: 288}

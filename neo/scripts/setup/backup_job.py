@@ -8,8 +8,7 @@ The key is beside FILE.
 """
 import sys
 from argparse import ArgumentParser, Namespace
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from transaction.interfaces import TransientError
@@ -17,7 +16,6 @@ from ZODB.POSException import POSError
 
 from ...backup.restoring.restore import facts_at
 from ...backup.store.branches import choose
-from ...backup.store.directory import Directory
 from ...cluster.formatting import printable
 from ...cluster.ids import tid_text
 from ...cluster.monitoring.summary import Nothing
@@ -48,8 +46,8 @@ class Job:
 
     def __init__(self, options: Namespace, arguments: list[str]) -> None:
         self._options, self._arguments = options, arguments
-        self._common = ['-f', options.file,
-                        '--encryption-key', str(Path(options.file).with_name(KEY))]
+        self._key = str(Path(options.file).with_name(KEY))
+        self._common = ['-f', options.file, '--encryption-key', self._key]
         self._generations = Generations(options.url)
 
     def _recovery(self) -> Recovery:
@@ -57,12 +55,6 @@ class Job:
 
     def _neoctl(self, *arguments: str) -> None:
         neoctl.run(neoctl.parser().parse_args(['-f', self._options.file, *arguments]))
-
-    @contextmanager
-    def _reading(self, generation: Generation) -> Iterator[Directory]:
-        _, options = neobackup.parse(['--list', generation.url, *self._common])
-        with neobackup.Command(options).directory().reading() as directory:
-            yield directory
 
     def back_up(self) -> int:
         recovery = self._recovery()
@@ -77,7 +69,7 @@ class Job:
             print('note: the credentials cannot delete in %s, so another machine has to expire old'
                   ' backups: see docs/backups.md' % url)
         for generation in self._generations.written[-1:]:
-            with self._reading(generation):     # it refuses another key
+            with generation.reading(self._key):     # it refuses another key
                 pass
         with suppress(*NO_CLUSTER):             # other machines may not be installed yet
             recovery = self._recovery()
@@ -96,7 +88,7 @@ class Job:
         source = self._source()
         command = ['--restore', source.url, *self._common, *self._arguments]
         _, wanted = neobackup.parse(command)
-        with self._reading(source) as directory:
+        with source.reading(self._key) as directory:
             branch, point = choose(directory.branches, wanted.at, wanted.branch)
             blobs = (facts_at(directory, branch, point).policies or NO_POLICIES).blobs
         admin = node_options.read('neoadmin', '', ['-f', options.file, '-s', 'admin'])
@@ -112,8 +104,9 @@ class Job:
         if not recovery.table.policies.blobs.buckets:
             self._take_over(blobs)
         if neobackup.main(command):
-            raise UsageError('the restore of %s has not finished. Keep the applications stopped;'
-                             ' the same command resumes it' % source.url)
+            raise UsageError('the restore of %s has not finished. Keep the applications stopped,'
+                             ' and repeat this command, with any --at, --branch or --lost-blobs'
+                             ' that is named above' % source.url)
         if source != recovery.own:
             print('Backups now go to %s. Nothing in %s expires any more: delete it once you no'
                   ' longer need its points in time' % (recovery.own.url, source.url))
@@ -136,7 +129,7 @@ class Job:
 
     def _was_completed(self, generation: Generation) -> bool:
         """Damage must be reported, and not lead to an older backup."""
-        with self._reading(generation) as directory:
+        with generation.reading(self._key) as directory:
             return any(branch.complete or branch.problem for branch in directory.branches)
 
     def _take_over(self, blobs: BlobSettings) -> None:

@@ -3,10 +3,14 @@
 Each cluster writes to a prefix of its own, such as `main/2-5f0c91ab`: a number, and its id."""
 import os
 import re
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from typing import NamedTuple
 
+from ...backup.medium.bucket import PROFILE, BucketMedium
+from ...backup.store.directory import Directory
 from ...backup.store.file_format import Extent, Name
+from ...backup.store.keys import key_for
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import BucketRefused
 from ...cluster.ids import tid_text
@@ -14,7 +18,6 @@ from ...cluster.table.blob_settings import parse_url
 from ...configuration.conf_syntax import UsageError
 from ...protocol.types import Bucket
 
-PROFILE = 'neobackup'
 NAME = re.compile(r'([1-9][0-9]*)-([0-9a-f]{8})')
 
 
@@ -28,9 +31,19 @@ class Generation(NamedTuple):
     def __str__(self) -> str:
         return '%s, up to %s' % (self.url, tid_text(self.last))
 
+    @contextmanager
+    def reading(self, key_file: str) -> Iterator[Directory]:
+        with closing(BucketMedium(_bucket(self.url))) as medium:
+            with Directory(medium, key_for(medium, key_file)).reading() as directory:
+                yield directory
+
+
+def _bucket(url: str) -> Bucket:
+    return Bucket(bytes(8), *parse_url(url), '')        # the endpoint is in the profile
+
 
 def _client(url: str) -> closing[BucketClient]:
-    return closing(BucketClient(Bucket(bytes(8), *parse_url(url), ''), profile=PROFILE))
+    return closing(BucketClient(_bucket(url), profile=PROFILE))
 
 
 class Generations:
@@ -53,8 +66,8 @@ class Generations:
 
 
 def _last_tid(client: BucketClient, directory: str) -> int:
-    # The names begin with a padded number, unlike those of the many blobs.
-    names = [listed.key.partition('/')[2] for listed in client.list(directory + '/0')]
+    files = client.list(directory + '/', recursive=False)
+    names = [file.key.partition('/')[2] for file in files]
     return max([parsed.last for name in names
                 if (parsed := Name.parse(name) or Extent.parse(name))], default=0)
 

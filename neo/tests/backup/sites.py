@@ -39,7 +39,7 @@ BLOB = ObjectWriter().serialize(Blob())
 Contents = dict[int, tuple[int, bytes, bytes | None]]
 
 
-def run(*arguments: Any) -> tuple[int, str]:
+def run(*arguments: Any, main: Callable[[list[str]], int] = neobackup.main) -> tuple[int, str]:
     """The exit status of neobackup, and all that it says.  This process stays as it was."""
     handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
     words = [word for argument in arguments
@@ -47,7 +47,7 @@ def run(*arguments: Any) -> tuple[int, str]:
     mask, said = os.umask(0o022), io.StringIO()
     try:
         with redirect_stdout(said), redirect_stderr(said):
-            status = neobackup.main(words)
+            status = main(words)
     except SystemExit as end:
         status = int(end.code or 0)
     finally:

@@ -1,21 +1,25 @@
 """deploy/kubernetes."""
 import re
 import shutil
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from ...local.process import Process
 from ..pages import text
-from .engine import APPLICATION, DEPLOY, Engine, Load, output, parse, until
+from ..servers.forwarding import forwarded
+from ..servers.s3_server import ADMINISTRATOR
+from ..servers.seaweedfs import SeaweedFS
+from .engine import APPLICATION, DEPLOY, SLOW, Engine, Load, output, parse, until
 
 OLDEST = '1.28'
 OK = 200
 
 
 def resources() -> dict[str, Any]:
-    """Return the CronJobs by their names, and the others by their kinds."""
-    return {it['metadata']['name'] if it['kind'] == 'CronJob' else it['kind']: it
+    """Return the resources named `neo` by their kinds, and the others as `KIND/NAME`."""
+    return {('%s/%s' % (it['kind'], it['metadata']['name'])).removesuffix('/neo'): it
             for path in (DEPLOY / 'kubernetes').glob('*.yaml') for it in parse(path.read_text())}
 
 
@@ -72,23 +76,28 @@ class Kubernetes:
 
     def run(self, pod: str, container: Any, command: list[str] | None = None,
             template: Any = None) -> Process:
-        settings = self.resources['ConfigMap']
-        assert [it for it in container['envFrom'] if not it.get('secretRef', {}).get('optional')
-                ] == [{'configMapRef': {'name': settings['metadata']['name']}}]
+        settings = {'AWS_EC2_METADATA_DISABLED': 'true'}
+        for source in container['envFrom']:
+            if not source.get('secretRef', {}).get('optional'):
+                name = 'ConfigMap/' + source['configMapRef']['name']
+                settings |= self.resources[name.removesuffix('/neo')]['data']
         fields = {'status.podIP': self.engine.host(pod).public}
-        environment = {**settings['data'], **{
+        environment = {**settings, **{
             it['name']: it.get('value') or fields[it['valueFrom']['fieldRef']['fieldPath']]
             for it in container.get('env', ())}}
         shared = {it['name']: it['secret']['secretName']
                   for it in (template or self.template)['volumes'] if 'secret' in it}
         volumes = {it['mountPath']: shared.get(it['name'], '%s-%s' % (it['name'], pod))
                    for it in container['volumeMounts']}
-        return self.engine.run(pod, command or container['command'], environment, volumes,
+        words = [re.sub(r'\$\((\w+)\)', lambda variable: environment[variable[1]], word)
+                 for word in command or container['command']]
+        return self.engine.run(pod, words, environment, volumes,
                                container['securityContext'].get('readOnlyRootFilesystem', False))
 
     def job(self, pod: str, command: list[str] | None = None, name: str = 'neo-backup') -> Process:
         """Run a CronJob, or another command with the same settings."""
-        template = self.resources[name]['spec']['jobTemplate']['spec']['template']['spec']
+        job = self.resources['CronJob/' + name]['spec']['jobTemplate']
+        template = job['spec']['template']['spec']
         return self.run(pod, template['containers'][0], command, template)
 
     def neoctl(self, *arguments: str) -> str:
@@ -165,6 +174,22 @@ class Kubernetes:
         assert self.passes(pod, 'livenessProbe') and not self.passes(pod, 'readinessProbe')
 
 
+@pytest.fixture
+def bucket(engine: Engine) -> Iterator[None]:
+    """Provide the bucket, and the Secret with the files that the manual names."""
+    if not SeaweedFS.program():
+        pytest.skip('no S3 server: install micromamba, then run tools/install-s3-servers')
+    (secret, key, credentials), = re.findall(
+        r'create secret generic (\S+) --from-file=(\S+) --from-file=(\S+)', text('containers.md'))
+    with SeaweedFS() as store, forwarded(store.endpoint, engine.host('backup').enter):
+        store.client().create_bucket(Bucket='backups')
+        (engine.volume(secret) / key).write_text('0123456789abcdef' * 4)
+        (engine.volume(secret) / credentials).write_text('%sendpoint_url = %s\n' % (
+            ADMINISTRATOR.profile('profile neobackup'), store.endpoint))
+        yield
+
+
+@pytest.mark.usefixtures('bucket')
 def test_life_of_a_stateful_set(engine: Engine) -> None:
     cluster = Kubernetes(engine)
     cluster.create(*cluster.pods)
@@ -230,6 +255,12 @@ def test_life_of_a_stateful_set(engine: Engine) -> None:
     cluster.create(*cluster.pods)
     cluster.publish(*cluster.pods)
     cluster.wait_ready(*cluster.pods)
-    restore, = re.findall('`(neobackup .*)`', text('containers.md'))
-    output(cluster.job('backup', restore.split()))
+    nightly = cluster.job('backup')
+    assert nightly.wait(SLOW) == 1 and 'another cluster' in nightly.log()
+    restore, = re.findall(r'create job restore --from=cronjob/(\S+)', text('containers.md'))
+    assert cluster.resources['CronJob/' + restore]['spec']['suspend']
+    output(cluster.job('backup', name=restore))
     load.resume()
+    load.stop()
+    cluster.resources['ConfigMap/neo-backup']['data']['BACKUP_URL'] = 's3://backups/main/2'
+    assert 'has cluster main up to' in output(cluster.job('backup'))

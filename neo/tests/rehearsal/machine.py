@@ -9,7 +9,8 @@ from pathlib import Path
 from .cache import Failure
 
 ENVIRONMENT = {'PATH': '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
-               'HOME': '/root', 'USER': 'root', 'LOGNAME': 'root', 'LANG': 'C.UTF-8'}
+               'HOME': '/root', 'USER': 'root', 'LOGNAME': 'root', 'LANG': 'C.UTF-8',
+               'AWS_EC2_METADATA_DISABLED': 'true'}
 TIMEOUT = 900.0                 # seconds for one command on a busy computer
 # The first process ends when its input does, and takes all others with it. So no machine outlives
 # the rehearsal, however that ends. `volatile` skips fsync, which only a crash of the kernel needs.
@@ -39,7 +40,7 @@ while read -r _; do :; done
 SERVICES = '''
 key=/etc/ssh/ssh_host_ed25519_key
 [ -e $key ] || ssh-keygen -q -t ed25519 -N '' -f $key
-/usr/sbin/sshd -h $key
+/usr/sbin/sshd -h $key -o SetEnv=AWS_EC2_METADATA_DISABLED=true
 supervisord -c /etc/supervisor/supervisord.conf
 until supervisorctl pid; do sleep 0.1; done
 '''

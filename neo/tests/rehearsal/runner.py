@@ -15,6 +15,7 @@ PARTS = {
     'upgrade': 'story:upgrade',
     'sites': 'story:sites',
     'restore': 'story:restore',
+    'disaster': 'disaster:disaster',
     'mishaps': 'mishaps:mishaps',
     'growth': 'mishaps:growth',
     'short': 'story:short',
@@ -22,7 +23,7 @@ PARTS = {
     'systemd': 'systemd:rehearse',
 }
 ALL = [part for part in PARTS if part != 'short']       # which is the beginning of `sites`
-LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/zope*.log'
+LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/{zope,neobackup}*.log'
 
 
 def rehearse(part: str, lab: Lab, hold: bool) -> bool:

@@ -181,6 +181,13 @@ class BucketClient:
                     yield Listed(entry['Key'][len(self._prefix):], entry['Size'],
                                  entry['LastModified'].timestamp(), etag)
 
+    def subdirectories(self) -> Iterator[str]:
+        """Yield the distinct first segments of the keys that have several."""
+        for found in self._pages('list_objects_v2', '', ['ContinuationToken'], None, {},
+                                 Delimiter='/'):
+            for entry in found.get('CommonPrefixes', ()):
+                yield entry['Prefix'][len(self._prefix):].removesuffix('/')
+
     def unfinished(self, start: str = '') -> Iterator[Unfinished]:
         """Yield the multipart uploads whose keys begin with `start`, also those in progress."""
         upload = None

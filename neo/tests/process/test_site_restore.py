@@ -1,0 +1,152 @@
+"""The backup job of `neoctl init --backup s3://`, between the loss of a cluster and its restore."""
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from ...client.copying.facts import ClusterFacts
+from ...cluster.table.blob_settings import url_of
+from ...protocol.packets import DescribeCluster
+from ...protocol.types import NodeKind
+from ...scripts import neoctl
+from ...scripts.setup import backup_job
+from ...setup.backups.generations import Generations
+from ...setup.install.bucket_backup import NEEDS_OPERATOR, RESULT
+from ..advice import advised
+from ..backup.sites import Contents, Site, contents, run
+from ..buckets import new_prefix, server
+from ..daemons import Cluster, wait_for
+from ..servers.s3_server import ADMINISTRATOR
+from ..servers.seaweedfs import SeaweedFS
+
+
+class Machines:
+    """The successive clusters of one site."""
+
+    def __init__(self, directory: Path, stack: ExitStack) -> None:
+        self.directory, self._stack, self.url = directory, stack, url_of(new_prefix())
+        self.conf = directory / 'neo.conf'
+        (directory / 'backup.key').write_text('0123456789abcdef' * 4)
+        self.replace()
+
+    def replace(self) -> None:
+        self._stack.close()
+        self.cluster = self._stack.enter_context(Cluster(admin=True))
+        self.cluster.wait_running()
+        self.conf.write_text('[DEFAULT]\ncluster = test\nmasters = %s\n[admin]\nbind = %s\n'
+                             % (self.cluster.masters, self.cluster.admin_port))
+
+    def application(self) -> Site:
+        return Site(self.cluster, self.directory)
+
+    def stop_applications(self) -> None:
+        self.cluster.close_clients()
+        wait_for(lambda: NodeKind.CLIENT not in [
+            node.kind for node in self.cluster.ask(DescribeCluster()).nodes], 'no client is left')
+
+    def job(self, *arguments: str, status: int = 0) -> str:
+        returned, said = run(self.url, '-f', self.conf, *arguments, main=backup_job.main)
+        assert returned == status, said
+        return said
+
+    def contents(self) -> Contents:
+        return contents(self.cluster.client(), Site.OIDS)
+
+    def backups(self) -> list[int]:
+        return [generation.last for generation in Generations(self.url).written]
+
+
+@pytest.fixture
+def machines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machines]:
+    aws = tmp_path / 'aws.conf'
+    aws.write_text('%sendpoint_url = %s\n' % (ADMINISTRATOR.profile('profile neobackup'),
+                                              server().endpoint))
+    monkeypatch.setenv('AWS_CONFIG_FILE', str(aws))
+    with ExitStack() as stack:
+        yield Machines(tmp_path, stack)
+
+
+def test_an_application_commits_before_the_restore(machines: Machines) -> None:
+    assert 'is writable' in machines.job('--probe')
+    last = machines.application().commit({0: b'root 1'}, {1: b'a blob'})
+    expected = machines.contents()
+    machines.job('--keep', '30d')
+    machines.replace()
+    assert 'earlier cluster' in machines.job('--probe', status=NEEDS_OPERATOR)
+    machines.application().commit({0: b'empty'})
+    said = machines.job('--keep', '30d', status=1)
+    assert advised(said, 'stop the applications, and run `neoctl restore') == ['restore']
+    assert 'applications are connected' in machines.job('--restore', status=1)
+
+    def consent(*earlier: str) -> str:
+        machines.stop_applications()
+        risk = machines.job('--restore', *earlier, status=NEEDS_OPERATOR)
+        assert 'removes these transactions' in risk
+        return '--accepted=' + risk.removeprefix(RESULT).strip()
+
+    outdated = consent()
+    machines.application().commit({0: b'more'})
+    machines.job('--restore', consent(outdated))
+    assert machines.contents() == expected and machines.backups() == [last]
+    later = machines.application().commit({0: b'later 1'})
+    assert "has the site's data" in machines.job('--restore', status=1)
+    machines.job('--keep', '30d')
+    assert machines.backups() == [last, later]
+
+
+@pytest.mark.long
+def test_unfinished_restores_and_further_losses(machines: Machines) -> None:
+    site = machines.application()
+    first, second = site.commit({0: b'first'}), site.commit({0: b'second'})
+    machines.job()
+    machines.replace()
+    machines.job('--restore', '--at=%#x' % first)
+    ClusterFacts(machines.cluster.client()).mark_restore(True)      # as a killed restore leaves it
+    assert 'partly restored' in machines.job(status=1)
+    machines.stop_applications()
+    machines.job('--restore')
+    third = machines.application().commit({0: b'third'})
+    machines.job()
+
+    machines.replace()
+    assert 'would restore %#018x' % third in machines.job('--restore', '--dry-run')
+    machines.job('--restore', '--at=%#x' % first)
+    machines.job()
+    assert machines.backups() == [second, third, first]
+    machines.replace()
+    assert '--from URL' in machines.job('--restore', status=1)
+    machines.job('--restore', '--from', Generations(machines.url).written[1].url)
+    assert machines.contents()[0][1] == b'third'
+    (machines.directory / 'backup.key').write_text('fedcba9876543210' * 4)
+    assert 'key' in machines.job('--probe', status=1)
+
+
+@pytest.mark.long
+def test_a_site_with_a_standby(machines: Machines) -> None:
+    machines.application().commit({0: b'root'})
+    machines.job()
+    machines.replace()
+    with machines.conf.open('a') as conf:
+        conf.write('upstream-cluster = lyon\nupstream-masters = 127.0.0.1:1\n')
+    assert 'other site does not answer' in machines.job('--restore', status=NEEDS_OPERATOR)
+    assert not machines.contents()
+
+
+@pytest.mark.long
+def test_the_store_of_the_blobs_is_lost_too(machines: Machines) -> None:
+    with SeaweedFS() as lost:
+        assert not neoctl.main(['-f', str(machines.conf), 'set', 'blob-store', 's3://neo/blobs',
+                                '--endpoint', lost.endpoint, '--above', '0'])
+        assert not machines.cluster.ctl('set', 'blob-grace', '30d')[1]
+        machines.application().commit({0: b'root 1'}, {1: b'a blob' * 100_000})
+        expected = machines.contents()
+        machines.job()
+        lost.kill()
+        machines.replace()
+        words = advised(machines.job('--restore', status=1),
+                        'choose another with `neoctl set blob-store URL`', URL=url_of(new_prefix()))
+        assert not neoctl.main(['-f', str(machines.conf), *words, '--endpoint', server().endpoint])
+        machines.job('--restore')
+    assert machines.contents() == expected
+    assert '30 d' in machines.cluster.ctl('print', 'blobs')[0]

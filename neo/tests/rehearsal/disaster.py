@@ -1,0 +1,141 @@
+"""All machines are lost, Zope's too.  The bucket is left, and an old copy of `neo-cluster`."""
+import os
+import re
+import shutil
+from collections.abc import Sequence
+from contextlib import ExitStack
+from functools import partial
+
+from ..advice import advised
+from ..forkserver import enter
+from ..servers.forwarding import forwarded
+from ..servers.s3_server import ADMINISTRATOR, REGION
+from ..servers.seaweedfs import SeaweedFS, isolate_aws
+from . import plone
+from .lab import Lab, wait_until
+from .mishaps import expect, neoctl
+from .steps import HOSTS, INSTALLATION, Site, open_site
+
+OFF_SITE = 'install', 'Back up off-site'
+RESTORE = 'install', 'Restore after losing all machines'
+EXAMPLE = 'https://s3.example.com'
+CREDENTIALS = 'neo-cluster/backup-aws.conf'
+WITH_AWS = 'AWS_CONFIG_FILE=/etc/neo/aws.conf '
+
+
+class Disaster:
+
+    def __init__(self, site: Site, store: SeaweedFS, stack: ExitStack) -> None:
+        self._site, self._lab, self._store, self._stack = site, site.lab, store, stack
+        self._s3 = store.client()
+        self._aws = '%sregion = %s\n' % (ADMINISTRATOR.profile(), REGION)
+        self._kept = self._lab.directory / 'kept.tar'
+        self._connect(['zope'])
+
+    def _connect(self, hosts: Sequence[str]) -> None:
+        self._lab.substitute('the store is SeaweedFS, forwarded to the loopback of each machine')
+        for host in hosts:
+            with open('/proc/%d/ns/net' % self._lab.machines[host].pid) as network:
+                self._stack.enter_context(
+                    forwarded(self._store.endpoint, partial(enter, network.fileno())))
+        if 'zope' in hosts:
+            self._site.zope.write('/srv/zope/aws.conf', self._aws)
+            self._site.zope.run('echo environment = AWS_CONFIG_FILE=/srv/zope/aws.conf'
+                                ' >>/etc/supervisor/conf.d/zope.conf')
+
+    def _objects(self, prefix: str) -> dict[str, str]:
+        found = self._s3.list_objects_v2(Bucket='backups', Prefix='site/main/' + prefix)
+        return {entry['Key']: entry['ETag'] for entry in found.get('Contents', ())}
+
+    def _back_up(self, generation: int) -> None:
+        self._site.on('db3', 'supervisorctl stop neobackup', 'supervisorctl clear neobackup',
+                      'supervisorctl start neobackup')
+        self._site.expect('db3', 'supervisorctl tail neobackup',
+                          r'site/main/%d-\w+ has cluster main up to' % generation)
+
+    def add_buckets(self) -> None:
+        """Give a running site a bucket for its backup, and one for its blobs."""
+        site, endpoint = self._site, {EXAMPLE: self._store.endpoint}
+        self._connect(HOSTS)
+        site.follow(*OFF_SITE, replace=endpoint)
+        said = site.on('zope', '! neoctl deploy 2>&1')
+        values = dict(line.split(' = ') for line in self._aws.splitlines()[1:])
+        site.zope.write(CREDENTIALS, re.sub(
+            r'(?m)^(\w+) =$', lambda empty: '%s %s' % (empty[0], values[empty[1]]),
+            site.zope.path(CREDENTIALS).read_text()), 0o600)
+        site.zope.write('neo-cluster/settings/aws.conf', self._aws)
+        deploy = neoctl(advised(said, 'beside the bundles, and run `neoctl deploy`'))
+        # SeaweedFS creates a missing bucket, so the mistake is in the credentials.
+        site.zope.run('sed -i "s/^aws_secret_access_key = /&wrong/" ' + CREDENTIALS)
+        said = site.on('zope', '! %s 2>&1' % deploy)
+        expect(re.search('backups would fail: .*SignatureDoesNotMatch', said), said)
+        site.zope.run('sed -i "s/= wrong/= /" ' + CREDENTIALS)
+        for bucket in 'backups', 'media':
+            self._s3.create_bucket(Bucket=bucket)
+        site.follow(*OFF_SITE, 1)
+        site.zope.run('tar cf kept.tar neo-cluster')
+        shutil.copy(site.zope.path('kept.tar'), self._kept)
+        for host in 'zope', 'db1', 'db2':
+            site.on(host, 'test ! -e /etc/neo/backup.key', '! grep -r "profile neobackup" /etc/neo')
+        site.on('zope', 'neoctl install neo-cluster/application.tar')
+        with site.traffic.outage():
+            site.on('zope', 'supervisorctl update')
+        set_store, = self._lab.adapt(self._lab.manual.block('blobs-in-s3', 'Set it up')[:1],
+                                     endpoint)
+        site.on('db1', WITH_AWS + set_store + ' --above 10KB', WITH_AWS + 'neoctl blobs move')
+        for _ in range(2):
+            site.traffic.check()
+
+    def lose_everything(self) -> None:
+        site = self._site
+        site.on('zope', 'supervisorctl stop zope')
+        self._back_up(1)
+        site.lose([*HOSTS, 'zope'])
+        site.create(HOSTS)
+        site.zope = self._lab.machine('zope', plone.layers(self._lab))
+        site.zope.run('supervisorctl stop zope; rm -r /srv/zope/var/{Data.fs*,blobstorage}')
+        self._connect([*HOSTS, 'zope'])
+        shutil.copy(self._kept, site.zope.path('kept.tar'))
+        site.type(['tar xf kept.tar', *self._lab.manual.block(*INSTALLATION)[:2]])
+
+    def recover(self) -> None:
+        site = self._site
+        backup = self._objects('1-')
+        deploy, restore = self._lab.manual.block(*RESTORE)
+        said = site.on('zope', '! %s 2>&1' % restore)
+        expect('first run `%s`' % deploy in said, said)
+        said = site.on('zope', deploy)
+        expect('run `%s`' % restore in said, said)
+        # Meanwhile, the new cluster's nightly backup has run.
+        site.expect('db3', 'supervisorctl tail neobackup', 'backup of an earlier cluster')
+        expect('would restore' in site.on('db3', restore + ' -n'), 'there is no plan')
+        expect(self._objects('') == backup, 'the new cluster has changed the bucket')
+        expect('restored and compared' in site.on('zope', restore), 'it was not restored')
+        site.on('zope', self._lab.manual.block(*INSTALLATION, 1)[0], 'supervisorctl update')
+        wait_until(lambda: expect(self._objects('2-'), 'the backups have not resumed'))
+        expect(self._objects('1-') == backup, 'the restored backup was changed')
+
+    def continue_life(self) -> None:
+        site = self._site
+        site.traffic.verify()
+        site.expect('db1', WITH_AWS + 'neoctl blobs check --contents', r'of [1-9]\d* object')
+        self._back_up(2)
+        site.expect('db3', 'runuser -u neo -- env %s $(sed -n \'s/.*05:00"//p\''
+                    ' /etc/supervisor/conf.d/neobackup-check.conf)' % WITH_AWS, 'equals cluster')
+        site.expect('zope', '! neoctl restore -y 2>&1', "has the site's data")
+        site.on('db1', self._lab.manual.quoted(*RESTORE, 'neoctl resume'),
+                WITH_AWS + 'neoctl print holds')
+        site.expect_ok()
+
+
+def disaster(lab: Lab) -> None:
+    isolate_aws(os.environ)
+    expect(SeaweedFS.program(), 'there is no SeaweedFS: run tools/install-s3-servers')
+    with SeaweedFS() as store, ExitStack() as stack, open_site(lab) as site:
+        scene = Disaster(site, store, stack)
+        site.install()
+        scene.add_buckets()
+        with site.traffic.outage():
+            scene.lose_everything()
+            scene.recover()
+        scene.continue_life()
