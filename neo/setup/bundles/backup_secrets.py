@@ -73,7 +73,8 @@ def added_to(files: dict[str, bytes], site: Site) -> dict[str, bytes]:
 
 def empty_values(credentials: bytes) -> list[str]:
     """Return the keys of the template that have not been filled in."""
-    return [key for key, value in parse_sections(AWS, credentials)[PROFILE].items() if not value]
+    values = parse_sections(AWS, credentials)[PROFILE]
+    return [key.replace('-', '_') for key, value in values.items() if not value]
 
 
 def advice(out: Path) -> list[str]:
