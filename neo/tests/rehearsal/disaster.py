@@ -48,10 +48,15 @@ class Disaster:
         return {entry['Key']: entry['ETag'] for entry in found.get('Contents', ())}
 
     def _back_up(self, generation: int) -> None:
-        self._site.on('db3', 'supervisorctl stop neobackup', 'supervisorctl clear neobackup',
-                      'supervisorctl start neobackup')
-        self._site.expect('db3', 'supervisorctl tail neobackup',
-                          r'site/main/%d-\w+ has cluster main up to' % generation)
+        """Run the nightly backup now, and wait until it has the cluster's last transaction."""
+        last = re.findall(r'last_tid\W+(0x\w+)', self._site.on('db3', 'neoctl print ids'))[0]
+        self._site.on('db3', 'supervisorctl restart neobackup')
+
+        def has_finished() -> None:
+            log = self._lab.machines['db3'].run('supervisorctl tail neobackup')
+            tids = re.findall(r'main/%d-\w+ has cluster main up to (0x\w+)' % generation, log)
+            expect(max(tids, default='') >= last, log)
+        wait_until(has_finished)
 
     def add_buckets(self) -> None:
         """Give a running site a bucket for its backup, and one for its blobs."""
@@ -65,7 +70,6 @@ class Disaster:
             site.zope.path(CREDENTIALS).read_text()), 0o600)
         site.zope.write('neo-cluster/settings/aws.conf', self._aws)
         deploy = neoctl(advised(said, 'beside the bundles, and run `neoctl deploy`'))
-        # SeaweedFS creates a missing bucket, so the mistake is in the credentials.
         site.zope.run('sed -i "s/^aws_secret_access_key = /&wrong/" ' + CREDENTIALS)
         said = site.on('zope', '! %s 2>&1' % deploy)
         expect(re.search('backups would fail: .*SignatureDoesNotMatch', said), said)
