@@ -67,7 +67,7 @@ class Job:
         url = self._options.url
         if not generations.probe(url):
             print('note: the credentials cannot delete in %s, so another machine has to expire old'
-                  ' backups: see docs/backups.md' % url)
+                  ' backups: see docs/backup-protection.md' % url)
         for generation in self._generations.written[-1:]:
             with generation.reading(self._key):     # it refuses another key
                 pass
