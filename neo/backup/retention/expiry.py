@@ -44,6 +44,12 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
         raise BackupError('%s. Until then, no old backup is removed' % error)
     except Damaged as error:
         raise BackupError('%s, so nothing more expires. Run --check' % error)
+    try:
+        with directory.without_readers():
+            pass
+    except BlockingIOError:
+        notify('a restore or a check is reading %s: removals wait for the next run'
+               % directory.path)
     directory.medium.coordination.confirm()
     if is_in_doubt(directory):
         raise BackupError('a file is damaged or missing, so no blob was removed. Run --check')

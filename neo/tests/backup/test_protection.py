@@ -73,6 +73,8 @@ def test_a_directory_expires_without_the_cluster(single: Site) -> None:
     files = single.files()
     assert 'specify --keep' in fails('--expire', single.folder)
     assert 'keeps the points from' in succeeds(*command)
+    with Directory(str(single.folder)).reading():
+        assert 'removals wait' in succeeds(*command)
     assert 'full backup 1 expires on' in succeeds(*command, '-n')
     assert 'the clock may be wrong' in later(*command) and single.files() == files
     assert 'removed 1 old blob' in later(*command, '--trust-clock')
