@@ -61,6 +61,11 @@ class NEOSide(StorageSide):
         if self.may_not_have_blobs and has_blobs(self.storage):
             raise MigrationError(NO_BLOB_DIR)
 
+    def verify_objects(self, past: Past) -> None:
+        for blob in past.blobs.values():
+            if blob.sha256 is not None:
+                self._retry(lambda _, open_file: open_file().close(), blob.open)
+
     def facts(self) -> Facts:
         return self._retry(ClusterFacts.read)
 

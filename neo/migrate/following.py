@@ -190,3 +190,4 @@ class Following:
         if how:
             raise Differ('%s has a different history: transaction %#018x differs: %s' % (
                 self._destination.name, ours.tid, how))
+        self._destination.verify_objects(found)

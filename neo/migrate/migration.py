@@ -242,6 +242,7 @@ class Migration:
             if ours != theirs and (ours is None or ours.tid != theirs.tid
                                    or difference(*self.comparable(ours, theirs))):
                 raise self._differ(ours, theirs)
+            self.destination.verify_objects(theirs)
             ours = None
             self.compared += 1
             self._update(self.source.position, self.compared)

@@ -165,6 +165,9 @@ class Side:
                     [(oid, *revision) for oid, revision in revisions.items()],
                     blobs_of(self.files, records, self._lost_blob, self.may_lack_objects))
 
+    def verify_objects(self, past):
+        """Read the blobs of this transaction that a comparison knows only by their names."""
+
     def check_files(self, missing):
         """MigrationError if these MissingFiles must not be missing."""
         if missing.number and not self.may_lack_files:

@@ -274,6 +274,7 @@ class StateCopy(Migration):
             extension=ours.extension))
         if how:
             raise self._refusal('holds another state: in transaction %#018x, %s' % (ours.tid, how))
+        self.destination.verify_objects(theirs)
         return oids
 
     def _foreign(self, tid: int) -> Differ:

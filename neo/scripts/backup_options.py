@@ -44,12 +44,12 @@ TAKES = {
     '--check': ('check', *LOCATION),
     COMPARE: (*CLUSTER, 'check', 'branch', 'background_share', *LOCATION),
     '--restore': (*CLUSTER, 'restore', 'at', 'branch', 'compress', 'no_history', 'no_blobs',
-                  'lost_blobs', *LOCATION),
+                  'lost_blobs', 'lost_store', *LOCATION),
     '--standby': (*CLUSTER, 'restore', 'standby', 'at', 'branch'),
     '--to-filestorage': ('restore', 'to_filestorage', 'blob_dir', 'at', 'branch', 'no_history',
-                         'no_blobs', 'lost_blobs', *LOCATION),
+                         'no_blobs', 'lost_blobs', 'lost_store', *LOCATION),
     '--object': (*CLUSTER, 'restore', 'object', 'dry_run', 'at', 'branch', 'compress',
-                 'lost_blobs', *LOCATION)}
+                 'lost_blobs', 'lost_store', *LOCATION)}
 
 
 def points(text: str) -> Span:
@@ -120,6 +120,9 @@ def parser() -> Parser:
                ' blobs, and with --full all of them')
     add('--lost-blobs', action='store_true', help='back up or restore objects whose blob file is'
         ' missing or corrupt, and list them (default: fail)')
+    add('--lost-store', metavar='URL', type=typed(parse_url), action='append', help='with'
+        ' --lost-blobs: restore without this `s3://BUCKET/PREFIX` if it refuses access, as a closed'
+        ' account does; can be repeated')
     add('--expire', action='store_true', help='only apply --keep, and make no backup; this needs no'
         ' cluster')
     add('--list', action='store_true', help='show which points in time can be restored')
@@ -182,6 +185,8 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
         locate_buckets(options)
     except ValueError as error:
         reader.error(str(error))
+    if options.lost_store and not options.lost_blobs:
+        reader.error('--lost-store is an option of --lost-blobs')
     if options.trust_clock and options.keep is None:
         reader.error('--trust-clock is an option of --keep')
     if options.interval is None:

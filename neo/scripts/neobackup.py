@@ -37,7 +37,6 @@ from ..backup.source.source import Source, State
 from ..backup.store.branches import Branch, choose
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError, Damaged, DamagedContent
-from ..backup.store.file_format import Name
 from ..backup.store.keys import key_for
 from ..backup.store.overlap import refuse_any_blobs, refuse_blobs_of_cluster
 from ..backup.verifying import checking, report
@@ -328,11 +327,10 @@ class Command:
             if not any(branch.problem for branch in directory.branches):
                 raise
             raise BackupError('%s. %s' % (error, self.latest_intact(directory)))
-        if error_at_end := directory.damaged.get(Name(branch.copy, branch.number, point, point)):
-            self.notify('%s. It has no transactions, but a change of the policies or of pack-gc:'
-                        ' check those after the restore' % error_at_end)
-        self.blobs = BlobSearch(directory, BucketSearch(self.referenced, self.notify),
-                                options.lost_blobs, options.standby)
+        for warning in report.lost_settings(directory):
+            self.notify(warning)
+        buckets = BucketSearch(self.referenced, self.notify, options.lost_store or ())
+        self.blobs = BlobSearch(directory, buckets, options.lost_blobs, options.standby)
         restore = self.restore if options.object is None else self.restore_object
         while True:
             try:

@@ -87,6 +87,8 @@ class BlobSearch:
     def warnings(self) -> Iterator[str]:
         for (tid, oid), why in sorted(self.lost.items()):
             yield 'lost: blob %#x of transaction %#018x: %s' % (oid, tid, why)
+        for name in sorted(self._directory.damaged_indexes):
+            yield '%s has a damaged index of blobs, which a restore does not need' % (name,)
         if self._replaced:
             yield ('the backup is damaged: %s had to be read from elsewhere. Run --check'
                    % count(len(self._replaced), 'blob file'))

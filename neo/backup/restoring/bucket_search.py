@@ -1,12 +1,14 @@
 """Finding a content in buckets that may be damaged, unavailable or gone."""
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from functools import partial
 
 from ...client.blobs.bucket.names import Reference, keys_of, reference_of
+from ...client.blobs.bucket.s3 import Expired, Refused
 from ...client.blobs.deletion.ownership import OWNER
 from ...client.exception import BrokenData, BucketRefused, BucketUnavailable, MissingObject
+from ...cluster.table.blob_settings import url_of
 from ..source.downloads import TRIES, read_object
 from ..store.errors import BackupError
 from ..store.file_format import IndexedBlob
@@ -23,10 +25,15 @@ class NotFound(Exception):
 
 class BucketSearch:
     """A store that fails from the beginning is reported with `notify(text)`, and is not asked
-    again.  One that stops answering later has an outage, which ends the restore."""
+    again.  One that stops answering later has an outage, which ends the restore.
 
-    def __init__(self, locations: ReferencedBlobs, notify: Callable[[str], None]) -> None:
-        self._locations, self._notify = locations, notify
+    A refusal proves no loss, except in the stores that the operator has `given_up`: those are
+    bucket names with prefixes."""
+
+    def __init__(self, locations: ReferencedBlobs, notify: Callable[[str], None],
+                 given_up: Container[tuple[str, str]] = ()) -> None:
+        self._locations, self._notify, self._given_up = locations, notify, given_up
+        self._refusals: list[str] = []
         self._faults: dict[bytes, str | None] = {}      # of each store, by bucket id
 
     def read(self, reference: Reference, size: int) -> Iterator[bytes]:
@@ -36,7 +43,7 @@ class BucketSearch:
 
     def find(self, blob: IndexedBlob) -> Reader:
         """Return a reader of the blob's object, or else of any other with its content.  Raises
-        NotFound, or BackupError during an outage."""
+        NotFound, or BackupError during an outage or after a refusal."""
         faults = []
         if blob.reference:
             if not (fault := self.fault(blob)):
@@ -45,6 +52,9 @@ class BucketSearch:
         for reference in self._others(blob):
             if not self.fault(blob._replace(reference=reference)):
                 return partial(self.read, reference, blob.size)
+        if self._refusals:
+            raise BackupError('cannot restore blob %#x of transaction %#018x: %s'
+                              % (blob.oid, blob.tid, self._refusals[0]))
         raise NotFound(*faults)
 
     def fault(self, blob: IndexedBlob) -> str | None:
@@ -63,6 +73,7 @@ class BucketSearch:
                 fault = str(error)
             except OF_STORE as error:
                 self._rule_out_outage(bucket)
+                self._note_refusal(bucket, error)
                 fault = str(error)
         return fault
 
@@ -72,8 +83,9 @@ class BucketSearch:
             client = self._locations.client(bucket)
             try:
                 keys = [listed.key for listed in client.list(keys_of(blob.digest))]
-            except OF_STORE:
+            except OF_STORE as error:
                 self._rule_out_outage(bucket)
+                self._note_refusal(bucket, error)
                 continue
             for key in keys:
                 if (reference := reference_of(client.bucket, key)) and reference != blob.reference:
@@ -88,12 +100,23 @@ class BucketSearch:
         name = self._locations.name(bucket)
         if bucket in self._locations.forgotten():
             return '%s was declared gone for good' % name
-        if error := self._probe(bucket):
+        if not (error := self._probe(bucket)):
+            return None
+        if not self._note_refusal(bucket, error):
             self._notify('%s cannot be read, so blobs that are only there count as lost: %s. If the'
                          ' store is not gone for good, restore again once it can be read. %s'
                          % (name, error, MOVED))
-            return '%s cannot be read' % name
-        return None
+        return '%s cannot be read' % name
+
+    def _note_refusal(self, id: bytes, error: Exception) -> bool:
+        """Return whether this error keeps blobs from counting as lost."""
+        bucket = self._locations.all().get(id)
+        if not bucket or (bucket.name, bucket.prefix) in self._given_up or _may_be_loss(error):
+            return False
+        self._refusals.append(
+            'a store that may have it is inaccessible: %s. Only if you have lost access for good,'
+            ' add --lost-blobs --lost-store %s' % (error, url_of(bucket)))
+        return True
 
     def _rule_out_outage(self, bucket: bytes) -> None:
         if error := self._probe(bucket):
@@ -109,3 +132,10 @@ class BucketSearch:
         except OF_STORE as error:
             return error
         return None
+
+
+def _may_be_loss(error: Exception) -> bool:
+    """Return False if the credentials or settings of this process can be the cause."""
+    if isinstance(error, Refused):
+        return error.status == 404 or error.code == 'InvalidObjectState'
+    return isinstance(error, BucketUnavailable) and not isinstance(error, Expired)

@@ -21,6 +21,7 @@ from ..store.entries import LOST, REFERENCED, STORED_BLOB, Entry
 from ..store.file_format import IndexedBlob
 from ..store.tasks import in_thread
 from ..store.workers import Workers
+from ..verifying.inventory import Fingerprint, Seen
 
 MARK = 'forgotten-'             # and a bucket id; an empty file: blobs may be LOST with that bucket
 RETRY = 6 * 3600.0              # seconds until --follow looks for missing objects again
@@ -87,17 +88,28 @@ class Completion:
         wanted = missing = 0
         for name in [name for name, file in directory.intact.items() if file.blobs]:
             yield
-            blobs = [blob for blob in directory.blobs(name)
-                     if blob.lost and blob.reference and blob.reference.bucket == bucket.id
-                     and not contents.is_usable(blob.digest, blob.size)]
+            lost = [blob for blob in directory.blobs(name)
+                    if blob.lost and blob.reference and blob.reference.bucket == bucket.id]
+            blobs = [blob for blob in lost if not contents.is_usable(blob.digest, blob.size)]
             if blobs:
                 wanted += len(blobs)
                 missing += yield from in_thread(
                     partial(_fetch, contents, source, blobs, cancelled), cancelled.set)
+            yield from _include(contents, lost)
         if wanted > missing:
             self._notify('%s is back: the backup has added the files of %d of %s' % (
                 location_of(bucket), wanted - missing, count(wanted, 'lost blob revision')))
         return not missing
+
+
+def _include(contents: Contents, lost: list[IndexedBlob]) -> Iterator[None]:
+    """Have checks and repairs cover the contents that these blobs now have."""
+    digests = {blob.digest for blob in lost if contents.is_usable(blob.digest, blob.size)}
+    if digests:
+        Seen(set(), Fingerprint(), {}).write(contents)  # its listing did not have them
+    for digest in digests:
+        contents.mark_fetched(digest)
+        yield
 
 
 def _fetch(contents: Contents, source: Source, blobs: list[IndexedBlob], cancelled: Event) -> int:

@@ -23,6 +23,7 @@ from .workers import Workers
 BLOBS = 'blobs'                 # a subdirectory
 DAMAGED = BLOBS + '/damaged'    # marks the contents, and files of transactions, found corrupt
 ACCEPTED = BLOBS + '/lost'      # marks the contents whose loss the operator has accepted
+FETCHED = BLOBS + '/fetched'    # marks the contents that were added for LOST blobs
 NOTE = UNFINISHED + 'index-'    # name prefix of a note on the blobs of an unfinished transaction
 NAME = re.compile('[0-9a-f]{64}')
 PIECE = MiB                     # bytes that are read, written or sealed at once
@@ -39,6 +40,7 @@ class Contents:
         self.medium, self.key = medium, key
         self.read_referenced: Callable[[Entry], Iterator[bytes]] = _not_included
         self._damaged, self.lost = Marks(medium, DAMAGED), Marks(medium, ACCEPTED)
+        self._fetched = Marks(medium, FETCHED)
         self.lookup, self.ahead = Lookup(medium, BLOBS, 0), ReadAhead(self._read, Damaged)
         self._lock = threading.Lock()
         # The names that each open writer relies on, and those that each sweep has to spare.
@@ -77,6 +79,9 @@ class Contents:
         if not self.is_present(digest, size):
             return False
         return not (self.lookup.has(DAMAGED + '/' + name, 0) and name in self._damaged)
+
+    def was_fetched(self, digest: bytes) -> bool:
+        return self.lookup.has(FETCHED + '/' + self.name(digest), 0)
 
     def is_intact(self, digest: bytes, size: int) -> bool:
         with suppress(Damaged):
@@ -159,6 +164,11 @@ class Contents:
     def unmark(self, name: str) -> None:
         self._damaged.remove(name)
 
+    def mark_fetched(self, digest: bytes) -> None:
+        """Have the LOST blobs with this content count as included."""
+        self._fetched.add(self.name(digest))
+        self.lookup.add(FETCHED + '/' + self.name(digest), 0)
+
     def add_note(self, tid: int, data: bytes) -> None:
         """Save `data` until a file reaches `tid`.  Losing it only costs time."""
         salt = os.urandom(SALT)
@@ -191,6 +201,8 @@ class Contents:
                 if name not in self._spared[remove]:
                     size = self.medium.stat(self.path(name)).size
                     try:
+                        if name in fetched:
+                            self._fetched.remove(name)
                         self.medium.remove(self.path(name))
                     finally:
                         self.refresh()
@@ -198,6 +210,7 @@ class Contents:
                     return size
             return 0
 
+        fetched = self._fetched.read()
         with self._lock:
             self._spared[remove] = set().union(*self._held.values())
         try:

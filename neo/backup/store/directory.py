@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from functools import partial
 from typing import TypeVar
 
-from ...client.exception import NEOStorageError
+from ...client.exception import BucketRefused, NEOStorageError
 from ...protocol.limits import MiB
 from ..medium.coordination import Identity, LeaseLost
 from ..medium.interface import UNFINISHED, Listed, Medium
@@ -22,6 +22,7 @@ from .file_format import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer,
 T = TypeVar('T')
 UNSWEPT = UNFINISHED + 'sweep'  # an empty file: there may be contents that no file names
 CLAIM = '.cluster'              # ends an empty file in a bucket, which is named by the cluster id
+SETTINGS = '0000-settings'      # names the latest file without transactions, which no extent shows
 UNCATALOGED = 50                # files: a long run adds so many to the catalog at once
 STEP_BYTES, STEP_FILES = 256 * MiB, 1000        # that are removed at once by a chore
 
@@ -39,6 +40,7 @@ class Directory:
         self.contents = Contents(self.medium, key)
         self.intact: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
+        self.damaged_indexes: set[Name] = set()         # a reader has done without them
         self.extents: set[Extent] = set()
         self.covered: dict[Name, list[str]] = {}
         self.unswept = 0                # the removals since the last sweep: see sweep.py
@@ -48,7 +50,7 @@ class Directory:
         self._stamps: dict[Name, Stamp | None] = {}     # at load
         self._listed: dict[str, Listed] = {}            # the last listing of a remote medium
         self._catalog = Catalog(self.medium, key)
-        self._ahead = ReadAhead[Name](lambda name, _: read_frames(self.medium, name, key), Damaged)
+        self._ahead = ReadAhead[Name](self._frames_for_entries, Damaged)
         self._is_writer = False
         self._may_remove = None if self.medium.is_remote else True
         self._harmed: set[int] = set()  # branches in which a writer reads all summaries too
@@ -280,6 +282,10 @@ class Directory:
         with self._watched(name):
             yield from read_frames(self.medium, name, self.key)
 
+    def _frames_for_entries(self, name: Name, size: int) -> Iterator[bytes]:
+        on_damaged_index = None if self._is_writer else partial(self.damaged_indexes.add, name)
+        return read_frames(self.medium, name, self.key, on_damaged_index)
+
     def file_entries(self, name: Name) -> Iterator[Entry]:
         """Yield the entries as the file has them.  On Damaged, stop using that file."""
         with self._watched(name):
@@ -302,7 +308,10 @@ class Directory:
     def blobs(self, name: Name) -> Iterator[IndexedBlob]:
         """Yield the blobs of a file that have a content file or a reference.  Raises Damaged."""
         frames = self._catalog.index(name, self._stamps.get(name))
-        yield from read_index(self.medium, name, self.key) if frames is None else blobs_in(frames)
+        for blob in read_index(self.medium, name, self.key) if frames is None else blobs_in(frames):
+            if blob.lost and self.contents.was_fetched(blob.digest):
+                blob = blob._replace(included=True, lost=False)
+            yield blob
 
     def expect_contents(self, name: Name) -> None:
         """Note that the contents of this file may be read next, in their order."""
@@ -354,7 +363,15 @@ class Directory:
         if summary.name in self.damaged:
             raise Damaged('a file just written to %s cannot be read back: %s' % (
                 self.path, self.damaged[summary.name]))
+        if summary.name.after == summary.name.last:
+            self.medium.put(SETTINGS, str(summary.name).encode())
         self._save_catalog(UNCATALOGED)
+
+    def has_had_settings(self, name: Name) -> bool:
+        """Return whether this is the latest file without transactions that was written."""
+        with suppress(OSError, BucketRefused):
+            return self.medium.get(SETTINGS) == str(name).encode()
+        return False
 
     def _save_catalog(self, least: int = 1) -> None:
         """Save it if it lacks so many files.  After a failure, a later call makes up for it."""

@@ -331,10 +331,12 @@ def read_summary(medium: str | Medium, name: Name, key: bytes | None) -> Summary
         return opened.summary
 
 
-def read_frames(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[bytes]:
-    """Yield the frames as passed to `Writer.add_frame`.  Raises Damaged."""
+def read_frames(medium: str | Medium, name: Name, key: bytes | None,
+                on_damaged_index: Callable[[], None] | None = None) -> Iterator[bytes]:
+    """Yield the frames as passed to `Writer.add_frame`.  Raises Damaged, except for an INDEX frame
+    if there is `on_damaged_index`."""
     with _opened(medium, name, key) as opened:
-        yield from opened.frames()
+        yield from opened.frames(on_damaged_index)
 
 
 def read_entries(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[Entry]:
@@ -420,13 +422,31 @@ class Opened(NamedTuple):
     index_frames: tuple[tuple[int, int], ...]
     packed_summary: bytes
 
-    def frames(self) -> Iterator[bytes]:
+    def frames(self, on_damaged_index: Callable[[], None] | None) -> Iterator[bytes]:
         number, place = 0, START
         with self.file.open(place, self.end) as read:
             while place < self.end:
-                frame, place = self._frame(read, number, place)
-                yield frame
+                try:
+                    frame, place = self._frame(read, number, place)
+                except Damaged:
+                    if not (on_damaged_index and (place := self._after_index(number, place))):
+                        raise
+                    on_damaged_index()
+                else:
+                    yield frame
                 number += 1
+
+    def _after_index(self, number: int, place: int) -> int:
+        """Return the end of a damaged frame if it can be skipped, otherwise 0.  Its length may be
+        wrong: the seal of the next frame shows that, unless it seems to be the last one."""
+        start = place + LENGTH.size
+        stop = start + int.from_bytes(self.file.read(place, start))
+        if (number, place) not in self.index_frames or stop > min(self.end, start + 2 * FRAME):
+            return 0
+        skipped = self.file.read(start, stop) if stop == self.end else b''
+        ends_with_frame = any(LENGTH.unpack_from(skipped, at)[0] == len(skipped) - at - LENGTH.size
+                              for at in range(len(skipped) - LENGTH.size - TAG))
+        return 0 if ends_with_frame else stop
 
     def read_index(self) -> Iterator[bytes]:
         """Yield the INDEX frames.  A merged file has many, close to each other."""

@@ -9,6 +9,7 @@ from ...cluster.table.policies import POLICIES
 from ...protocol.types import NO_POLICIES
 from ..store.branches import Branch
 from ..store.directory import Directory
+from ..store.file_format import Name
 from .checking import contents_size
 
 
@@ -64,6 +65,19 @@ def suspensions(facts: Facts) -> Iterator[str]:
 def problems(directory: Directory) -> list[str]:
     return [*[text for _, text in sorted(directory.damaged.items())],
             *[branch.problem for branch in directory.branches if branch.problem]]
+
+
+def lost_settings(directory: Directory) -> Iterator[str]:
+    """Yield a warning if the last file has only settings, and is unusable.  A restore of any point
+    in time takes the latest settings."""
+    for branch in [branch for branch in directory.branches if branch.files][-1:]:
+        name = Name(branch.copy, branch.number, branch.last, branch.last)
+        problem = directory.damaged.get(name)
+        if name not in branch.names and directory.has_had_settings(name):
+            problem = '%s is missing' % (name,)
+        if problem:
+            yield ('%s. It has no transactions, but a change of the policies or of pack-gc: check'
+                   ' those after the restore' % problem)
 
 
 def other_remedy(directory: Directory) -> str:

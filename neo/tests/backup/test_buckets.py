@@ -171,7 +171,7 @@ def test_lost_blobs_are_backed_up_and_restored_on_request(single: Site, store: S
         restore = '--restore', site.folder, *address(other)
         assert 'use --lost-blobs' in fails(*restore)
         store.inject(refused)
-        assert 'InvalidAccessKeyId' in fails(*restore)
+        assert 'without a file' not in fails(*restore, '--lost-blobs')
         store.heal()
         assert 'has 2 blobs without a file' in succeeds(*restore, '--lost-blobs')
         assert files(other.client()) == {**left, 3: b'corrupt'}

@@ -78,7 +78,7 @@ def a_restore_gives_all_that_is_left(subject: Subject, case: Case) -> None:
                             lost)
     else:
         assert_restored(subject, found, subject.last, lost)
-        if case.name.endswith('.neobackup') and case.harm != 'delete':
+        if case.name.endswith('.neobackup'):
             assert 'pack-gc' in found.said.partition(case.name)[2], found.said
 
 

@@ -27,6 +27,7 @@ from ..former import Releases
 from ..process.test_blob_commands import Operator
 from .sites import address, fails, succeeds
 from .test_buckets import Store
+from .test_contents import path_of
 from .test_follow import await_backup, current
 
 GONE = error(404, 'NoSuchBucket')
@@ -188,6 +189,11 @@ def test_backups_keep_what_they_have_and_complete_themselves(site: Operator, sto
     store.client.put(late, b'late')
     assert 'added the files of 1 of 1' in site.back_up()
     assert not list(site.folder.glob('forgotten-*'))
+    path_of(site, b'late').unlink()
+    assert 'replaced missing' in site.back_up()
+    path_of(site, b'late').write_bytes(b'LATE')
+    assert 'is damaged' in fails('--check', site.folder)
+    assert 'replaced missing' in site.back_up()
     is_pinned = any(name.startswith('backup') for name in pins.names(store.client))
     assert is_pinned == (mode == '--reference-blobs')
     site.expire(time.time() + 60)

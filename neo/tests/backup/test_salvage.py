@@ -12,6 +12,8 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
+from neo.backup.store.directory import Directory
+from neo.backup.store.file_format import LENGTH, START
 from neo.client.blobs.bucket.names import keys_of
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.blobs.upkeep.moving import Move
@@ -20,7 +22,7 @@ from neo.protocol.limits import MiB
 from neo.protocol.packets import Truncate
 
 from ..advice import advised
-from ..bucket_faults import away, error
+from ..bucket_faults import away, denied, error
 from ..buckets import new_prefix, use_bucket
 from ..daemons import Cluster, wait_for
 from . import test_buckets
@@ -165,12 +167,37 @@ def test_a_store_that_is_gone_is_asked_once(single: Site, store: Store) -> None:
     assert len(store.requests) == 1 and destination.files()[1] == b'included'
 
 
+@pytest.mark.parametrize('fault', [
+    'missing', 'mistyped', 'denied', pytest.param('expired', marks=pytest.mark.long)])
+def test_wrong_credentials_are_no_loss(single: Site, store: Store, fault: str,
+                                       monkeypatch: pytest.MonkeyPatch) -> None:
+    site = single
+    site.commit({0: b'root'}, {1: b'included'})
+    site.back_up()
+    tid = site.commit({}, {2: b'referenced'})
+    site.back_up('--reference-blobs')
+    corrected, closed = [Destination(site, None, '--lost-blobs') for _ in range(2)]
+    with monkeypatch.context() as environment:
+        if fault == 'missing':
+            environment.delenv('AWS_ACCESS_KEY_ID')
+        elif fault == 'mistyped':
+            environment.setenv('AWS_SECRET_ACCESS_KEY', 'mistyped')
+        elif fault == 'denied':
+            store.inject(denied, 'GET', '/blobs/')
+        else:
+            store.inject(error(400, 'ExpiredToken'))
+        said = fails(*corrected.command, '--lost-store', 's3://another/prefix')
+        assert LOST % (2, tid) in succeeds(*closed.command, *said.rpartition(', add ')[2].split())
+    assert closed.files() == {1: b'included', 2: None}
+    store.heal()
+    succeeds(*corrected.command)
+    assert corrected.files() == {1: b'included', 2: b'referenced'}
+
+
 def test_a_corrupt_object_is_not_reused(single: Site, store: Store) -> None:
     site, blobs = single, {1: LARGE[:MiB]}
     site.commit({0: b'root'}, blobs)
     site.back_up()
-    copy = Destination(site)
-    succeeds(*copy.command)
 
     def corrupt() -> None:
         for listed in store.client.list('blobs/'):
@@ -183,11 +210,29 @@ def test_a_corrupt_object_is_not_reused(single: Site, store: Store) -> None:
     corrupt()
     succeeds(*destination.command)      # it only compares
     assert destination.files() == blobs
-    corrupt()
+
+
+@pytest.mark.parametrize('options', [[], pytest.param(['--no-history'], marks=pytest.mark.long)])
+def test_a_migration_trusts_no_corrupt_object(single: Site, store: Store,
+                                              options: list[str]) -> None:
+    site, cluster, content = single, single.cluster, LARGE[:MiB]
+    site.commit({0: b'root'}, {1: content})
+    site.back_up()
+    source = Destination(site)
+    succeeds(*source.command)
     site.truncate(0)
-    with copy._open() as source:
-        site.storage.copyTransactionsFrom(source)       # it imports as neomigrate does
-    assert destination.files() == blobs
+
+    def corrupt_and_migrate() -> tuple[int, str]:
+        for listed in store.client.list('blobs/'):
+            store.client.put(listed.key, bytes(MiB))
+        process = cluster.process(
+            'migrate%d' % len(cluster.others), 'neo.scripts.neomigrate', '-s', *source.command[3:],
+            '-d', cluster.masters, '-c', cluster.name, '--verify', *options)
+        return process.wait(), process.log()
+    status, said = corrupt_and_migrate()
+    assert status == 0 and files(cluster.client()) == {1: content}, said
+    status, said = corrupt_and_migrate()      # it only compares
+    assert status == 1 and 'is corrupt' in said, said
 
 
 @pytest.mark.long
@@ -219,16 +264,33 @@ def test_one_object_with_a_lost_blob(single: Site) -> None:
     assert files(site.storage)[1] == b'lost'
 
 
-def test_a_damaged_index_leaves_the_earlier_transactions(single: Site, spare: Cluster) -> None:
+def test_a_damaged_index_costs_nothing(single: Site, spare: Cluster) -> None:
     site = single
     site.commit({0: b'root'}, {1: b'first'})
-    site.commit({}, {1: b'second'})
     site.back_up()
-    path, = site.files()
-    flip(path, path.read_bytes().rindex(sha256(b'second').digest()))
-    destination = Destination(site, spare)
-    succeeds(*advised(fails(*destination.command), 'To restore it, run `neobackup %s`'))
-    assert destination.files() == {1: b'first'}
+    site.commit({}, {2: b'second'})
+    site.back_up()
+    path, _ = site.files()
+    flip(path, path.read_bytes().rindex(sha256(b'first').digest()))
+    for destination in every_kind(site, spare):
+        assert 'index of blobs' in succeeds(*destination.command)
+        assert destination.files() == {1: b'first', 2: b'second'}
+    assert path.name in fails('--check', site.folder)
+
+
+def test_the_damaged_length_of_an_index_hides_no_frame(single: Site) -> None:
+    site = single
+    site.commit({0: b'root'}, {1: b'blob'})
+    site.back_up()
+    with Directory(str(site.folder)).writing() as directory, directory.new_file() as writer:
+        summary, = directory.intact.values()
+        for frame in reversed([*directory.frames(summary.name)]):       # the index comes first
+            writer.add_frame(frame)
+        directory.add(writer, summary)
+    with open(site.files()[0], 'r+b') as file:
+        file.seek(START)
+        file.write(LENGTH.pack(writer.size - START - LENGTH.size))
+    assert 'is damaged after byte' in fails(*Destination(site).command)
 
 
 @pytest.mark.parametrize('format', [pytest.param(1, marks=pytest.mark.long), 2])

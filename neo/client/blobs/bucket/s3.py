@@ -61,6 +61,10 @@ class Refused(BucketRefused):
         return self.status in (400, 405, NOT_IMPLEMENTED)
 
 
+class Expired(BucketUnavailable):
+    """Temporary credentials could not be renewed."""
+
+
 class S3:
     """`timeout` is in seconds: it limits each wait for the store, and the time in which a failed
     request is retried.  `counters` are those of the client statistics.  If the AWS configuration
@@ -178,8 +182,9 @@ class S3:
                     self._counters['failures'] += 1
                     is_expired = _is_from_refresh(error) or code_of(error) == 'ExpiredToken'
                     advice = RENEW if is_expired else CHECK + self.if_gone
-                    raise BucketUnavailable('%s is unavailable (attempts: %d): %s. %s'
-                                            % (url, number, _text(error), advice)) from error
+                    kind = Expired if is_expired else BucketUnavailable
+                    raise kind('%s is unavailable (attempts: %d): %s. %s'
+                               % (url, number, _text(error), advice)) from error
             self._counters['retries'] += 1
             time.sleep(delay)
 
