@@ -20,7 +20,7 @@ class Runs(NamedTuple):
     """Unix times and seconds; 0 stands for none."""
     last: int = 0
     jump: int = 0               # the first run after the last jump
-    gap: int = 0                # the length of that jump
+    gap: int = 0                # the length of that jump, then of the interval that is expected
 
     def after(self, time: int, keep: float) -> 'Runs':
         gap = time - (self.last or time)
@@ -28,7 +28,11 @@ class Runs(NamedTuple):
         is_scheduled = gap <= self.gap * IRREGULARITY and self.gap <= LONGEST_SCHEDULE
         if gap > keep / 2 and not is_scheduled:
             return Runs(time, time, gap)
-        return Runs(time, min(self.jump, time), self.gap)
+        if time < self.jump + keep:
+            return Runs(time, min(self.jump, time), self.gap)
+        # Frequent runs show that the jump was no schedule, so it must not excuse a later one.
+        expected = gap if gap > keep / 2 else max(0, self.gap - abs(gap))
+        return Runs(time, self.jump, expected)
 
     def encoded(self) -> bytes:
         text = b'%d %d %d' % self

@@ -21,7 +21,10 @@ from .sites import Site, address
     (10, [0, 365, 366, 730, 735, 740], [365, 366, 730, 735]),
     (10, [0, 365, 364.9, 1, 6, 11], [365, 364.9, 1, 6]),
     (10, [0, 7, 14, 21, 28, 400], [7, 14, 400]),
-], ids=['half', 'pause', 'two wrong years', 'corrected', 'weekly'])
+    (10, [0, 30, 35, 40, 45, 50, 81], [30, 35, 81]),
+    (10, [0, 7, 14, 21, 21.1, 28, 28.1, 35], [7, 14]),
+], ids=['half', 'pause', 'two wrong years', 'corrected', 'weekly', 'a pause is no schedule',
+        'repeated runs'])
 def test_a_jump_suspends_the_expiry_for_one_period(tmp_path: Path, keep: int, days: list[float],
                                                    suspended: list[float]) -> None:
     said: list[str] = []
