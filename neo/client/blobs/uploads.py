@@ -60,13 +60,13 @@ class Uploads:
             return reference
         if len(self._last) >= BLOBS_AT_ONCE:
             oldest = next(iter(self._last))
-            self.result(oldest[0], self._last.pop(oldest))
+            self.result(*oldest, self._last.pop(oldest))
         task = self._last[target, digest] = Task(store)
         return task
 
-    def result(self, target: Target, task: Task[Reference]) -> Reference:
+    def result(self, target: Target, digest: bytes, task: Task[Reference]) -> Reference:
         if not task.done.is_set():
-            self._blobs.buckets.client_of(target.bucket).outages.wait(lambda: task, self._tick)
+            self._blobs.buckets.wait(target.bucket, digest, lambda: task, self._tick)
         return task.result()
 
     def close(self) -> None:
@@ -133,7 +133,7 @@ class TransactionUploads:
             if blob.target != target:
                 self._start(blob, target)
         for blob in blobs:
-            reference = self._uploads.result(target, blob.task)
+            reference = self._uploads.result(target, blob.content.digest, blob.task)
             if reference != blob.reference:
                 assert blob.records is not None
                 blob.reference = reference

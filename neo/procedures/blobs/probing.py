@@ -6,13 +6,15 @@ from contextlib import closing, suppress
 from ...client.blobs.bucket.content import PART, measure
 from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.exception import BrokenData, MissingObject, NEOStorageError
+from ...client.exception import BrokenData, BucketRefused, MissingObject, NEOStorageError
 from ...cluster.monitoring.summary import Nothing
 from ...cluster.table.blob_settings import location_of
 
 PROBE, SMALL = '.neo-probe', 'small'
 UNVERIFIED = ('. Warning: this store accepts an upload with a wrong checksum (Content-MD5), so it'
               ' does not notice damage on the way')
+UNABORTED = ('. Warning: unfinished multipart uploads cannot be listed and aborted, so they would'
+             ' keep their space. Allow that, or let a lifecycle rule abort them')
 
 
 class Inconsistent(Exception):
@@ -58,7 +60,21 @@ def _try_requests(client: BucketClient) -> str:
     client.delete(sizes)
     if _keys(client) or client.size(large) is not None:
         raise Inconsistent
-    return UNVERIFIED if accepts_damaged else ''
+    return UNVERIFIED * accepts_damaged + UNABORTED * (not _aborts_uploads(client, large))
+
+
+def _aborts_uploads(client: BucketClient, key: str) -> bool:
+    """Return whether a round of deletion could remove an abandoned upload."""
+    abandoned = client.begin_upload(key)
+    with suppress(BucketRefused):
+        listed = list(client.unfinished())
+        for upload in listed:           # also those of a probe that was killed
+            client.abort(upload)
+        if listed and not any(client.unfinished()):
+            return True
+    with suppress(BucketRefused):
+        client.abort(abandoned)
+    return False
 
 
 def _transfer_in_parts(client: BucketClient) -> tuple[str, int]:

@@ -15,11 +15,13 @@ from ZODB.utils import p64
 
 from ...client.blobs.bucket.names import BLOBS, Reference, marker_key
 from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.bucket.s3 import ATTEMPTS
 from ...client.blobs.deletion import ownership
 from ...client.blobs.record import wrap_reference
 from ...client.blobs.upkeep.moving import Move
 from ...cluster.table.blob_settings import url_of
 from ...migrate.cluster import NEOSide
+from ...procedures.blobs.probing import probe
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import Bucket
 from ...scripts import neoctl
@@ -135,6 +137,24 @@ def test_a_store_that_cannot_be_used_changes_nothing(site: Operator, store: faul
     assert site.ctl('print', 'blobs') == 'setting    all blobs are in the cluster\n'
     store.inject(ignores_md5, 'PUT')
     assert 'wrong checksum' in site.use(new_prefix()._replace(endpoint=store.endpoint))
+
+
+@pytest.mark.parametrize('method, path', [('GET', '?uploads'), ('DELETE', 'uploadId')])
+def test_the_probe_abandons_an_upload(store: faults.FaultyStore, method: str, path: str) -> None:
+    with closing(BucketClient(new_prefix()._replace(endpoint=store.endpoint))) as client:
+        store.inject(faults.denied, method, path)
+        assert 'lifecycle rule' in probe(client, 30)
+        store.heal()
+        assert not probe(client, 30) and not any(client.unfinished())
+
+
+def test_a_move_outlasts_a_failed_request(site: Operator, store: faults.FaultyStore) -> None:
+    """Its threads have nothing else to do, so no circuit breaker releases them."""
+    site.use(new_prefix()._replace(endpoint=store.endpoint), '--above', '0')
+    site.commit({0: b'root'}, {1: b'blob'})
+    site.ctl('set', 'blob-store', 'cluster')
+    store.inject(faults.slow_down, 'GET', '/blobs/', times=2 * ATTEMPTS - 1)
+    assert 'moved 1 blob' in site.ctl('blobs', 'move')
 
 
 def test_a_prefix_has_one_owner(site: Operator, capsys: Any) -> None:

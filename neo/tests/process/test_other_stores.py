@@ -69,7 +69,7 @@ def test_blobs(client: BucketClient, site: Operator) -> None:
     assert len(digests()) == 5
 
     abandoned = Reference(prefix.id, bytes(32), 0).key
-    client._request('create_multipart_upload', abandoned)
+    client.begin_upload(abandoned)
     assert [upload.key for upload in client.unfinished(BLOBS)] == [abandoned]
     site.pack()
     site.ctl('set', 'blob-grace', '1s')

@@ -146,8 +146,10 @@ def test_a_blob_conflicts_like_any_object(cluster: Cluster) -> None:
 
 def test_an_outage_fails_only_what_needs_the_store(cluster: Cluster, store: FaultyStore) -> None:
     storage, cached = cluster.client(wait_timeout=2), content()
-    places = commit(storage, cached=cached, evicted=content())
-    os.unlink(storage.loadBlob(*places['evicted']))
+    # The first write to a new server can take longer than that.
+    places = commit(cluster.client(), cached=cached, evicted=content())
+    storage.sync()
+    read(storage, places['cached'])
     last = storage.lastTransaction()
     store.inject(faults.slow_down)
     transaction, _ = begin(storage, content())
@@ -189,6 +191,30 @@ def test_a_silent_store_keeps_one_thread(cluster: Cluster, store: FaultyStore, b
         store.heal()
         assert next(loads).result() in contents.values()
     assert {read(storage, place) for place in places} == {*contents.values()}
+
+
+def test_an_object_that_fails_is_no_outage_for_others(cluster: Cluster, store: FaultyStore) -> None:
+    good, bad = content(), content()
+    places = commit(cluster.client(), good=good, bad=bad)
+    storage = cluster.client(wait_timeout=3)
+    store.inject(faults.error(500, 'InternalError'), 'GET', sha256(bad).hexdigest())
+    for _ in range(2):                  # Zope repeats the request
+        with pytest.raises(BucketUnavailable):
+            read(storage, places['bad'])
+    assert read(storage, places['good']) == good
+
+
+def test_closing_ends_a_download(cluster: Cluster, store: FaultyStore) -> None:
+    place, hold = commit(cluster.client(), blob=content())['blob'], Hold()
+    storage = cluster.client()
+    directory = storage._blobs.folder.path
+    store.inject(hold, 'GET')
+    with ThreadPoolExecutor(1) as pool:
+        loading = pool.submit(read, storage, place)
+        assert hold.arrived.acquire(timeout=30)
+        storage.close()
+        hold.release()
+        assert 'cancelled' in str(loading.exception()) and not os.path.exists(directory)
 
 
 def test_a_damaged_object_never_reaches_the_cache(cluster: Cluster, bucket: Bucket) -> None:

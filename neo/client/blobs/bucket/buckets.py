@@ -1,16 +1,18 @@
 """The buckets of a storage's cluster, and a client for each."""
 import os
 from collections import Counter
+from collections.abc import Callable
 from typing import NamedTuple
 
 from ....cluster.table.blob_settings import is_forgotten, location_of, undo_advice
 from ....cluster.table.partition_table import PartitionTable
-from ....protocol.types import Bucket
+from ....protocol.types import Bucket, ClientKind
 from ...core.client import Client
 from ...exception import BucketForgotten, BucketRefused, BucketUnavailable
 from ...session.access import Access
 from .names import Reference
 from .prefix import BucketClient
+from .tasks import Result, Scope, Task
 
 TIMEOUTS = 2.0, 600.0           # the range to which `wait-timeout` is limited for a store
 COUNTERS = ('uploads', 'bytes_uploaded', 'reused', 'downloads', 'bytes_downloaded', 'retries',
@@ -39,6 +41,7 @@ class Buckets:
         self._process = os.getpid()
         self._clients: dict[Bucket, BucketClient] = {}
         self._counters = Counter[str]()
+        self.scope = Scope()            # of the downloads, which may outlast their callers
 
     def are_in_use(self) -> bool:
         return bool(self._access.ready().core.table.policies.blobs.buckets)
@@ -80,10 +83,17 @@ class Buckets:
             clients.setdefault(bucket, BucketClient.of_cluster(bucket, timeout, self._counters))
         return clients[bucket]
 
+    def wait(self, bucket: Bucket, digest: bytes, start: Callable[[], Task[Result]],
+             tick: Callable[[], object] = int) -> Result:
+        """Return the result of a transfer.  Only an application has other work in an outage."""
+        if self._access.core.client_kind != ClientKind.APPLICATION:
+            return start().result(tick)
+        return self.client_of(bucket).outages.wait(digest, start, tick)
+
     def _own(self) -> dict[Bucket, BucketClient]:
         """Return the clients of this process: a child must not use its parent's connections."""
         if self._process != os.getpid():
-            self._clients, self._counters = {}, Counter[str]()
+            self._clients, self._counters, self.scope = {}, Counter[str](), Scope()
             self._process = os.getpid()
         return self._clients
 
@@ -94,3 +104,4 @@ class Buckets:
     def close(self) -> None:
         for client in list(self._own().values()):
             client.close()
+        self.scope.cancel()

@@ -46,16 +46,16 @@ class Downloads:
                 save(partial(self._copy, reference.digest))
                 return self.remember(reference.digest, place)
         client, process = self._buckets.client(reference.bucket), os.getpid()
+        download = partial(client.download, reference, size, scope=self._buckets.scope)
 
         def start() -> Task[None]:
             with self._starting.setdefault(process, reentrant_lock()):
                 task = self._running.get((process, era, place))
                 if task is None or task.done.is_set():
-                    task = self._running[process, era, place] = Task(
-                        partial(save, partial(client.download, reference, size)))
+                    task = self._running[process, era, place] = Task(partial(save, download))
                 return task
         client.prepare()
-        client.outages.wait(start)
+        self._buckets.wait(client.bucket, reference.digest, start)
         self.remember(reference.digest, place)
 
     def _copy(self, digest: bytes, file: IO[bytes]) -> None:

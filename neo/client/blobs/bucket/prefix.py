@@ -206,6 +206,10 @@ class BucketClient:
                     began = upload['Initiated'].timestamp() if 'Initiated' in upload else None
                     yield Unfinished(key, upload_id, began)
 
+    def begin_upload(self, key: str, scope: Scope | None = None) -> Unfinished:
+        answer = self._request('create_multipart_upload', key, scope)
+        return Unfinished(key, answer['UploadId'], None)
+
     def abort(self, upload: Unfinished) -> None:
         """Discard a multipart upload.  If it is still in progress, its transaction is retried."""
         try:
@@ -296,7 +300,7 @@ class BucketClient:
 
     def _upload_parts(self, key: str, file: SharedFile, sources: Sequence[Part | str],
                       scope: Scope) -> None:
-        id = self._request('create_multipart_upload', key, scope)['UploadId']
+        id = self.begin_upload(key, scope).id
 
         def send(numbered: tuple[int, Part | str], scope: Scope) -> dict[str, Any]:
             number, part = numbered
@@ -359,7 +363,8 @@ class BucketClient:
                 yield block
         self._verify(reference, size, digest.digest())
 
-    def download(self, reference: Reference, size: int, file: IO[bytes]) -> None:
+    def download(self, reference: Reference, size: int, file: IO[bytes],
+                 scope: Scope | None = None) -> None:
         """Write the verified content to an empty regular file that is also open for reading.
         Raises MissingObject, BrokenData, or OSError if the file cannot be written."""
         shared = SharedFile(file)
@@ -367,8 +372,8 @@ class BucketClient:
 
         def attempt() -> bytes:
             digest = sha256()
-            for span in in_order(fetch, spans, PARTS_AT_ONCE) if len(spans) > 1 else [
-                    fetch(spans[0], Scope())]:
+            for span in in_order(fetch, spans, PARTS_AT_ONCE, scope) if len(spans) > 1 else [
+                    fetch(spans[0], Scope(scope))]:
                 for block in shared.blocks(span):
                     digest.update(block)
             return digest.digest()

@@ -177,7 +177,7 @@ class S3:
                 deadline = deadline or (clock.now() if is_long else began) + self.timeout
                 delay = FIRST_DELAY * 2 ** (number - 1) * random.uniform(.5, 1.5)
                 is_final = number == ATTEMPTS or clock.now() + delay > deadline
-                self.outages.failed(began, '%s: %s' % (url, _text(error)), is_final)
+                self.outages.failed(began, url, _text(error), is_final)
                 if is_final:
                     self._counters['failures'] += 1
                     is_expired = _is_from_refresh(error) or code_of(error) == 'ExpiredToken'
@@ -223,6 +223,14 @@ def code_of(error: Exception) -> str:
     """Return the error code in the store's answer, or '' if this is another kind of error."""
     from botocore.exceptions import ClientError
     return error.response.get('Error', {}).get('Code', '') if isinstance(error, ClientError) else ''
+
+
+def is_unreachable(error: BucketUnavailable) -> bool:
+    """Return whether a request was sent, and at most a gateway has answered it."""
+    cause = error.__cause__
+    if not isinstance(cause, Exception) or _is_from_refresh(cause):
+        return False
+    return not code_of(cause) or code_of(cause).isdigit()
 
 
 def _may_need_other_credentials(error: Any) -> bool:
