@@ -62,8 +62,8 @@ def add_commands(what: Any, add: Add, number: Callable[[str], int]) -> None:
     sub.add_argument('--endpoint', metavar='URL', type=_typed(parse_endpoint),
                      help='address of its store, if the cluster has that prefix in several')
     sub.add_argument('--undo', action='store_true', help='use the prefix again')
-    sub.add_argument('--force', action='store_true', help='take refused or missing credentials as'
-                     ' a sign that it is gone')
+    sub.add_argument('--force', action='store_true', help='take errors of the store or of the'
+                     ' credentials as a sign that it is gone')
     sub.add_argument('-n', '--dry-run', action='store_true', help='only count the affected blobs')
     sub.add_argument('-y', '--yes', action='store_true', help='do not ask for confirmation')
 

@@ -22,8 +22,8 @@ from ..store.file_format import IndexedBlob
 from ..store.tasks import in_thread
 from ..store.workers import Workers
 from ..verifying.inventory import Fingerprint, Seen
+from ..verifying.referenced import MARK
 
-MARK = 'forgotten-'             # and a bucket id; an empty file: blobs may be LOST with that bucket
 RETRY = 6 * 3600.0              # seconds until --follow looks for missing objects again
 
 

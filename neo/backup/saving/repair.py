@@ -17,6 +17,7 @@ from ...migrate.sides import reason
 from ..source.downloads import TRIES, read_object
 from ..source.pauses import Cancelled
 from ..source.source import Source, State
+from ..store import flags
 from ..store.contents import Additions
 from ..store.directory import Directory
 from ..store.errors import Damaged
@@ -25,7 +26,7 @@ from ..store.tasks import STEP, in_thread
 from ..store.workers import Workers
 from ..verifying.inventory import Inventory, Seen, file_of, list_contents, list_objects
 from ..verifying.losses import NAMED
-from ..verifying.referenced import buckets_of, pin_names
+from ..verifying.referenced import MARK, buckets_of, pin_names
 
 BATCH = 100                     # replacements that are made durable together
 
@@ -57,6 +58,7 @@ class Repair:
         self._buckets = {**buckets_of(directory), **self._in_use}
         for bucket in state.forgotten:
             self._buckets.pop(bucket.id, None)
+        self._dropped = self._buckets.keys() - self._in_use.keys()
         # What is added from now on may not be in the listings.
         self._files = [file.name for branch in directory.branches for file in branch.files
                        if file.blobs and file.format > 1]
@@ -89,6 +91,7 @@ class Repair:
         seen = Seen(set(map(str, {*self._files} - {*harmed})), self._own.fingerprint, buckets)
         if seen != self._seen:
             seen.write(contents)
+        yield from self._mark_dropped()
 
     # -- what is there ----------------------------------------------------------------------------
     def _is_unchanged(self) -> Generator[None, None, bool]:
@@ -119,6 +122,14 @@ class Repair:
         del self._buckets[id]
         if id in self._in_use:
             self.errors[id] = reason(error)
+
+    def _mark_dropped(self) -> Iterator[None]:
+        """The cluster cannot forget a bucket that it no longer lists, so the backup does that."""
+        for id in self._dropped:
+            mark = MARK + id.hex()
+            if self._accepts or flags.is_set(self._directory, mark):
+                found = yield from self._list(id)
+                flags.change(self._directory, mark, found is None)
 
     def _lacking(self, name: Name) -> Iterator[IndexedBlob | None]:
         """Yield the blobs that a file lacks, and None after each step."""

@@ -9,11 +9,12 @@ from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import Scope, in_order
 from ...client.blobs.deletion import ownership, pins
-from ...client.exception import BrokenData, BucketForgotten, BucketRefused, MissingObject
+from ...client.exception import (BrokenData, BucketForgotten, BucketRefused, BucketUnavailable,
+                                 MissingObject)
 from ...cluster.formatting import count
 from ...cluster.table.blob_settings import forgotten_buckets, location_of, url_of
 from ...migrate.progress import MB, Progress
-from ...protocol.types import Bucket
+from ...protocol.types import NO_BUCKETS, BlobSettings, Bucket
 from ..source.downloads import read_object
 from ..source.source import State
 from ..store import flags
@@ -24,6 +25,7 @@ from .checking import leave_marks
 from .losses import NAMED
 
 PIN = '.pin'                    # suffix of an empty file that names a pin of the directory
+MARK = 'forgotten-'             # and a bucket id; an empty file: blobs may be lost with that bucket
 AT_ONCE = 4                     # objects that are verified
 MOVED = 'If the bucket has moved, give its location with --blob-store'
 
@@ -72,11 +74,19 @@ class ReferencedBlobs:
         known = (*state.forgotten, *state.buckets) if state else ()
         return {**self._recorded, **{bucket.id: bucket for bucket in known}, **self._given}
 
-    def forgotten(self) -> set[bytes]:
-        """Return the ids of the buckets that were declared gone.  They are not contacted."""
+    def _last_settings(self) -> BlobSettings:
         recorded = [file.facts.policies.blobs for branch in self._directory.branches
                     for file in branch.files if file.facts and file.facts.policies]
-        ids = {bucket.id for latest in recorded[-1:] for bucket in forgotten_buckets(latest)}
+        return recorded[-1] if recorded else NO_BUCKETS
+
+    def _dropped(self) -> set[bytes]:
+        """Return the ids of the buckets that the cluster no longer lists, and so cannot forget."""
+        return self._recorded.keys() - {bucket.id for bucket in self._last_settings().buckets}
+
+    def forgotten(self) -> set[bytes]:
+        """Return the ids of the buckets that were declared gone.  They are not contacted."""
+        ids = {bucket.id for bucket in forgotten_buckets(self._last_settings())}
+        ids |= {id for id in self._dropped() if flags.is_set(self._directory, MARK + id.hex())}
         if state := self._state():
             ids -= {bucket.id for bucket in state.buckets}
             ids |= {bucket.id for bucket in state.forgotten}
@@ -176,6 +186,11 @@ class ReferencedBlobs:
         try:
             for _ in read_object(self.client(reference.bucket), reference, size):
                 scope.check()
+        except (BucketRefused, BucketUnavailable) as error:
+            if reference.bucket not in self._dropped():
+                raise
+            raise BackupError('%s. The cluster no longer uses that prefix: if it is gone for good,'
+                              ' run a backup with --lost-blobs' % error) from error
         except (MissingObject, BrokenData) as error:
             if contents.is_intact(reference.digest, size):
                 return size, None

@@ -1,11 +1,13 @@
 """`neoctl blobs forget` (docs/design/buckets.md, "Forgotten prefixes")."""
 from argparse import Namespace
 from contextlib import closing, suppress
+from itertools import islice
 from typing import Any
 
 from ...client.blobs.bucket.names import BLOBS, reference_of
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.bucket.s3 import Refused
+from ...client.blobs.bucket.s3 import Refused, is_unreachable
+from ...client.blobs.bucket.tasks import in_order
 from ...client.blobs.deletion import ownership
 from ...client.blobs.upkeep.losses import Loss, loss_of
 from ...client.exception import BucketRefused, BucketUnavailable
@@ -17,6 +19,8 @@ from ...protocol.types import BlobSettings, Bucket
 from ..admin_connection import Admins
 from ..confirmation import asks, confirm_plan
 from .blob_commands import Result, connected, counter, loss_data, settings_of, translated
+
+SAMPLE = 32                     # objects of which one must be readable
 
 
 @translated()
@@ -61,9 +65,9 @@ def _why_gone(options: Namespace, bucket: Bucket, loss: Loss) -> str:
         with closing(BucketClient(bucket, options.timeout)) as client:
             if not _is_readable(client, loss):
                 return '%s has no blob of this cluster' % location
-    except BucketUnavailable as error:
-        return '%s is unavailable: %s' % (location, error.__cause__ or error)
-    except BucketRefused as error:
+    except (BucketRefused, BucketUnavailable) as error:
+        if isinstance(error, BucketUnavailable) and is_unreachable(error):
+            return '%s is unavailable: %s' % (location, error.__cause__)
         if isinstance(error, Refused) and error.code == 'NoSuchBucket':
             return 'the bucket of %s does not exist' % location
         if options.force:
@@ -74,8 +78,19 @@ def _why_gone(options: Namespace, bucket: Bucket, loss: Loss) -> str:
                   ' `neoctl blobs move`, a pack and blob-grace' % location)
 
 
+def _has_blobs(client: BucketClient) -> bool:
+    """Raises BucketRefused if the store only lists them: it may have lost its disks or its key."""
+    blobs = ((reference, listed.size) for listed in client.list(BLOBS)
+             if (reference := reference_of(client.bucket, listed.key)))
+    sample = list(islice(blobs, SAMPLE))
+    reads = in_order(lambda blob, scope: client.is_readable(*blob, scope=scope), sample, SAMPLE)
+    if sample and not any(list(reads)):
+        raise BucketRefused('it lists blobs, but none of the first %d can be read' % len(sample))
+    return bool(sample)
+
+
 def _is_readable(client: BucketClient, loss: Loss) -> bool:
-    has_blobs = any(reference_of(client.bucket, listed.key) for listed in client.list(BLOBS))
+    has_blobs = _has_blobs(client)
     owner = None
     with suppress(BucketRefused, BucketUnavailable):
         owner = ownership.read(client)

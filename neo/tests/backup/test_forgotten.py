@@ -147,6 +147,15 @@ def test_a_prefix_that_the_cluster_has_dropped_may_vanish(site: Operator, store:
     wait_for(lambda: not site.settings().buckets, 'the end of the prefix', 100)
     store.inject(GONE)
     assert 'no longer used by the cluster' in site.back_up()
+    assert 'run a backup with --lost-blobs' in fails('--check', site.folder)
+    site.back_up('--lost-blobs')
+    site.back_up()
+    for cluster in (), address(site.cluster):
+        assert 'only referenced' not in succeeds('--check', site.folder, *cluster)
+    assert site.restored('--lost-blobs') == site.contents()
+    store.heal()
+    assert 'pinned again' in fails(site.folder, *address(site.cluster))
+    assert 'only referenced' in succeeds('--list', site.folder)
 
 
 def test_what_counts_as_gone(site: Operator, store: Store) -> None:
@@ -167,6 +176,19 @@ def test_what_counts_as_gone(site: Operator, store: Store) -> None:
     store.client.delete([listed.key for listed in store.client.list(BLOBS)])
     assert 'has no blob of this cluster' in site.ctl(*forget)
     assert {method for method, _ in store.requests} == {'GET'}
+
+
+@pytest.mark.parametrize('status, code, path', [
+    (400, 'ExpiredToken', ''), pytest.param(503, 'SlowDown', '', marks=pytest.mark.long),
+    (400, 'KMS.NotFoundException', '/blobs/')])
+def test_a_store_that_answers_is_gone_only_by_force(site: Operator, store: Store, status: int,
+                                                    code: str, path: str) -> None:
+    site.commit({0: b'root'}, {1: b'blob'})
+    site.ctl('set', 'blob-store', 'cluster')
+    forget = 'blobs', 'forget', url_of(store.client.bucket)
+    store.inject(error(status, code), 'GET', path)
+    assert 'add --force' in site.ctl(*forget, status=1)
+    assert 'is forgotten' in site.ctl(*forget, '--force')
 
 
 @pytest.mark.parametrize('mode', ['--include-blobs', '--reference-blobs'])
