@@ -15,8 +15,9 @@ from ...setup.backups.generations import Generations
 from ...setup.install.bucket_backup import NEEDS_OPERATOR, RESULT
 from ..advice import advised
 from ..backup.sites import Contents, Site, contents, run
-from ..buckets import new_prefix, server
+from ..buckets import new_prefix, running, server
 from ..daemons import Cluster, wait_for
+from ..servers.minio import NO_DELETE, MinIO
 from ..servers.s3_server import ADMINISTRATOR
 from ..servers.seaweedfs import SeaweedFS
 
@@ -131,6 +132,42 @@ def test_a_site_with_a_standby(machines: Machines) -> None:
         conf.write('upstream-cluster = lyon\nupstream-masters = 127.0.0.1:1\n')
     assert 'other site does not answer' in machines.job('--restore', status=NEEDS_OPERATOR)
     assert not machines.contents()
+
+    cluster = machines.cluster
+    with Cluster(name='lyon') as lyon:
+        last = Site(lyon, machines.directory).commit({0: b'after the takeover'})
+        cluster.admin.kill()
+        cluster.admin = cluster.daemon(
+            'neoadmin', 'standby', '--bind', cluster.admin_port,
+            '--upstream-cluster=lyon', '--upstream-masters', lyon.masters)
+        cluster.start([cluster.admin])
+        cluster.wait_running()
+        machines.stop_applications()
+        wait_for(lambda: 'lyon, has data' in machines.job('--restore', status=NEEDS_OPERATOR),
+                 'the other site is known')
+        assert not cluster.ctl('standby')[1]
+        wait_for(lambda: cluster.ask(DescribeCluster()).last_tid == last, 'it has caught up')
+        assert 'is a standby' in machines.job('--restore', status=1)
+        machines.job()
+    assert machines.backups()[1:] == [last]
+
+
+@pytest.mark.long
+def test_restricted_credentials(machines: Machines) -> None:
+    def allow(*actions: str) -> None:
+        store = running(MinIO)
+        (machines.directory / 'aws.conf').write_text('%sendpoint_url = %s\n' % (
+            store.new_user(actions).profile('profile neobackup'), store.endpoint))
+
+    allow('s3:ListBucket', 's3:GetObject')
+    assert 'PutObject' in machines.job('--probe', status=1)
+    allow(*NO_DELETE)
+    assert 'cannot delete' in machines.job('--probe')
+    machines.application().commit({0: b'root'})
+    machines.job('--keep', '30d')
+    machines.replace()
+    machines.job('--restore')
+    assert machines.contents()[0][1] == b'root'
 
 
 @pytest.mark.long
