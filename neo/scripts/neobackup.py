@@ -1,15 +1,12 @@
 """neobackup: back up a NEO cluster into a directory or a bucket, and restore any point in time."""
 import argparse
-import errno
 import logging
 import os
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
-from typing import Any
+from contextlib import closing, contextmanager
 
 from transaction.interfaces import TransientError
 from zc.lockfile import LockError
@@ -20,47 +17,34 @@ from ..backup.medium.bucket import BucketMedium
 from ..backup.medium.coordination import LeaseLost
 from ..backup.medium.interface import Medium
 from ..backup.medium.local import LocalMedium
-from ..backup.restoring.blob_search import BlobSearch
-from ..backup.restoring.bucket_search import BucketSearch
-from ..backup.restoring.intact_points import latest_intact
-from ..backup.restoring.into_cluster import ClusterRestore
-from ..backup.restoring.objects import ObjectRestore
-from ..backup.restoring.restore import BackupSide, ClusterSide, FileSide, Restore
-from ..backup.restoring.seeding import Seeding
-from ..backup.restoring.without_history import BackupHistory, StateRestore
 from ..backup.retention.clock import ClockGuard
 from ..backup.retention.expiry import expire, state_of_backup
-from ..backup.retention.merging import read_merged
 from ..backup.retention.preview import Preview
 from ..backup.saving.appending import Copying
 from ..backup.source.source import Source, State
-from ..backup.store.branches import Branch, choose
+from ..backup.store.branches import choose
 from ..backup.store.directory import Directory
-from ..backup.store.errors import BackupError, Damaged, DamagedContent
+from ..backup.store.errors import BackupError
 from ..backup.store.keys import key_for
-from ..backup.store.overlap import refuse_any_blobs, refuse_blobs_of_cluster
+from ..backup.store.overlap import refuse_any_blobs
 from ..backup.verifying import checking, report
 from ..backup.verifying.comparison import Comparison
 from ..backup.verifying.referenced import ReferencedBlobs
-from ..client.exception import (BucketRefused, BucketUnavailable, ClusterRefused,
+from ..client.exception import (BucketUnavailable, ClusterRefused,
                                 ClusterUnavailable, NEOStorageError, RequestRefused)
 from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.addresses import parse_list, readable
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
-from ..cluster.table.blob_settings import copy_notice
-from ..cluster.table.policies import PLACEHOLDERS
-from ..disk import make_directories
 from ..migrate.migration import Interrupted
 from ..migrate.progress import MB, Progress
 from ..migrate.sides import MigrationError, reason
-from ..migrate.without_history import check_has_history
-from ..protocol.types import MAX_TID
 from ..runtime.system import journal
 from .arguments import keep_private
 from .backup_options import (COMPARE, EXPIRE_WITH_CLUSTER, oid, parse, parser, show_config,
-                             time_to_keep, with_point)
+                             time_to_keep)
 from .neomigrate import INTERRUPTED, Stop, writing
+from .restore_job import RestoreJob
 
 __all__ = ['Command', 'main', 'oid', 'parse', 'parser', 'time_to_keep']
 
@@ -71,14 +55,12 @@ class Command:
 
     medium: Medium                      # during `run`
     referenced: ReferencedBlobs         # while a directory is being read
-    blobs: BlobSearch                   # during a restore
 
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
         self.progress, self.stop = Progress(sys.stderr), Stop()
         self.share = options.background_share and options.background_share / 100
         self._source: Source | None = None
-        self._reached = 0               # the last tid that a restore has written before a failure
 
     def run(self, job: str) -> int:
         bucket = self.options.bucket
@@ -102,7 +84,9 @@ class Command:
                 return self.show(directory)
             if job == 'a backup':
                 return self.preview(directory, self.own_state(directory))
-            return self.restore_what_is_left(directory)
+            restore = RestoreJob(self.options, self.connect, self.progress, self.stop, self.notify,
+                                 self.inform)
+            return restore.run(directory, self.referenced)
 
     def directory(self) -> Directory:
         key = self.options.encryption_key
@@ -208,7 +192,7 @@ class Command:
                 try:
                     backup.follow(options.interval)
                 finally:
-                    options.full = backup.owes_full_backup      # see `write`
+                    options.full = backup.chores.owes_full_backup   # see `write`
                 last = directory.current and directory.current.last
                 self.inform('stopped. %s' % ('%s is complete up to %s'
                                           % (directory.path, tid_text(last))
@@ -316,177 +300,6 @@ class Command:
         if comparison.problems:
             raise BackupError('keep this backup, run `neoctl check`, and make another one in a new'
                               ' directory')
-        return 0
-
-    def restore_what_is_left(self, directory: Directory) -> int:
-        options = self.options
-        read_merged(directory)
-        try:
-            branch, point = choose(directory.branches, options.at, options.branch)
-        except BackupError as error:
-            if not any(branch.problem for branch in directory.branches):
-                raise
-            raise BackupError('%s. %s' % (error, self.latest_intact(directory)))
-        for warning in report.lost_settings(directory):
-            self.notify(warning)
-        buckets = BucketSearch(self.referenced, self.notify, options.lost_store or ())
-        self.blobs = BlobSearch(directory, buckets, options.lost_blobs, options.standby)
-        restore = self.restore if options.object is None else self.restore_object
-        while True:
-            try:
-                with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
-                    return restore(directory, branch, point, spool)
-            except DamagedContent as error:
-                if not self.blobs.can_retry(error):
-                    raise BackupError('the restore is incomplete: %s' % error)
-                self.notify('%s. Looking for another copy' % error)
-            except Damaged as error:
-                raise BackupError('the restore is incomplete: %s. %s' % (
-                    error, self.latest_intact(directory, branch)))
-
-    def latest_intact(self, directory: Directory, begun: Branch | None = None) -> str:
-        """Return the advice for a damaged or missing file of transactions."""
-        options = self.options
-        self.inform('the backup is damaged: reading it to find the latest intact point')
-        branches = [branch for branch in directory.branches
-                    if options.branch in (None, branch.number)]
-        found = latest_intact(directory, branches, options.at[1] if options.at else MAX_TID)
-        if found is None:
-            return 'No earlier point is intact: --check names the files to replace'
-        branch, point = found
-        advice = 'The latest intact point is %s. To restore it, run `neobackup %s`' % (
-            tid_text(point), with_point(options.words, point, branch.number))
-        if self._reached > point or self._reached and branch is not begun:
-            advice += ('. First remove the FileStorage and its blobs' if options.to_filestorage else
-                       '. First empty the cluster with `neoctl truncate 0x0`')
-        return advice
-
-    def report_losses(self, name: str) -> str:
-        """List the lost blobs, and return what the last line has to add."""
-        for text in self.blobs.warnings():
-            self.notify(text)
-        if not self.blobs.lost:
-            return ''
-        lost = count(len(self.blobs.lost), 'blob')
-        self.notify('%s has %s without a file: that data is lost' % (name, lost))
-        return ', except for the lost data of %s' % lost
-
-    def restore(self, directory: Directory, branch: Branch, point: int, spool: str) -> int:
-        source = BackupSide(directory, branch, point, spool, self.blobs.available)
-        again = '--at %#018x --branch %d' % (point, branch.number)
-        with self.destination(directory, branch, source, spool) as destination:
-            if not self.options.no_blobs:
-                self.blobs.begin(branch, point, destination, not self.options.no_history)
-            self.inform('restoring %s from branch %d' % (tid_text(point), branch.number))
-            if len(directory.branches) > 1 and not (self.options.at or self.options.branch):
-                self.notify('that is the newest of %d branches: --list shows the others'
-                         % len(directory.branches))
-            if not (self.options.no_blobs or self.options.standby) and (notice := copy_notice(
-                    source.facts().policies, destination.facts().policies, destination.name)):
-                self.notify(notice)
-            was_empty = not destination.last_tid()       # never advise removing other data
-            self.stop.listen()
-            restore: Any = Restore(source, destination, self.progress, self.stop)
-            history = BackupHistory(directory, branch, point, spool, not self.options.no_blobs,
-                                    self.blobs.available)
-            if self.options.no_history:
-                restore = StateRestore(history, spool, destination, self.progress, self.stop,
-                                       self.options.compress)
-            else:
-                check_has_history(source, destination, history.first_from)
-                if self.options.standby:
-                    restore = Seeding(source, branch, destination, self.progress, self.stop,
-                                      self.notify)
-                elif not self.options.to_filestorage:
-                    restore = ClusterRestore(source, destination, self.progress, self.stop,
-                                             self.options.compress)
-            try:
-                restore.restore()
-            except Interrupted:
-                raise BackupError('interrupted: %s is incomplete. To resume, run the command with'
-                                  ' %s' % (destination.name, again))
-            except Damaged:
-                if was_empty or self._reached:
-                    self._reached = destination.last_tid()
-                raise
-            for text in () if self.options.standby else report.suspensions(destination.facts()):
-                self.notify(text)
-        for tid, lost in sorted(destination.shortened.items()):
-            self.notify('%s cannot keep all metadata of transaction %#018x: %s' % (
-                destination.name, tid, lost))
-        for dropped in restore.dropped:
-            self.notify('%s does not keep %s' % (destination.name, dropped))
-        print('%s is restored and compared%s: %s' % (
-            printable(destination.name), self.report_losses(destination.name),
-            restore.description() if self.options.no_history else
-            '%s, up to %s' % (count(restore.total, 'transaction'), tid_text(restore.last))))
-        if self.options.standby:
-            print('it is now a read-only standby of cluster %s. `neoctl print summary` shows how it'
-                  ' catches up' % printable(restore.upstream.cluster))
-        if self.options.no_blobs and self.options.blob_dir:
-            print('its blob directory is %s' % printable(self.options.blob_dir))
-        if branch.has_placeholders and not self.options.no_history:
-            self.notify(PLACEHOLDERS)
-        return 0
-
-    @contextmanager
-    def destination(self, directory: Directory, branch: Branch, source: BackupSide,
-                    spool: str) -> Iterator[Any]:
-        path, blob_dir = self.options.to_filestorage, self.options.blob_dir
-        with ExitStack() as stack:
-            if path is not None:
-                if source.has_blobs and blob_dir is None:
-                    raise BackupError('the backup has blobs: specify a directory with --blob-dir')
-                stack.enter_context(writing(path))
-                make_directories(os.path.dirname(os.path.abspath(path)))
-                yield stack.enter_context(closing(FileSide(path, blob_dir, spool)))
-                return
-            cluster = self.connect(read_only=False)
-            side = stack.enter_context(closing(ClusterSide(cluster, spool, self.unavailable)))
-            state, file = cluster.read_state(), branch.files[0]
-            refuse_blobs_of_cluster(directory.medium, state.buckets)
-            if state.cluster_id == file.cluster_id:
-                # Half of a restore must not be taken for the last backup.
-                if state.history == file.history:
-                    raise BackupError(
-                        '%s is not empty: branch %d is the backup of its current data. Empty it'
-                        ' with `neoctl truncate 0x0`, or resume a restore with its --branch' % (
-                            side.name, branch.number))
-                try:
-                    stack.enter_context(directory.alone())
-                except BucketRefused:   # read-only credentials
-                    pass
-                except OSError as error:
-                    if error.errno not in (errno.EROFS, errno.EACCES):
-                        raise
-            yield side
-
-    def unavailable(self, error: Exception) -> None:
-        if self.stop():
-            raise Interrupted
-        self.notify('trying again: %s' % reason(error))
-
-    def restore_object(self, directory: Directory, branch: Branch, point: int, spool: str) -> int:
-        cluster = self.connect(read_only=self.options.dry_run)
-        with closing(cluster.storage):
-            cluster.read_state()              # before the long part
-            self.progress.start('reading', 0, None, False)
-            restore = ObjectRestore(directory, branch, point, cluster, spool,
-                                    lambda done: self.progress.update(done, done), self.blobs)
-            restore.plan(self.options.object)
-            self.progress.clear()
-            for number, wanted in restore.wanted.items():
-                print('%#x  %s  %s, as of %s' % (
-                    number, printable(wanted.class_name or '?'),
-                    'replaced' if wanted.exists else 'recreated', tid_text(wanted.tid)))
-            for number in restore.lost:
-                self.notify('object %#x is referenced, but did not exist then either' % number)
-            objects = count(len(restore.wanted), 'object')
-            if self.options.dry_run:
-                result = '%s would be restored' % objects
-            else:
-                result = '%s restored by transaction %s' % (objects, tid_text(restore.commit()))
-            print(result + self.report_losses('this restore'))
         return 0
 
 

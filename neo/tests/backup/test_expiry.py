@@ -5,7 +5,7 @@ from itertools import chain, repeat
 
 import pytest
 
-from neo.backup.backup import ChoreFailed
+from neo.backup.chores import ChoreFailed
 from neo.backup.retention.preview import Preview
 from neo.backup.store.directory import Directory
 from neo.cluster.ids import tid_at

@@ -1,0 +1,216 @@
+"""The maintenance that follows a backup: pins, merges, the expiry and new full backups."""
+import errno
+import math
+import time
+from collections.abc import Callable, Generator, Iterator
+from contextlib import suppress
+
+from ..client.exception import BrokenData, BucketRefused, NEOStorageError
+from ..migrate.sides import reason
+from .retention.clock import ClockGuard
+from .retention.consolidation import consolidate
+from .retention.merging import merge, remove_merged, remove_old_extents, remove_spare
+from .retention.old_full_backups import remove_expired
+from .retention.unused_contents import sweep
+from .saving.appending import Copying
+from .store.branches import Branch
+from .store.directory import Directory
+from .store.errors import BackupError, Damaged, LostObjects
+from .verifying.losses import check_no_loss
+
+AFTER_FAILURE = 6 * 3600.0      # seconds until a failed full backup or expiry is tried again
+FULL_DISK = errno.ENOSPC, errno.EDQUOT
+
+
+class ChoreFailed(BackupError):
+    """The backup is up to date, but a new full backup or an expiry has failed."""
+
+
+class Chores:
+    """For the arguments, see Backup."""
+
+    def __init__(self, directory: Directory, copying: Copying, notify: Callable[[str], None],
+                 inform: Callable[[str], None], keep: float | None, full: bool,
+                 trusts_clock: bool) -> None:
+        self._directory, self._copying, self._notify, self._keep = directory, copying, notify, keep
+        self._inform = inform                   # for routine messages, which are not warnings
+        self._clock = ClockGuard(directory, keep, trusts_clock) if keep else None
+        # A new full backup is due as long as this is the current one.
+        self._outdated = self._current_copy() if full else None
+        self._coordination = directory.medium.coordination
+        self.pin_problem: str | None = None
+        self._retry_at = 0.0
+        self._replaced: Branch | None = None    # not yet compared with its successor
+
+    @property
+    def owes_full_backup(self) -> bool:
+        return self._outdated is not None and self._outdated == self._current_copy()
+
+    def note_previous(self, branch: Branch | None) -> None:
+        """Have the branch that was current compared, if a new full backup has replaced it."""
+        if branch is not None and branch.copy != self._current_copy():
+            self._replaced = branch
+
+    def postpone(self) -> None:
+        """Try no full backup and no expiry for a while, after ChoreFailed."""
+        self._retry_at = time.monotonic() + AFTER_FAILURE
+
+    def run(self, copy: Callable[[], Iterator[None]]) -> Generator[None, None, None]:
+        """Run the chores; `copy` makes a full backup.  New commits wait for each step, so a call
+        that can take long belongs `in_thread`."""
+        yield from self._maintain_pins()
+        try:
+            if not self._coordination.has_other_expiry:
+                yield from merge(self._directory, self._keep)
+        except Damaged as error:
+            self._notify(str(error))
+        except OSError as error:
+            if error.errno not in FULL_DISK:
+                raise
+            self._notify('cannot merge files: %s' % error.strerror)
+        yield from self._compare()
+        yield from self._remove(self._coordination.now())
+        yield from self._expire(consolidate)
+        if time.monotonic() >= self._retry_at and self._wants_new_copy():
+            yield from self._make_full_copy(copy)
+        yield from self._complete()
+
+    def _complete(self) -> Iterator[None]:
+        state = self._copying.read_state()
+        try:
+            yield from self._copying.completion.run(self._copying.source, state)
+        except (Damaged, NEOStorageError, OSError) as error:
+            raise ChoreFailed('the backup is up to date, but still lacks blobs of a prefix that was'
+                              ' forgotten: %s' % reason(error))
+
+    def _maintain_pins(self) -> Iterator[None]:
+        state, problem = self._copying.read_state(), None
+        try:
+            yield from self._copying.pinning.maintain(self._copying.source, state)
+        except (BackupError, NEOStorageError, OSError) as error:
+            problem = ('cannot confirm the pin of the backup, so the cluster deletes no blob: %s'
+                       % reason(error))
+            if problem != self.pin_problem:
+                self._notify(problem)
+        self.pin_problem = problem
+
+    def record_extent(self) -> None:
+        """A full disk must not keep the chores from making room: the previous extent is valid."""
+        try:
+            self._directory.record_extent()
+        except OSError as error:
+            if error.errno not in FULL_DISK:
+                raise
+            self._notify('%s: %s. The backup is complete, but its extent was not recorded. Free'
+                      ' some disk space' % (self._directory.path, error.strerror))
+
+    def _make_full_copy(self, copy: Callable[[], Iterator[None]]) -> Iterator[None]:
+        self._inform('making a new full backup')
+        before = self._current_copy()
+        try:
+            yield from copy()
+        except OSError as error:
+            if error.errno not in FULL_DISK:
+                raise
+            self._remove_spare_copies()
+            raise ChoreFailed('%s: %s for a second full backup. Free some space; incremental'
+                              ' backups still run' % (self._directory.path, error.strerror))
+        except (BackupError, BrokenData, BucketRefused) as error:
+            raise ChoreFailed('the new full backup has failed: %s' % reason(error))
+        if self._current_copy() == before:
+            return                      # the cluster was rolled back, or emptied
+        self._replaced = next((branch for branch in reversed(self._directory.branches)
+                               if branch.copy == before and branch.complete), None)
+        yield from self._compare()
+        self.record_extent()
+
+    def _compare(self) -> Iterator[None]:
+        """Check that a new full backup has every live object of its predecessor.  If not, and the
+        old one can be continued, remove the new one."""
+        old, new = self._replaced, self._directory.current
+        if old is None or new is None or old.copy == new.copy:
+            return
+        failure = None
+        try:
+            yield from check_no_loss(self._directory, old, new, self._copying.read_state())
+        except Damaged as error:
+            failure = str(error)
+        except LostObjects as error:
+            names = [name for branch in self._directory.branches if branch.copy == new.copy
+                     for name in branch.names]
+            removed = self._copying.can_continue(old) and self._directory.remove(names)
+            failure = '%s. The new full backup %s' % (
+                error, 'was removed, and the old one continues' if removed else 'is incomplete')
+        self._replaced = None
+        if failure:
+            raise ChoreFailed(failure)
+
+    def _current_copy(self) -> int | None:
+        current = self._directory.current
+        return None if current is None else current.copy
+
+    def _wants_new_copy(self) -> bool:
+        state, current = self._copying.read_state(), self._directory.current
+        if not state.last:
+            return False
+        # A chore may have found damage in the only file that had completed a backup.
+        if current is None or current.copy == self._outdated:
+            return True
+        is_damaged = current.problem or self._directory.branches[-1].problem
+        return bool(is_damaged or self._copying.unfinished(state))
+
+    def make_room(self) -> None:
+        self._remove_spare_copies()
+        try:
+            for _ in self._remove(math.inf):    # an off-site copy matters less than the backup
+                pass
+        except ChoreFailed as error:
+            self._notify(str(error))
+
+    def _remove_spare_copies(self) -> None:
+        for branch in self._copying.spare_copies(self._copying.read_state()):
+            if self._directory.remove(branch.names):
+                self._notify('the disk is full: removed the unfinished full backup %d'
+                             % branch.copy)
+        if not self._may_expire():
+            return
+        self._directory.unswept += 1    # an unfinished file may have left contents
+        with suppress(Damaged):
+            for _ in sweep(self._directory, self._inform):
+                pass
+
+    def _may_expire(self) -> bool:
+        return not self._coordination.has_other_expiry and self._directory.may_remove
+
+    def _remove(self, now: float) -> Iterator[None]:
+        if not self._may_expire():
+            return
+        remove_old_extents(self._directory, self._coordination.now())
+        try:
+            yield from remove_spare(self._directory, self._notify)
+            yield from remove_merged(self._directory, now)
+            yield from self._expire(remove_expired)
+            yield from sweep(self._directory, self._inform)
+        except Damaged as error:
+            self._notify('%s; no older file is removed' % error)
+
+    def _expire(self, chore: Callable[..., Iterator[None]]) -> Iterator[None]:
+        if self._keep is None or time.monotonic() < self._retry_at or not self._may_expire():
+            return
+        state = self._copying.read_state()
+        if self._clock and self._directory.current and not self._clock.allows(
+                state.time, self._notify):
+            return
+        try:
+            yield from chore(self._directory, state, self._keep, self._inform)
+        except LostObjects as error:
+            raise ChoreFailed('%s. Until then, no old backup is removed' % error)
+        except Damaged as error:
+            if not self._wants_new_copy():
+                raise ChoreFailed('%s, so nothing expires. Run --check' % error)
+            self._notify(str(error))
+        except OSError as error:
+            if error.errno not in FULL_DISK:
+                raise
+            raise ChoreFailed('%s: %s to rewrite expired files. Free some space; incremental'
+                              ' backups still run' % (self._directory.path, error.strerror))
