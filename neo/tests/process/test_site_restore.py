@@ -133,6 +133,7 @@ def test_a_site_with_a_standby(machines: Machines) -> None:
     assert 'other site does not answer' in machines.job('--restore', status=NEEDS_OPERATOR)
     assert not machines.contents()
 
+    machines.stop_applications()
     cluster = machines.cluster
     with Cluster(name='lyon') as lyon:
         last = Site(lyon, machines.directory).commit({0: b'after the takeover'})
@@ -142,7 +143,6 @@ def test_a_site_with_a_standby(machines: Machines) -> None:
             '--upstream-cluster=lyon', '--upstream-masters', lyon.masters)
         cluster.start([cluster.admin])
         cluster.wait_running()
-        machines.stop_applications()
         wait_for(lambda: 'lyon, has data' in machines.job('--restore', status=NEEDS_OPERATOR),
                  'the other site is known')
         assert not cluster.ctl('standby')[1]
