@@ -11,12 +11,14 @@ from ..migrate.cluster import report_backup
 from ..migrate.migration import Interrupted
 from ..migrate.progress import Progress
 from ..migrate.sides import reason
-from .chores import FULL_DISK, ChoreFailed, Chores
+from .chores import ChoreFailed, Chores
 from .medium.coordination import LeaseLost
+from .medium.interface import FULL_DISK
 from .saving.appending import FILE_SECONDS, Copying
 from .saving.repair import Repair, read_marked
 from .source.source import Source, State
 from .store.directory import Directory
+from .store.errors import BackupError
 
 # Intervals of --follow, in seconds:
 ROUND = .5                      # between two polls of the cluster
@@ -107,7 +109,8 @@ class Backup:
 
     def follow(self, interval: float = 0) -> None:
         """Back up continuously until asked to stop, whatever happens to the cluster.  After each
-        file, new commits wait for `interval` seconds, or for the stop."""
+        file, new commits wait for `interval` seconds, or for the stop.  Raises BackupError if
+        waiting commits may not have been saved then."""
         self._progress.start('copying', 0, None, False)
         lost = False
         while not self._stop():
@@ -128,8 +131,8 @@ class Backup:
                 self._notify('trying again: %s' % reason(error))
             except Interrupted:
                 break
-        if interval and self._directory.current:
-            self._save_rest(lost)
+        if (interval or self._directory.medium.is_remote) and self._directory.current:
+            self._save_rest()
         with suppress(BucketUnavailable):       # the previous extent is valid
             self.chores.record_extent()
 
@@ -138,15 +141,13 @@ class Backup:
         self.close()                    # a client does not reconnect to a truncated cluster
         self.copying.source = self._connect()
 
-    def _save_rest(self, lost: bool) -> None:
+    def _save_rest(self) -> None:
         self._stop_at = time.monotonic() + LAST_FILE
         try:
-            if lost:
-                self._reconnect()
-            self._directory.refresh()
+            self._reconnect()           # the client is closed if the stop has taken long
             self._report(self._catch_up())
         except (TransientError, POSError, Interrupted, LeaseLost) as error:
-            self._notify('the last commits may not be saved: %s' % reason(error))
+            raise BackupError('stopped, but the last commits may not be saved: %s' % reason(error))
 
     def _follow(self, interval: float) -> None:
         report_at, file_at, was_sound = 0.0, 0.0, False

@@ -1,5 +1,4 @@
 """The maintenance that follows a backup: pins, merges, the expiry and new full backups."""
-import errno
 import math
 import time
 from collections.abc import Callable, Generator, Iterator
@@ -7,9 +6,10 @@ from contextlib import suppress
 
 from ..client.exception import BrokenData, BucketRefused, NEOStorageError
 from ..migrate.sides import reason
+from .medium.interface import FULL_DISK
 from .retention.clock import ClockGuard
 from .retention.consolidation import consolidate
-from .retention.merging import merge, remove_merged, remove_old_extents, remove_spare
+from .retention.merging import remove_merged, remove_old_extents, remove_spare, try_to_merge
 from .retention.old_full_backups import remove_expired
 from .retention.unused_contents import sweep
 from .saving.appending import Copying
@@ -19,7 +19,6 @@ from .store.errors import BackupError, Damaged, LostObjects
 from .verifying.losses import check_no_loss
 
 AFTER_FAILURE = 6 * 3600.0      # seconds until a failed full backup or expiry is tried again
-FULL_DISK = errno.ENOSPC, errno.EDQUOT
 
 
 class ChoreFailed(BackupError):
@@ -46,6 +45,11 @@ class Chores:
     def owes_full_backup(self) -> bool:
         return self._outdated is not None and self._outdated == self._current_copy()
 
+    @property
+    def trusts_clock(self) -> bool:
+        """Whether the operator's consent is still unused."""
+        return self._clock is not None and self._clock.is_trusted
+
     def note_previous(self, branch: Branch | None) -> None:
         """Have the branch that was current compared, if a new full backup has replaced it."""
         if branch is not None and branch.copy != self._current_copy():
@@ -59,15 +63,8 @@ class Chores:
         """Run the chores; `copy` makes a full backup.  New commits wait for each step, so a call
         that can take long belongs `in_thread`."""
         yield from self._maintain_pins()
-        try:
-            if not self._coordination.has_other_expiry:
-                yield from merge(self._directory, self._keep)
-        except Damaged as error:
-            self._notify(str(error))
-        except OSError as error:
-            if error.errno not in FULL_DISK:
-                raise
-            self._notify('cannot merge files: %s' % error.strerror)
+        if not self._coordination.has_other_expiry:
+            yield from try_to_merge(self._directory, self._keep, self._notify)
         yield from self._compare()
         yield from self._remove(self._coordination.now())
         yield from self._expire(consolidate)

@@ -30,8 +30,7 @@ from ..backup.store.overlap import refuse_any_blobs
 from ..backup.verifying import checking, report
 from ..backup.verifying.comparison import Comparison
 from ..backup.verifying.referenced import ReferencedBlobs
-from ..client.exception import (BucketUnavailable, ClusterRefused,
-                                ClusterUnavailable, NEOStorageError, RequestRefused)
+from ..client.exception import ClusterRefused, ClusterUnavailable, NEOStorageError, RequestRefused
 from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.addresses import parse_list, readable
 from ..cluster.formatting import count, printable
@@ -125,7 +124,8 @@ class Command:
     @contextmanager
     def closed_on_stop(self, backup: Backup) -> Iterator[None]:
         """Close the client soon after a signal: the backup may be waiting for the cluster."""
-        done, grace = threading.Event(), GRACE + LAST_FILE * bool(self.options.interval)
+        saves_rest = bool(self.options.interval or self.options.follow and self.medium.is_remote)
+        done, grace = threading.Event(), GRACE + LAST_FILE * saves_rest
 
         def watch() -> None:
             while not done.wait(.2):
@@ -170,9 +170,8 @@ class Command:
                     raise
                 self.notify('trying again: %s' % reason(error))
                 time.sleep(AFTER_REFUSAL)
-        self.notify('stopped while waiting for %s: the last commits may not be saved'
-                    % self.medium.path)
-        return 0
+        raise BackupError('stopped while waiting for %s: the last commits may not be saved'
+                          % self.medium.path)
 
     def back_up(self, directory: Directory) -> int:
         options = self.options
@@ -191,8 +190,9 @@ class Command:
                 self.inform('following cluster %s until Ctrl-C or SIGTERM' % options.cluster)
                 try:
                     backup.follow(options.interval)
-                finally:
-                    options.full = backup.chores.owes_full_backup   # see `write`
+                finally:                # `write` may start again, and these count only once
+                    options.full = backup.chores.owes_full_backup
+                    options.trust_clock = backup.chores.trusts_clock
                 last = directory.current and directory.current.last
                 self.inform('stopped. %s' % ('%s is complete up to %s'
                                           % (directory.path, tid_text(last))
@@ -264,7 +264,7 @@ class Command:
             self.refuse_other_cluster(directory)
             with self.reading(directory):
                 status = self.compare(directory)
-        except (ClusterUnavailable, ClusterRefused, BucketUnavailable):
+        except (ClusterUnavailable, ClusterRefused):
             raise                       # that says nothing about the backup
         except Exception:
             self.report_check(directory, passed=False)

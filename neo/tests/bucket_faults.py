@@ -91,6 +91,11 @@ def unsorted(exchange: Exchange) -> None:
     exchange.answer = entry.sub(lambda _: shuffled.pop(), exchange.answer)
 
 
+def years_later(exchange: Exchange) -> None:
+    exchange.forward()
+    exchange.answer = exchange.answer.replace(b'<LastModified>20', b'<LastModified>21')
+
+
 def _flipped(data: bytes) -> bytes:
     return data and data[:-1] + bytes([data[-1] ^ 1])
 

@@ -6,6 +6,7 @@ it is replaced as a whole.  Any thread may call any method.
 Failures are OSErrors.  ENOENT and EIO mean that one file is missing or damaged, and the backup
 acts on that: a medium that is away or refuses must raise something else.
 """
+import errno
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager
@@ -14,6 +15,7 @@ from typing import NamedTuple
 from .coordination import Coordination
 
 UNFINISHED = '.unfinished-'     # name prefix of a file that is being written
+FULL_DISK = errno.ENOSPC, errno.EDQUOT
 
 
 class Listed(NamedTuple):

@@ -15,9 +15,11 @@ from ...client.exception import BucketRefused, BucketUnavailable, MissingObject
 from ...migrate.sides import MigrationError
 from ...protocol.limits import MiB
 from .interface import UNFINISHED, NewFile
+from .leases import UNFENCED
 
 IN_MEMORY = 4 * MiB             # of an upload; a larger one waits in a temporary file,
 PIECE = 256 * MiB               # … which goes to the bucket whenever it has this size
+FENCED = MiB // 2               # a larger file is sent as parts, which need not arrive in time
 WINDOW = 4 * MiB                # that one request downloads
 AHEAD = 3                       # windows that are requested at once
 
@@ -57,14 +59,18 @@ class Upload(NewFile):
 
     def _send(self, name: str, pieces: list[str]) -> None:
         size = self._spool.tell()
+        in_parts = bool(pieces) or size > FENCED and not name.startswith(UNFENCED)
         with _spooling():
+            if in_parts:
+                self._spool.rollover()
             self._spool.flush()
-        if size <= IN_MEMORY and not pieces:
+        if size <= IN_MEMORY and not in_parts:
             self._spool.seek(0)
             self._client.put(name, self._spool.read())
         else:
             spans = [range(size)] if pieces else ranges(size)   # R2 wants parts of equal size
-            self._client.put_file(name, self._spool, [*pieces, *map(Part, spans)])
+            self._client.put_file(name, self._spool, [*pieces, *map(Part, spans)],
+                                  in_parts=in_parts)
 
     def discard(self) -> None:
         with suppress(OSError):

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from ...cluster.ids import utc
+from ..medium.interface import FULL_DISK
 from ..store.directory import Directory
 
 RECORD = 'clock'                # a small file; without it, the times of the backup files count
@@ -43,20 +44,24 @@ class ClockGuard:
     """`is_trusted` accepts the jumps up to the first use, but no later ones."""
 
     def __init__(self, directory: Directory, keep: float, is_trusted: bool = False) -> None:
-        self._directory, self._keep, self._is_trusted = directory, keep, is_trusted
-        self._saved = self._runs = self._load()
+        self._directory, self._keep, self.is_trusted = directory, keep, is_trusted
+        self._saved = self._runs = Runs()
+        self._turn: int | None = None   # in which the record was read: others write it too
         self._reported = 0
 
     def objection(self, now: float) -> str | None:
         """Return why nothing may expire.  This writes nothing."""
+        if self._turn != self._directory.turns:
+            self._saved = self._runs = self._load()
+            self._turn = self._directory.turns
         runs = self._runs
         # Runs without `--keep`, and those of older releases, have left only their files.
         times = [int(time) for file in self._directory.intact.values()
                  for time in (file.began, file.time) if runs.last < time < now]
         for time in *sorted(times), int(now):
             runs = runs.after(time, self._keep)
-        if self._is_trusted:
-            runs, self._is_trusted = runs._replace(jump=0), False
+        if self.is_trusted:
+            runs, self.is_trusted = runs._replace(jump=0), False
         self._runs = runs
         if not runs.jump or now >= runs.jump + self._keep:
             return None
@@ -92,5 +97,5 @@ class ClockGuard:
                 self._directory.medium.put(RECORD, runs.encoded())
                 self._saved = runs
             except OSError as error:    # a full disk must not keep the expiry from making room
-                if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                if error.errno not in FULL_DISK:
                     raise

@@ -4,12 +4,13 @@ from collections.abc import Callable, Generator
 from contextlib import closing
 
 from ...migrate.migration import Interrupted
+from ..saving.repair import read_marked
 from ..source.source import State
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged, LostObjects
 from .clock import ClockGuard
 from .consolidation import consolidate
-from .merging import merge, remove_merged, remove_old_extents, remove_spare
+from .merging import remove_merged, remove_old_extents, remove_spare, try_to_merge
 from .old_full_backups import expired_copies, remove_expired
 from .unused_contents import is_in_doubt, sweep
 
@@ -57,14 +58,15 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
 
 def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
             notify: Callable[[str], None]) -> Generator[None, None, None]:
-    now = directory.medium.coordination.now()
+    now, warn = directory.medium.coordination.now(), directory.medium.coordination.notify
     if directory.current is not None:
         directory.contents.remove_notes(directory.branches[-1].last)
-    yield from merge(directory, keep)
+    yield from read_marked(directory)
+    yield from try_to_merge(directory, keep, warn)
     remove_old_extents(directory, now)
     yield from remove_spare(directory, notify)
     yield from remove_merged(directory, now)
-    may_expire = clock.allows(state.time, directory.medium.coordination.notify)
+    may_expire = clock.allows(state.time, warn)
     if may_expire:
         yield from remove_expired(directory, state, keep, notify)
     yield from sweep(directory, notify)

@@ -10,6 +10,7 @@ from math import inf
 from operator import attrgetter
 
 from ...protocol.limits import MiB
+from ..medium.interface import FULL_DISK
 from ..store.directory import Directory
 from ..store.errors import Damaged
 from ..store.file_format import Name, Summary
@@ -37,6 +38,19 @@ def merge(directory: Directory, keep: float | None = None) -> Iterator[None]:
                 return
             room -= directory.size([file.name for file in files])
             yield from _merge(directory, files)
+
+
+def try_to_merge(directory: Directory, keep: float | None,
+                 notify: Callable[[str], None]) -> Iterator[None]:
+    """Merge, and only warn of damage or a full disk: the removals that follow may end both."""
+    try:
+        yield from merge(directory, keep)
+    except Damaged as error:
+        notify(str(error))
+    except OSError as error:
+        if error.errno not in FULL_DISK:
+            raise
+        notify('cannot merge files: %s' % error.strerror)
 
 
 def _batches(directory: Directory, files: list[Summary], span: float) -> Iterator[list[Summary]]:

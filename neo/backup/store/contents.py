@@ -184,9 +184,9 @@ class Contents:
                         yield data
 
     def remove_notes(self, last: int) -> None:
-        for name in self.medium.names(BLOBS):
-            if NOTE < name < '%s%016x' % (NOTE, last + 1):
-                with suppress(PermissionError):         # the expiry may
+        with suppress(PermissionError):         # the expiry may
+            for name in self.medium.names(BLOBS):
+                if NOTE < name < '%s%016x' % (NOTE, last + 1):
                     self.medium.remove(BLOBS + '/' + name)
 
     @contextmanager

@@ -62,6 +62,16 @@ def test_a_file_of_any_size_arrives_with_checksums_and_is_read_in_spite_of_cuts(
         assert stream.read(5) + stream.read(size) == data[size // 3:]
 
 
+@pytest.mark.parametrize('size', [MiB, 5 * MiB])
+def test_no_large_body_has_to_arrive_within_a_lease(medium: BucketMedium, store: FaultyStore,
+                                                    size: int) -> None:
+    fenced = []
+    store.inject(lambda exchange: fenced.append(len(exchange.body)), path='X-Amz-Expires')
+    with medium.coordination.writing():
+        upload(medium, 'file', bytes(size))
+    assert max(fenced) < 1000 and medium.get('file') == bytes(size)
+
+
 def test_a_file_that_is_replaced_while_it_is_read_is_not_mixed(
         medium: BucketMedium, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transfers, 'WINDOW', 2)

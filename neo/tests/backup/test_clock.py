@@ -1,18 +1,25 @@
 """A boot with a wrong year expires nothing."""
 import re
 import time
+from contextlib import closing
 from pathlib import Path
 from tempfile import mkdtemp
 
 import pytest
 
-from neo.backup.retention.clock import DAY, RECORD, ClockGuard
+from neo.backup.retention.clock import DAY, RECORD, ClockGuard, Runs
 from neo.backup.store.directory import Directory
+from neo.client.blobs.bucket.prefix import BucketClient
 from neo.cluster.ids import tid_at
 from neo.local.process import Process
 
+from ..bucket_faults import FaultyStore, years_later
+from ..buckets import new_prefix
+from ..daemons import wait_for
 from ..life.clocks import Clock
+from .media import in_bucket
 from .sites import Site, address
+from .test_off_site import follow
 
 
 @pytest.mark.parametrize('keep, days, suspended', [
@@ -42,6 +49,31 @@ def test_consent_does_not_cover_a_later_jump(tmp_path: Path) -> None:
         assert following.allows(2e9, said.append)
         assert not following.allows(3e9, said.append) and not following.allows(3e9, said.append)
     assert len(said) == 1
+
+
+def test_a_follower_keeps_the_consent_given_to_an_expiry(tmp_path: Path) -> None:
+    with Directory(str(tmp_path)).writing() as directory:
+        following = ClockGuard(directory, DAY)
+        assert following.allows(1e9, print) and not following.allows(2e9, print)
+        assert ClockGuard(directory, DAY, is_trusted=True).allows(2e9, print)
+        directory.turns += 1
+        assert following.allows(2e9 + 3600, print)
+        assert ClockGuard(directory, DAY).allows(2e9 + 3600, print)
+
+
+@pytest.mark.long
+def test_consent_is_not_given_again_after_a_lapsed_lease(single: Site) -> None:
+    single.commit({0: b'root'})
+    bucket = new_prefix()
+    with FaultyStore(bucket.endpoint) as proxy, closing(BucketClient(bucket)) as client:
+        single.folder = in_bucket(bucket, endpoint=proxy.endpoint)
+        follower = follow(single, '--keep', '1d', '--trust-clock', '--interval', 0)
+        wait_for(lambda: client.size(RECORD), 'the first expiry')
+        client.put(RECORD, Runs(last=1).encoded())      # as if decades had passed since
+        proxy.inject(years_later, 'GET', 'leases', times=1)
+        single.commit({0: b'later'})
+        single.cluster.wait_log(follower, 'has lapsed')
+        single.cluster.wait_log(follower, 'the clock may be wrong')
 
 
 def test_the_cluster_and_the_backup_share_a_wrong_clock(site: Site) -> None:

@@ -12,8 +12,9 @@ from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.exception import BucketUnavailable
 from neo.protocol.types import Bucket
 
-from ..bucket_faults import Exchange, FaultyStore, away, denied
+from ..bucket_faults import Exchange, FaultyStore, away, denied, years_later
 from ..buckets import new_prefix, running, server
+from ..daemons import wait_for
 from ..servers.garage import Garage
 from ..servers.minio import MinIO
 from ..servers.s3_server import S3Server
@@ -106,10 +107,19 @@ def test_a_lapsed_lease_stays_lost(proxy: FaultyStore) -> None:
             client.put('file', b'')
 
 
+@pytest.mark.long
+def test_a_request_that_is_late_under_a_valid_lease_is_signed_again(proxy: FaultyStore) -> None:
+    def outlast_signature(exchange: Exchange) -> None:
+        renewals = proxy.count('PUT', FOLDER)
+        wait_for(lambda: proxy.count('PUT', FOLDER) >= renewals + 4, 'one term')
+    writer, client = process(new_prefix(), proxy, SHORT)
+    proxy.inject(outlast_signature, 'PUT', '/file', times=1)
+    with suppress(LeaseLost), writer.writing():         # a loaded machine may miss a renewal
+        client.put('file', b'slow')
+        assert proxy.count('PUT', '/file') == 2
+
+
 def test_a_lapse_is_noticed_although_the_local_clock_stood_still(proxy: FaultyStore) -> None:
-    def years_later(exchange: Exchange) -> None:
-        exchange.forward()
-        exchange.answer = exchange.answer.replace(b'<LastModified>20', b'<LastModified>21')
     writer, _ = process(new_prefix(), proxy)
     with writer.writing():
         proxy.inject(years_later, 'GET')

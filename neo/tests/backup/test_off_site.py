@@ -9,12 +9,15 @@ from typing import Any
 
 import pytest
 
+from neo.backup.backup import LAST_FILE
 from neo.client.blobs.bucket import s3
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.blobs.deletion import pins
 from neo.client.exception import BucketUnavailable
 from neo.protocol.versions import NEO_2_2
 from neo.scripts.backup_options import parse
+from neo.scripts.neobackup import GRACE
+from neo.scripts.neomigrate import INTERRUPTED
 
 from .. import former
 from ..bucket_faults import Exchange, FaultyStore, away, denied, lose_answer, slow_down
@@ -166,10 +169,19 @@ def test_the_backup_of_an_earlier_release_continues_in_a_bucket(tmp_path: Path,
         site.folder = copy(site.folder, in_bucket())
         assert site.restored() == site.contents()
         site.commit({}, {1: b'second'})
-        assert '1 transaction added' in site.back_up()
+        assert '1 transaction added' in site.back_up('--keep', '1d')
         assert site.restored() == site.contents()
         with former.Releases(NEO_2_2) as previous:
-            neobackup(previous, '--check', copy(site.folder, tmp_path / 'back'), *address(cluster))
+            site.folder = copy(site.folder, tmp_path / 'back')
+            site.commit({}, {1: b'third'})
+            site.back_up('--full', '--keep', '1d')
+            site.commit({}, {1: b'fourth'})
+            neobackup(previous, site.folder, *address(cluster), '--keep', '1d')
+            neobackup(previous, '--check', site.folder, *address(cluster))
+            neobackup(previous, '--restore', site.folder, '--to-filestorage', tmp_path / 'Data.fs',
+                      '-b', tmp_path / 'blobs')
+        assert ' 0 transactions added' in site.back_up()
+        assert site.restored() == site.contents()
 
 
 @pytest.mark.long
@@ -240,8 +252,44 @@ def test_follow_outlasts_outages_and_reports_only_what_is_saved(
     proxy.inject(away)
     site.commit({2: b'not saved'})
     follower.signal(signal.SIGTERM)
-    follower.wait()
+    assert follower.wait() == INTERRUPTED
     assert 'may not be saved' in follower.log() and reported(site) == saved
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('interval', [0, 3600])
+def test_follow_fails_if_it_is_stopped_with_unsaved_commits(single: Site, proxy: FaultyStore,
+                                                            interval: int) -> None:
+    first = single.commit({0: b'root'})
+    follower = follow(single, '--interval', interval)
+    wait_for(lambda: reported(single) == first, 'the first file')
+    proxy.inject(slow_down, 'PUT', '.neobackup')
+    single.commit({1: b'not saved'})
+    follower.signal(signal.SIGTERM)
+    assert follower.wait() == INTERRUPTED and 'may not be saved' in follower.log()
+
+
+@pytest.mark.long
+def test_follow_is_stopped_during_a_long_turn_of_an_expiry(single: Site,
+                                                           proxy: FaultyStore) -> None:
+    first = single.commit({0: b'root'})
+    follower = follow(single)
+    wait_for(lambda: reported(single) == first, 'the first file')
+    with single.open().expiring():
+        last = single.commit({1: b'waiting'})
+        follower.signal(signal.SIGTERM)
+        closed = time.monotonic() + GRACE + LAST_FILE + 1
+        wait_for(lambda: time.monotonic() > closed, 'the end of its client', interval=.5)
+    assert follower.wait() == 0 and reported(single) == last, follower.log()
+
+
+def test_a_check_that_cannot_reach_the_store_raises_the_alert(
+        single: Site, proxy: FaultyStore, monkeypatch: pytest.MonkeyPatch) -> None:
+    single.commit({0: b'root'})
+    monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
+    proxy.inject(away)
+    assert 'is unavailable' in fails('--check', single.folder, *address(single.cluster))
+    assert str(single.folder) in single.cluster.ctl('print', 'summary')[0]
 
 
 @pytest.mark.long

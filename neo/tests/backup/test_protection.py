@@ -20,6 +20,7 @@ import pytest
 from neo.backup.medium import leases
 from neo.backup.medium.bucket import BucketMedium
 from neo.backup.retention.clock import DAY
+from neo.backup.retention.merging import MANY
 from neo.backup.store.directory import Directory
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.cluster.ids import tid_at
@@ -33,6 +34,7 @@ from ..daemons import DEADLINE, Cluster, wait_for
 from ..life.clocks import Clock
 from ..servers.minio import MinIO
 from ..servers.s3_server import User
+from .handmade import add, corrupt, on_disk, summary
 from .sites import Site, address, fails, run, succeeds
 
 PAGE = Path(__file__).parents[3] / 'docs/backup-protection.md'
@@ -79,6 +81,35 @@ def test_a_directory_expires_without_the_cluster(single: Site) -> None:
     assert 'the clock may be wrong' in later(*command) and single.files() == files
     assert 'removed 1 old blob' in later(*command, '--trust-clock')
     assert single.files() == files[2:] and single.restored() == single.contents()
+
+
+def test_damage_that_stops_a_merge_does_not_stop_the_expiry(tmp_path: Path) -> None:
+    with Directory(str(tmp_path)).writing() as folder:
+        old = [add(folder, summary(tid, tid + 1)) for tid in range(MANY)]
+        new = {add(folder, summary(0, MANY, 2, 2)),
+               add(folder, summary(MANY, tid_at(time.time()), 2, 2), ())}
+    corrupt(folder, old[5])
+    assert 'is damaged' in succeeds(*EXPIRE, tmp_path)
+    assert on_disk(folder) == new
+
+
+def test_the_expiry_removes_no_blob_after_a_check_has_found_damage(tmp_path: Path) -> None:
+    with Directory(str(tmp_path)).writing() as folder:
+        add(folder, summary(0, 1))
+        corrupt(folder, add(folder, summary(1, 2)))
+    fails('--check', tmp_path)
+    assert 'no blob was removed' in fails(*EXPIRE, tmp_path)
+
+
+def test_notes_that_cannot_be_deleted_cost_one_request() -> None:
+    bucket = new_prefix()
+    with FaultyStore(bucket.endpoint) as proxy:
+        contents = Directory(BucketMedium(bucket._replace(endpoint=proxy.endpoint))).contents
+        for tid in range(3):
+            contents.add_note(tid, b'')
+        proxy.inject(denied, 'DELETE')
+        contents.remove_notes(3)
+        assert proxy.count('DELETE') == 1
 
 
 @pytest.mark.long

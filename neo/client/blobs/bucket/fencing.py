@@ -8,10 +8,13 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, NamedTuple
 
+from ...exception import BucketUnavailable
+
 DELETIONS = 'DeleteObject', 'DeleteObjects'
 PUBLICATIONS = 'PutObject', 'CompleteMultipartUpload', 'CopyObject'
 SIGNER = 'neo-fenced'           # its name in botocore
 GATEWAY_GAVE_UP = 408, 502, 504         # the store may still get the request
+MAY_BE_LATE = 400, 401, 403             # stores have no common code for an expired signature
 SIGNATURE = re.compile(r'[?&]X-Amz-Algorithm=[^\s"\']*')
 
 
@@ -65,7 +68,7 @@ class Fence:
         from botocore.exceptions import ConnectTimeoutError, EndpointConnectionError
         if SIGNER not in context:
             return
-        id, (key, is_deletion, _window) = context[SIGNER]
+        id, (key, is_deletion, window) = context[SIGNER]
         status = response_dict['status_code'] if response_dict else 0
         was_not_sent = isinstance(exception, (ConnectTimeoutError, EndpointConnectionError))
         with self._lock:
@@ -74,6 +77,8 @@ class Fence:
             if status == 200 and not is_deletion:       # an earlier attempt would change nothing
                 self._unanswered = {id: change for id, change in self._unanswered.items()
                                     if change[:2] != (key, False)}
+        if status in MAY_BE_LATE and self._window_of(key, is_deletion) not in (window, None):
+            raise BucketUnavailable('it has refused a request that may have arrived too late')
 
 
 def without_signature(message: str) -> str:

@@ -291,9 +291,10 @@ class BucketClient:
         self.counters['bytes_uploaded'] += content.size
 
     def put_file(self, key: str, file: IO[bytes], parts: Sequence[Part | str],
-                 scope: Scope | None = None) -> None:
-        """Write any object.  Each part is one of `file`, or the key of an object to copy."""
-        if len(parts) == 1 and isinstance(parts[0], Part):
+                 scope: Scope | None = None, in_parts: bool = False) -> None:
+        """Write any object.  Each part is one of `file`, or the key of an object to copy.
+        `in_parts` makes a multipart upload even of a single one."""
+        if len(parts) == 1 and isinstance(parts[0], Part) and not in_parts:
             self._send('put_object', key, SharedFile(file), parts[0], Scope(scope))
         else:
             self._upload_parts(key, SharedFile(file), parts, Scope(scope))
