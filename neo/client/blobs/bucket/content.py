@@ -12,6 +12,7 @@ from .tasks import Scope
 
 BLOCK = 256 * KiB               # in memory at once, for each part in transfer
 PART = 8 * MiB                  # S3 requires 5 MiB to 5 GiB, except for the last part
+SENT_AT_ONCE = 2 * MiB          # a larger body waits until the store has accepted the headers
 LARGEST_PART = 5 << 30
 MAX_PARTS = 1000                # of Scaleway; only the largest objects need more
 MAX_SIZE = 5 << 40              # what every store that follows S3 accepts

@@ -44,6 +44,9 @@ class Fence:
             events.register('before-sign.s3.' + operation, self._note_request)
             events.register('response-received.s3.' + operation, self._note_outcome)
 
+    def limits_upload(self, key: str) -> bool:
+        return self._window_of(key, False) is not None
+
     def is_quiet(self, now: float) -> bool:
         """Return whether no request can still arrive after this time of the store."""
         with self._lock:

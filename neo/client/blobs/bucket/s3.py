@@ -14,9 +14,9 @@ from traceback import walk_tb
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
-from ....protocol.limits import MiB
 from ....runtime.system import clock
 from ...exception import BucketRefused, BucketUnavailable, MissingObject, NEOStorageError
+from .content import SENT_AT_ONCE
 from .fencing import Fence, without_signature
 from .outages import Outages
 from .tasks import Scope
@@ -27,7 +27,6 @@ ATTEMPTS = 6
 FIRST_DELAY = .1                # seconds before the first retry; it doubles each time
 STALLED_SHARE = 1 / 6           # of the timeout: a request that is silent for so long is repeated
 CONNECTIONS = 64
-SENT_AT_ONCE = 2 * MiB          # a larger body waits until the store has accepted the headers
 WRONG_MD5 = {'BadDigest', 'InvalidDigest'}      # the second is Garage's
 TRANSIENT_STATUS = {408, 409, 429}      # besides 5xx
 TRANSIENT_CODES = {
@@ -100,6 +99,8 @@ class S3:
 
     def _connect(self, timeout: float) -> Any:
         from botocore.config import Config
+
+        from .shortcut import Shortcut
         try:
             session, endpoint = self._session()
             parsers = session._session.get_component('response_parser_factory')
@@ -119,6 +120,7 @@ class S3:
         client.meta.events.register('after-call.s3', self._note_answer)
         if self.fence is not None:
             self.fence.attach(client)
+        client = Shortcut(client, session.get_credentials(), self.fence, self._note_answer)
         self._credentials[client] = session.get_credentials()
         return self._clients.setdefault(timeout, client)
 
