@@ -2,15 +2,49 @@
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Hashable, Iterable
+from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
+from queue import Empty, SimpleQueue
 from typing import Generic, TypeVar
 
-from ...client.blobs.bucket.tasks import Task
 from ...protocol.limits import MiB
 
 Key = TypeVar('Key', bound=Hashable)
 FILES, BYTES = 16, 16 * MiB     # that are read ahead at most
+LINGER = .5                     # seconds that an idle thread waits for another file
+Pieces = Future[list[bytes]]
+
+
+class Readers:
+    """Reuses threads, since starting one costs a third of a request.  Unlike those of a
+    ThreadPoolExecutor they end by themselves, and do not delay the exit if the store is silent."""
+
+    def __init__(self) -> None:
+        self._files = SimpleQueue[tuple[Callable[[], Iterable[bytes]], Pieces]]()
+        self._idle = threading.Semaphore(0)
+
+    def start(self, read: Callable[[], Iterable[bytes]]) -> Pieces:
+        if not self._idle.acquire(blocking=False):
+            threading.Thread(target=self._work, name='neobackup ahead', daemon=True).start()
+        pieces = Pieces()
+        self._files.put((read, pieces))
+        return pieces
+
+    def _work(self) -> None:
+        while True:
+            try:
+                self._read(*self._files.get(timeout=LINGER))
+            except Empty:
+                if self._idle.acquire(blocking=False):          # or else `start` counts on it
+                    return
+
+    def _read(self, read: Callable[[], Iterable[bytes]], pieces: Pieces) -> None:
+        try:
+            pieces.set_result(list(read()))
+        except BaseException as error:
+            pieces.set_exception(error)
+        self._idle.release()
 
 
 class Order(Generic[Key]):
@@ -39,8 +73,8 @@ class ReadAhead(Generic[Key]):
                  damage: type[Exception]) -> None:
         self._read, self._damage, self._lock = read, damage, threading.Lock()
         self._orders = deque[Order[Key]](maxlen=2)      # a reader may lag behind
-        self._tasks: dict[tuple[Key, int], Task[list[bytes]]] = {}      # oldest first
-        self._window = 1
+        self._tasks: dict[tuple[Key, int], Pieces] = {}         # oldest first
+        self._window, self._readers = 1, Readers()
 
     def expect(self, files: Callable[[], Iterable[tuple[Key, int]]]) -> None:
         """Note the order in which files will probably be read."""
@@ -59,7 +93,7 @@ class ReadAhead(Generic[Key]):
                 pieces = task.result()
         yield from self._read(key, size) if pieces is None else pieces
 
-    def _advance(self, key: Key, size: int) -> Task[list[bytes]] | None:
+    def _advance(self, key: Key, size: int) -> Pieces | None:
         with self._lock:
             task = self._tasks.pop((key, size), None)
             if task:
@@ -84,7 +118,4 @@ class ReadAhead(Generic[Key]):
             if room < 0:
                 break
             started = self._tasks.pop(file, None)       # it becomes the newest
-            self._tasks[file] = started or Task(partial(self._whole, *file))
-
-    def _whole(self, key: Key, size: int) -> list[bytes]:
-        return list(self._read(key, size))
+            self._tasks[file] = started or self._readers.start(partial(self._read, *file))
