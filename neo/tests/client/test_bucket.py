@@ -135,13 +135,47 @@ def test_a_file_that_changes_never_arrives(client: Client, data: bytes) -> None:
 
 
 @pytest.mark.parametrize('proxy', [SeaweedFS], indirect=True)       # it accepts every region
-def test_a_bucket_in_another_region(client: Client, store: FaultyStore) -> None:
+@pytest.mark.parametrize('has_moved', [False, True])
+def test_a_bucket_in_another_region(client: Client, store: FaultyStore, has_moved: bool) -> None:
     def redirect(exchange: Exchange) -> None:
         if '/eu-west-3/' not in exchange.headers['Authorization']:
             faults.error(301, 'PermanentRedirect')(exchange)
             exchange.answer_headers['x-amz-bucket-region'] = 'eu-west-3'
+    if has_moved:
+        client.write(b'before')
     store.inject(redirect, 'PUT')       # the body has to be sent again
-    assert client.load(client.write(SMALL), len(SMALL)) == SMALL and store.count('PUT') == 2
+    assert client.load(client.write(SMALL), len(SMALL)) == SMALL
+    assert store.count('PUT') == 2 + 2 * has_moved
+
+
+def test_later_requests_are_like_those_of_boto3(client: Client, store: FaultyStore) -> None:
+    key, seen = 'a b+c%20/é~?#&=', list[Exchange]()
+    store.inject(seen.append)
+    for request, result in ((lambda: client.put(key, SMALL), None),
+                            (lambda: client.get(key), SMALL), (lambda: client.size(key), 5000)):
+        client.close()
+        assert request() == request() == result
+        first, later = seen[-2:]
+        assert (first.path, first.body) == (later.path, later.body)
+        differing = {name for name, _ in {*first.headers.items()} ^ {*later.headers.items()}}
+        of_boto3 = {'amz-sdk-invocation-id', 'amz-sdk-request'}
+        assert differing - {'Authorization', 'X-Amz-Date'} == of_boto3
+
+
+@pytest.mark.parametrize('fault', [faults.slow_down, faults.away, faults.corrupt_request,
+                                   faults.error(200, 'InternalError')])
+def test_later_requests_fail_like_those_of_boto3(client: Client, store: FaultyStore,
+                                                 fault: faults.Fault) -> None:
+    client.put('key', b'first')
+    store.inject(fault, times=1)
+    client.put('key', SMALL)
+    assert (client.counters['retries'], store.count('PUT'), client.get('key')) == (1, 3, SMALL)
+    assert client.size('missing') is None
+    with pytest.raises(MissingObject):
+        client.get('missing')
+    store.inject(faults.denied)
+    with pytest.raises(BucketRefused, match='AccessDenied.* PutObject'):
+        client.put('key', b'')
 
 
 def rejects_crc(exchange: Exchange) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
 from email.utils import parsedate_to_datetime
+from functools import cache
 from hashlib import md5
 from traceback import walk_tb
 from typing import Any, TypeVar
@@ -103,6 +104,8 @@ class S3:
         from .shortcut import Shortcut
         try:
             session, endpoint = self._session()
+            loader = _shared_loader(session._session.get_config_variable('data_path'))
+            session._session.register_component('data_loader', loader)
             parsers = session._session.get_component('response_parser_factory')
             parsers.set_parser_defaults(timestamp_parser=_parse_time)
             client = session.client(
@@ -266,6 +269,13 @@ def _of_answer(url: str, message: str, answer: dict[str, Any]) -> NEOStorageErro
     refused = Refused('%s. %s' % (message, ADVICE[code]) if code in ADVICE else message)
     refused.status, refused.code = status, code
     return refused
+
+
+@cache
+def _shared_loader(path: str | None) -> Any:
+    """Each session would take 0.1 s to load its own copy of botocore's description of S3."""
+    from botocore.loaders import create_loader
+    return create_loader(path)
 
 
 def _parse_time(value: Any) -> Any:

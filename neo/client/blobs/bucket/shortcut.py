@@ -122,12 +122,13 @@ def _success(method: str, response: Any) -> dict[str, Any]:
 
 
 def _failure(response: Any) -> dict[str, Any]:
-    return dict(RestXMLParser().parse({'status_code': response.status_code,
-                                       'headers': response.headers, 'body': response.content}, None))
+    received = {'status_code': response.status_code, 'headers': response.headers,
+                'body': response.content}
+    return dict(RestXMLParser().parse(received, None))
 
 
 def _may_have_moved(response: Any, answer: dict[str, Any], route: Route) -> bool:
     region = response.headers.get('x-amz-bucket-region') or answer.get('Error', {}).get('Region')
-    is_redirect = response.status_code < HTTPStatus.BAD_REQUEST
-    names_other_region = region not in (None, '', route.region)
-    return bool(is_redirect or response.status_code == HTTPStatus.BAD_REQUEST and names_other_region)
+    if response.status_code == HTTPStatus.BAD_REQUEST:
+        return region not in (None, '', route.region)
+    return bool(response.status_code < HTTPStatus.BAD_REQUEST)
