@@ -3,6 +3,7 @@ import json
 import os
 from collections.abc import MutableMapping
 from contextlib import suppress
+from typing import Any
 
 from .s3_server import ADMINISTRATOR, S3Server
 
@@ -47,6 +48,12 @@ class SeaweedFS(S3Server):
             '-master.telemetry=false', '-master.volumeSizeLimitMB=4096', '-volume.max=500',
             '-filer.localSocket=filer.sock', '-s3.localSocket=s3.sock',
             *['-%s=%d' % (name, port.number) for name, port in self._ports.items()])
+
+    def _prepare(self, client: Any) -> None:
+        """Version 4.18 stalls every upload after the first until it is 15 s old.  A test would see
+        its request repeated."""
+        super()._prepare(client)
+        client.put_object(Bucket='neo', Key='ready', Body=bytes(4096))
 
 
 program = SeaweedFS.program
