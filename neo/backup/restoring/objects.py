@@ -23,12 +23,15 @@ from ...protocol.types import Encoding
 from ..source.source import Source
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import BLOB, CHUNK, METADATA, RECORD, REMOVED, TRANSACTION, Entry, logical
+from ..store.entries import (
+    BLOB, CHUNK, METADATA, RECORD, REMOVED, STORED, TRANSACTION, Entry, logical)
 from ..store.errors import BackupError
 from .blob_search import BlobSearch
 
 USER = 'neobackup'              # of the transactions that restore objects
 PROBED = 1000                   # transactions, to recognize a pruned database
+BLOB_CLASS = 'ZODB.blob.Blob'
+ALREADY_LOST = 'the cluster had no file to back up. An older backup or --branch may have it'
 
 
 class Wanted(NamedTuple):
@@ -73,11 +76,18 @@ class ObjectRestore:
             raise BackupError('%s: %s. Set TMPDIR to a directory with enough space'
                               % (self._spool, error))
         self._blobs.verifies_first = True
-        deque(self._blobs.available(self._wanted_entries()), 0)
+        self._find_lost_blobs()
         wanted = self.wanted[oid]
         if wanted.exists and (why := self._blobs.lost.get((wanted.tid, oid))):
-            raise BackupError('blob %#x keeps its current file, because that of transaction %#018x'
+            raise BackupError('blob %#x is left unchanged, because its file of transaction %#018x'
                               ' is lost: %s' % (oid, wanted.tid, why))
+
+    def _find_lost_blobs(self) -> None:
+        """Search for the wanted files.  Earlier losses have left plain records in the cluster."""
+        for entry in self._blobs.available(self._wanted_entries()):
+            kind, oid = entry[:2]
+            if kind == STORED and self.wanted[oid].class_name == BLOB_CLASS:
+                self._blobs.lost.setdefault((self.wanted[oid].tid, oid), ALREADY_LOST)
 
     def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None, int]]:
         """Yield the rows of the index.  No tid means deleted; no references means unreadable."""

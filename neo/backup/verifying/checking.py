@@ -56,11 +56,14 @@ def find_missing(directory: Directory, corrupt: Collection[str]) -> list[str]:
     for _, blob in included(directory, in_use):
         name = contents.name(blob.digest)
         if name not in accepted and not present.has(*file_of(contents, blob)):
+            what = 'is damaged' if name in corrupt else 'is missing or has the wrong size'
+            problem = 'blob %#x of transaction %#018x: %s' % (
+                blob.oid, blob.tid, contents.damage(name, what))
+            if problem in problems:     # another full backup has the revision too
+                continue
             total += 1
             if total <= NAMED:
-                what = 'is damaged' if name in corrupt else 'is missing or has the wrong size'
-                problems.append('blob %#x of transaction %#018x: %s'
-                                % (blob.oid, blob.tid, contents.damage(name, what)))
+                problems.append(problem)
     if total:
         problems.append('blob revisions without an intact file: %d. The next backup replaces those'
                         ' that the cluster has; a restore can do without the others: --lost-blobs'

@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
+from ZODB.blob import Blob
+from ZODB.serialize import ObjectWriter
 from ZODB.utils import p64, u64
 
 from neo.backup.store.directory import Directory
@@ -257,11 +259,33 @@ def test_one_object_with_a_lost_blob(single: Site) -> None:
     assert 'use --lost-blobs' in fails(*command, '0x1')
     for options in ['-n'], []:
         assert LOST % (1, first) in succeeds(*command, '0x1', '--lost-blobs', *options)
-    assert 'keeps its current file' in fails(*command, '0x2', '--lost-blobs')
+    assert 'is left unchanged' in fails(*command, '0x2', '--lost-blobs')
     assert files(site.storage) == {1: None, 2: b'current'}
     path_of(site, b'lost').write_bytes(b'lost')
     succeeds(*command, '0x1')
     assert files(site.storage)[1] == b'lost'
+
+
+def test_one_object_that_the_cluster_had_without_its_file(single: Site) -> None:
+    """That is what the backups have after a restore with --lost-blobs."""
+    site, record = single, ObjectWriter().serialize(Blob())
+    first = site.commit({0: PICKLE, 1: record, 2: record})
+    site.back_up()
+    last = site.commit({1: None}, {2: b'current'})
+    command = '--restore', site.folder, *address(site.cluster), '--at', hex(first), '--object'
+    assert 'is left unchanged' in fails(*command, '0x2')
+    assert site.cluster.client().lastTransaction() == p64(last)
+    assert LOST % (1, first) in succeeds(*command, '0x1')
+
+
+def test_a_revision_in_two_full_backups_is_reported_once(single: Site) -> None:
+    site = single
+    site.commit({0: b'root'}, {1: b'lost'})
+    site.back_up()
+    site.back_up('--full')
+    path_of(site, b'lost').unlink()
+    said = fails('--check', site.folder)
+    assert said.count('blob 0x1 ') == 1 and 'intact file: 1.' in said
 
 
 def test_a_damaged_index_costs_nothing(single: Site, spare: Cluster) -> None:
