@@ -33,7 +33,7 @@ default AWS credentials. To resume an interrupted backup or restore, run the sam
 CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
 COMPARE, EXPIRE_WITH_CLUSTER = '--check with a cluster', '--expire with a cluster'
 LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
-LIKE_URL = re.compile(r's3:|[a-z][a-z0-9]*://', re.IGNORECASE)
+LIKE_URL = re.compile(r's3:|s3//|[a-z][a-z0-9]*://', re.IGNORECASE)
 # The options of each job, in addition to the common ones.
 TAKES = {
     'a backup': (*CLUSTER, 'follow', 'interval', 'keep', 'trust_clock', 'dry_run', 'full',

@@ -109,8 +109,9 @@ def set_backup(layout: Layout, text: str) -> None:
     named, path = _backup_location(text)
     host = host_name(named) if named else layout.backup_host or layout.hosts[-1]
     if host not in layout.hosts:
-        raise UsageError('--backup: %s is not one of the hosts, %s'
-                         % (host, ' '.join(layout.hosts)))
+        hint = '; a bucket is s3://BUCKET/PREFIX' if host == 's3' else ''
+        raise UsageError('--backup: %s is not one of the hosts, %s%s'
+                         % (host, ' '.join(layout.hosts), hint))
     if layout.backup_host not in (None, host):
         raise UsageError('--backup: %s already makes the backups; docs/backups.md shows how to'
                          ' schedule more' % layout.backup_host)

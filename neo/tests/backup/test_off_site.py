@@ -55,6 +55,7 @@ def follow(site: Site, *options: Any) -> Any:
 @pytest.mark.parametrize('line, message', [
     ('s3://backups', 'needs a prefix'), ('s3://key:secret@backups/a', 'must not contain'),
     ('s3:/backups/a', 'or in s3://'), ('gs://backups/a', 'or in s3://'),
+    ('s3//backups/a', 'or in s3://'),
     ('folder --endpoint http://127.0.0.1:1', 'is an option of'),
     ('s3://backups/a --blob-endpoint http://127.0.0.1:1', 'is an option of'),
     ('s3://backups/a --blob-store s3://backups/a/blobs', 'overlaps')])

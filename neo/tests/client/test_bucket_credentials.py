@@ -81,3 +81,17 @@ def test_expired_temporary_credentials(settings: Path) -> None:
             client.put('key', b'data')
         issue(2999)
         client.put('key', b'data')
+
+
+@pytest.mark.parametrize('sections, said', [
+    (['profile backup'], 'It uses the AWS profile backup'),
+    (['default', 'backup'], r'aws.conf has no \[profile backup\]'),
+    ([], r'aws.conf has no \[profile backup\]')])
+def test_a_refusal_says_whether_the_profile_was_found(settings: Path, sections: list[str],
+                                                      said: str) -> None:
+    settings.write_text(''.join(map(ADMINISTRATOR.profile, sections)))
+    with faults.FaultyStore(server().endpoint) as store, closing(BucketClient(
+            new_prefix()._replace(endpoint=store.endpoint), profile='backup')) as client:
+        store.inject(faults.denied)
+        with pytest.raises(BucketRefused, match=said):
+            client.get('key')

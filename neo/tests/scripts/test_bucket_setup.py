@@ -69,6 +69,7 @@ def test_the_key_is_never_replaced(init: Init) -> None:
 @pytest.mark.parametrize('arguments, said', [
     ('--backup s3://backups', 'needs a prefix'), ('--backup s3://me:hush@b/c', 'credentials'),
     ('--backup https://me:hush@127.0.0.1/b', 'with --endpoint'),
+    ('--backup s3:/backups/a', 'a bucket is s3://'),
     ('--backup /b --endpoint http://127.0.0.1:1', 'is an option of'),
     ('--backup s3://backups/a --endpoint http://me:hush@127.0.0.1', 'credentials')])
 def test_refusals(init: Init, arguments: str, said: str) -> None:

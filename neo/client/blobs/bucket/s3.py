@@ -83,6 +83,7 @@ class S3:
         self.outages = Outages(timeout)
         self.fence: Fence | None = None
         self.if_gone = ''                       # ends the errors that a lost store would cause
+        self._profile_note = ''                 # ends those that the credentials may cause
 
     def close(self) -> None:
         clients, self._clients = self._clients, {}
@@ -92,9 +93,16 @@ class S3:
     def _session(self) -> tuple[Any, str]:
         """Return a new session, and its endpoint if that is not the default."""
         from botocore.session import Session
-        settings = self._profile and Session().full_config['profiles'].get(self._profile)
-        if not settings:
+        if not self._profile:
             return self._new_session(), self._endpoint
+        configuration = Session()
+        settings = configuration.full_config['profiles'].get(self._profile)
+        path = configuration.get_config_variable('config_file')
+        if not settings:
+            self._profile_note = ('. It uses the default credentials, because %s has no'
+                                  ' [profile %s]' % (path, self._profile))
+            return self._new_session(), self._endpoint
+        self._profile_note = '. It uses the AWS profile %s' % self._profile
         session = self._new_session(profile_name=self._profile, region_name=settings.get('region'))
         return session, self._endpoint or settings.get('endpoint_url', '')
 
@@ -170,6 +178,8 @@ class S3:
                 if translated is error and not isinstance(error, BucketUnavailable):
                     raise
                 if not isinstance(translated, BucketUnavailable):
+                    if _may_need_other_credentials(error):
+                        translated.args = (str(translated) + self._profile_note,)
                     if isinstance(translated, Refused) and translated.code in OF_A_LOST_STORE:
                         translated.args = (str(translated) + self.if_gone,)
                     raise translated from error
@@ -215,7 +225,8 @@ class S3:
         if isinstance(error, exceptions.NoCredentialsError):
             self.close()                # the next request searches again
             return BucketRefused(message + '. Give this process AWS credentials, for example in'
-                                 ' AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
+                                 ' AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY'
+                                 + self._profile_note)
         if isinstance(error, exceptions.BotoCoreError):
             return BucketRefused(message)
         if _is_from_refresh(error):
