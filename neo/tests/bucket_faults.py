@@ -12,6 +12,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import urlsplit
@@ -26,6 +27,7 @@ class Exchange:
         self.status, self.answer = 0, b''
         self.answer_headers: dict[str, str] = {}        # names are in lower case
         self.sent: int | None = None    # bytes of the answer before a cut; -1: not even headers
+        self.after_headers: Callable[[], object] = int
 
     def forward(self) -> None:
         if self.status or self.sent == -1:
@@ -112,6 +114,13 @@ class Hold:
 
     def release(self) -> None:
         self._released.set()
+
+
+class HoldBody(Hold):
+    """The answer's headers are sent at once."""
+
+    def __call__(self, exchange: Exchange) -> None:
+        exchange.after_headers = partial(super().__call__, exchange)
 
 
 @dataclass
@@ -203,6 +212,7 @@ class Handler(BaseHTTPRequestHandler):
             for name, value in headers.items():
                 self.send_header(name, value)
             self.end_headers()
+            exchange.after_headers()
             if self.command != 'HEAD':
                 self.wfile.write(exchange.answer[:exchange.sent])
         if exchange.sent is not None:

@@ -1,4 +1,7 @@
 """When the threads of an application may wait for a store."""
+import sys
+from typing import Any
+
 import pytest
 
 from ...client.blobs.bucket.outages import Outages
@@ -52,3 +55,20 @@ def test_one_failed_request_among_answered_ones_is_no_outage() -> None:
     store.outages.answered()
     store.outages.failed(0, URL, 'the cause', True)
     assert store.tried_at(30, 32) == [30, 32]
+
+
+def test_a_signal_handler_transfers_while_a_thread_is_started() -> None:
+    have_ended = []
+
+    def interrupt(frame: Any, *_: object) -> Any:
+        if frame.f_code.co_name == 'start':
+            have_ended.append(Task(int).done.wait(10))
+            return interrupt
+
+    previous = sys.gettrace()
+    sys.settrace(interrupt)
+    try:
+        Task(int).wait()
+    finally:
+        sys.settrace(previous)
+    assert have_ended and all(have_ended)

@@ -172,12 +172,15 @@ def test_a_stalled_request_is_repeated(cluster: Cluster, store: FaultyStore) -> 
     assert read(storage, place) == data
 
 
-@pytest.mark.parametrize('blobs', [1, 4])
-def test_a_silent_store_keeps_one_thread(cluster: Cluster, store: FaultyStore, blobs: int) -> None:
+@pytest.mark.parametrize('blobs, hold', [(1, Hold), (4, Hold), (4, faults.HoldBody)])
+def test_a_silent_store_keeps_one_thread(cluster: Cluster, store: FaultyStore, blobs: int,
+                                         hold: type[Hold]) -> None:
     contents = {str(number): content() for number in range(blobs)}
     places = [*commit(cluster.client(), **contents).values()] * (4 // blobs)
     storage = cluster.client(wait_timeout=9)
-    store.inject(Hold())
+    store.inject(hold(), 'GET', '/blobs/')
+    for method, path in ('GET', '?'), ('HEAD', ''), ('PUT', ''):
+        store.inject(Hold(), method, path)
     with ThreadPoolExecutor(4) as pool:
         loads = as_completed([pool.submit(read, storage, place) for place in places])
         for _ in range(3):

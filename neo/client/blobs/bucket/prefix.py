@@ -417,6 +417,7 @@ class BucketClient:
                 check(found, answer.get('ETag', ''))
                 stop = span.stop if found is None else min(span.stop, found)
                 while data := body.read(BLOCK):
+                    self.outages.answered()
                     scope.check()
                     if offset + len(data) > stop:
                         raise BucketUnavailable('it has sent more than was requested')

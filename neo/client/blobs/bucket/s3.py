@@ -155,6 +155,8 @@ class S3:
         return attempt(self._connect(timeout))
 
     def _note_answer(self, parsed: dict[str, Any], **_: Any) -> None:
+        if 'Body' in parsed:
+            return                      # it may stall yet: its reader notes the progress
         if 'Error' not in parsed or not isinstance(_of_answer('', '', parsed), BucketUnavailable):
             self.outages.answered()
 

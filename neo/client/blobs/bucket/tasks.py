@@ -43,13 +43,21 @@ class Scope:
             self._parent.check()
 
 
+def _blocks_new_threads() -> bool:
+    """A signal handler or a finalizer may run inside `Thread.start` or `threading.enumerate`, which
+    hold a lock that every new thread needs.  Python has no public way to find that out."""
+    with suppress(AttributeError):
+        return bool(threading._active_limbo_lock._is_owned())   # type: ignore[attr-defined]
+    return False
+
+
 class Task(Generic[Result]):
     """Calls `function` in the background, or at once if no thread can be started."""
 
     def __init__(self, function: Callable[[], Result]) -> None:
         self._scope, self.done = Scope(), Once()
         self._error: BaseException | None = None
-        if not is_exiting():
+        if not (is_exiting() or _blocks_new_threads()):
             with suppress(RuntimeError):
                 threading.Thread(target=self._run, args=(function,), name='neo blob transfer',
                                  daemon=True).start()
