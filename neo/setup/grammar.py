@@ -68,6 +68,8 @@ def add_setup_commands(commands: Any) -> None:
     add('--from', dest='source', metavar='URL', help='restore the backup of an earlier cluster, as'
         ' listed by -n (default: that of the latest)')
     add('--lost-blobs', action='store_true', help='restore all the rest if blobs are lost')
+    add('--lost-store', metavar='URL', action='append', help='with --lost-blobs: restore without'
+        ' this s3://BUCKET/PREFIX of blobs if it refuses access; can be repeated')
     add('--dir', '--out', dest='directory', metavar='DIR', help='directory of the bundles (default:'
         " ./%s; the backup's machine needs none)" % OUT)
 

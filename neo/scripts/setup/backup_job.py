@@ -16,6 +16,7 @@ from ZODB.POSException import POSError
 
 from ...backup.restoring.restore import facts_at
 from ...backup.store.branches import choose
+from ...backup.store.errors import BackupError
 from ...cluster.formatting import printable
 from ...cluster.ids import tid_text
 from ...cluster.monitoring.summary import Nothing
@@ -56,10 +57,17 @@ class Job:
     def _neoctl(self, *arguments: str) -> None:
         neoctl.run(neoctl.parser().parse_args(['-f', self._options.file, *arguments]))
 
+    def _check_key(self) -> None:
+        """Another site that names this prefix must not make the latest backup in it."""
+        for generation in self._generations.written[-1:]:
+            generation.check_key(self._key)
+
     def back_up(self) -> int:
         recovery = self._recovery()
         if awaited := recovery.awaited():
             raise UsageError(restore_advice(awaited))
+        if not recovery.own.last:
+            self._check_key()
         preview = ['--dry-run'] if self._options.dry_run else []
         return neobackup.main([recovery.own.url, *self._common, *self._arguments, *preview])
 
@@ -68,9 +76,7 @@ class Job:
         if not generations.probe(url):
             print('note: the credentials cannot delete in %s, so another machine has to expire old'
                   ' backups: see docs/backup-protection.md' % url)
-        for generation in self._generations.written[-1:]:
-            with generation.reading(self._key):     # it refuses another key
-                pass
+        self._check_key()
         with suppress(*NO_CLUSTER):             # other machines may not be installed yet
             recovery = self._recovery()
             if awaited := recovery.awaited():
@@ -89,8 +95,12 @@ class Job:
         command = ['--restore', source.url, *self._common, *self._arguments]
         _, wanted = neobackup.parse(command)
         with source.reading(self._key) as directory:
-            branch, point = choose(directory.branches, wanted.at, wanted.branch)
-            blobs = (facts_at(directory, branch, point).policies or NO_POLICIES).blobs
+            try:
+                branch, point = choose(directory.branches, wanted.at, wanted.branch)
+            except BackupError as error:
+                raise UsageError('%s: %s' % (source.url, str(error).replace('--list', '--dry-run')))
+            # All points have the latest policies, and this one needs no file that may be damaged.
+            blobs = (facts_at(directory, branch, 0).policies or NO_POLICIES).blobs
         admin = node_options.read('neoadmin', '', ['-f', options.file, '-s', 'admin'])
         recovery = self._recovery()
         risks = recovery.risks(has_other_site=bool(admin.upstream_cluster))
@@ -105,11 +115,12 @@ class Job:
             self._take_over(blobs)
         if neobackup.main(command):
             raise UsageError('the restore of %s has not finished. Keep the applications stopped,'
-                             ' and repeat this command, with any --at, --branch or --lost-blobs'
-                             ' that is named above' % source.url)
+                             ' and repeat this command instead of running neobackup: it takes --at,'
+                             ' --branch, --lost-blobs and --lost-store too' % source.url)
         if source != recovery.own:
-            print('Backups now go to %s. Nothing in %s expires any more: delete it once you no'
-                  ' longer need its points in time' % (recovery.own.url, source.url))
+            print('Backups now go to %s. Nothing in %s expires any more: delete it once the new'
+                  ' backup is complete, and you no longer need its points in time'
+                  % (recovery.own.url, source.url))
         print('Next, start the applications')
         return 0
 

@@ -11,6 +11,7 @@ from ...backup.medium.bucket import PROFILE, BucketMedium
 from ...backup.store.directory import Directory
 from ...backup.store.file_format import Extent, Name
 from ...backup.store.keys import key_for
+from ...backup.store.overlap import refuse_any_blobs
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import BucketRefused
 from ...cluster.ids import tid_text
@@ -36,6 +37,11 @@ class Generation(NamedTuple):
         with closing(BucketMedium(_bucket(self.url))) as medium:
             with Directory(medium, key_for(medium, key_file)).reading() as directory:
                 yield directory
+
+    def check_key(self, key_file: str) -> None:
+        """Raise BackupError if the generation has another key.  This writes nothing."""
+        with closing(BucketMedium(_bucket(self.url))) as medium:
+            Directory(medium, key_for(medium, key_file)).inspect()
 
 
 def _bucket(url: str) -> Bucket:
@@ -76,6 +82,8 @@ def probe(url: str) -> bool:
     """Write, read and list an object beside the generations.  Return whether it was deleted."""
     data = os.urandom(8)
     key = '.probe-' + data.hex()
+    with closing(BucketMedium(_bucket(url + '/1'))) as like_a_generation:
+        refuse_any_blobs(like_a_generation)
     with _client(url) as client:
         client.put(key, data)
         try:

@@ -1,6 +1,7 @@
 """Whether a cluster may be backed up beside its predecessors, or restored from one of them."""
 from argparse import Namespace
 from contextlib import closing
+from itertools import islice
 
 from ZODB.utils import u64
 
@@ -13,6 +14,8 @@ from ...procedures.truncation import masters
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeKind
 from .generations import Generation, Generations
+
+IN_USE = 50                     # transactions: far more than the start of an application commits
 
 
 class _Reader(WorkerStorage):
@@ -27,12 +30,12 @@ class Recovery:
         self._written = generations.written
         self._describe()
         self.own = generations.of(self._found.cluster_id)
-        self._first = 0
+        self._first, self._is_in_use = 0, False
         if self._found.last_tid and self._written and not self.own.last:
             with closing(_Reader(masters(self._found), self._found.cluster, read_only=True,
                                  wait=False, **tls_files(options))) as storage:
-                oldest = next(storage.iterator(), None)
-            self._first = u64(oldest.tid) if oldest else 0
+                oldest = [u64(found.tid) for found in islice(storage.iterator(), IN_USE)]
+            self._first, self._is_in_use = min(oldest, default=0), len(oldest) == IN_USE
             self._describe()            # a restore marks the cluster before its first transaction
 
     def _describe(self) -> None:
@@ -69,6 +72,12 @@ class Recovery:
             raise UsageError("the cluster has the site's data, up to %s, and no restore is"
                              ' unfinished. To replace that data, see "Restore a backup" in'
                              ' docs/backups.md' % tid_text(found.last_tid))
+        if self.must_be_emptied and self._is_in_use:
+            raise UsageError(
+                'the new cluster has %d or more transactions, from %s to %s, which are not in this'
+                ' backup. To keep them, name another prefix (docs/install.md). To discard them,'
+                ' run `neoctl truncate 0x0` on one of its machines, and repeat this command'
+                % (IN_USE, tid_text(self._first), tid_text(found.last_tid)))
         if applications := [node.name for node in found.nodes
                             if node.kind == NodeKind.CLIENT and node.name.startswith('pid ')]:
             raise UsageError('applications are connected (%s): stop them, and repeat this command'

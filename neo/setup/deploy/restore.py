@@ -16,6 +16,8 @@ from .ssh import Connection
 
 
 def restore(options: Namespace) -> None:
+    if options.file or options.address:
+        raise UsageError('restore takes no -f or -a: choose the cluster with --dir')
     out = Path(options.directory or OUT)
     if (out / sites.LAYOUT).exists():
         _over_ssh(out, options)
@@ -44,6 +46,7 @@ def _with_consent(attempt: Callable[[list[str]], str | None], options: Namespace
     values = {'--at': options.at, '--branch': options.branch, '--from': options.source}
     flags = {'--dry-run': options.dry_run, '--lost-blobs': options.lost_blobs}
     arguments = [*['%s=%s' % item for item in values.items() if item[1] is not None],
+                 *['--lost-store=' + url for url in options.lost_store or ()],
                  *[flag for flag, is_given in flags.items() if is_given]]
     risk = attempt(arguments)
     if risk is None:

@@ -1,22 +1,32 @@
 """The backup job of `neoctl init --backup s3://`, between the loss of a cluster and its restore."""
+import os
+import re
+import subprocess
+import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
+from ...client.blobs.bucket.prefix import BucketClient
 from ...client.copying.facts import ClusterFacts
 from ...cluster.table.blob_settings import url_of
+from ...configuration.conf_syntax import UsageError
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import NodeKind
 from ...scripts import neoctl
 from ...scripts.setup import backup_job
 from ...setup.backups.generations import Generations
+from ...setup.deploy.restore import _with_consent
 from ...setup.install.bucket_backup import NEEDS_OPERATOR, RESULT
 from ..advice import advised
 from ..backup.sites import Contents, Site, contents, run
+from ..bucket_faults import FaultyStore, Hold, denied
 from ..buckets import new_prefix, running, server
 from ..daemons import Cluster, wait_for
+from ..forkserver import ROOT
 from ..servers.minio import NO_DELETE, MinIO
 from ..servers.s3_server import ADMINISTRATOR
 from ..servers.seaweedfs import SeaweedFS
@@ -26,7 +36,8 @@ class Machines:
     """The successive clusters of one site."""
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
-        self.directory, self._stack, self.url = directory, stack, url_of(new_prefix())
+        self.directory, self._stack, self.prefix = directory, stack, new_prefix()
+        self.url = url_of(self.prefix)
         self.conf = directory / 'neo.conf'
         (directory / 'backup.key').write_text('0123456789abcdef' * 4)
         self.replace()
@@ -50,6 +61,40 @@ class Machines:
         returned, said = run(self.url, '-f', self.conf, *arguments, main=backup_job.main)
         assert returned == status, said
         return said
+
+    def restore(self, *arguments: str, status: int = 0) -> str:
+        """Run `neoctl restore`, without the way to the backup's machine."""
+        def attempt(words: list[str]) -> str | None:
+            returned, said = run(self.url, '-f', self.conf, '--restore', *words,
+                                 main=backup_job.main)
+            print(said)
+            if returned not in (0, NEEDS_OPERATOR):
+                sys.exit(returned)
+            return said.partition(RESULT)[2].strip() or None
+
+        def main(words: list[str]) -> int:
+            _with_consent(attempt, neoctl.parser().parse_args(words))
+            return 0
+
+        self.stop_applications()
+        returned, said = run('restore', *arguments, main=main)
+        assert returned == status, said
+        return said
+
+    def keep_blobs_in(self, url: str, endpoint: str) -> None:
+        assert not neoctl.main(['-f', str(self.conf), 'set', 'blob-store', url,
+                                '--endpoint', endpoint, '--above', '0'])
+
+    def damage(self, pattern: str, deletes: bool) -> None:
+        """Delete the last object whose key matches, or flip a bit in its middle."""
+        with closing(BucketClient(self.prefix)) as client:
+            key = max(found.key for found in client.list() if re.search(pattern, found.key))
+            if deletes:
+                client.delete([key])
+            else:
+                data = bytearray(client.get(key))
+                data[len(data) // 2] ^= 1
+                client.put(key, bytes(data))
 
     def contents(self) -> Contents:
         return contents(self.cluster.client(), Site.OIDS)
@@ -173,8 +218,7 @@ def test_restricted_credentials(machines: Machines) -> None:
 @pytest.mark.long
 def test_the_store_of_the_blobs_is_lost_too(machines: Machines) -> None:
     with SeaweedFS() as lost:
-        assert not neoctl.main(['-f', str(machines.conf), 'set', 'blob-store', 's3://neo/blobs',
-                                '--endpoint', lost.endpoint, '--above', '0'])
+        machines.keep_blobs_in('s3://neo/blobs', lost.endpoint)
         assert not machines.cluster.ctl('set', 'blob-grace', '30d')[1]
         machines.application().commit({0: b'root 1'}, {1: b'a blob' * 100_000})
         expected = machines.contents()
@@ -187,3 +231,97 @@ def test_the_store_of_the_blobs_is_lost_too(machines: Machines) -> None:
         machines.job('--restore')
     assert machines.contents() == expected
     assert '30 d' in machines.cluster.ctl('print', 'blobs')[0]
+
+
+@pytest.mark.long
+def test_a_new_cluster_in_real_use_is_not_emptied(machines: Machines) -> None:
+    machines.application().commit({0: b'a trial'})
+    machines.job()
+    machines.replace()
+    site = machines.application()
+    for number in range(60):
+        site.commit({0: b'order-%d' % number})
+    said = machines.restore('-y', status=1)
+    assert machines.contents()[0][1] == b'order-59'
+    assert not machines.cluster.ctl(*advised(said, 'discard them, run `neoctl truncate 0x0`'))[1]
+    machines.cluster.wait_running()
+    machines.application().commit({0: b'empty'})
+    with pytest.raises(UsageError, match='add -y'):
+        machines.restore()
+    machines.restore('-y')
+    assert machines.contents()[0][1] == b'a trial'
+
+
+@pytest.mark.long
+def test_another_site_names_the_same_prefix(machines: Machines) -> None:
+    with ExitStack() as stack:
+        (machines.directory / 'other').mkdir()
+        other = Machines(machines.directory / 'other', stack)
+        (other.directory / 'backup.key').write_text('fedcba9876543210' * 4)
+        other.url = machines.url
+        other.application().commit({0: b'staging'})
+        last = machines.application().commit({0: b'production'})
+        machines.job()
+        assert 'key' in other.job(status=1)
+    assert machines.backups() == [last]
+
+
+@pytest.mark.long
+def test_the_probe_refuses_the_prefix_of_the_blobs(machines: Machines) -> None:
+    machines.keep_blobs_in(machines.url, server().endpoint)
+    assert 'overlaps' in machines.job(status=1)
+    assert 'overlaps' in machines.job('--probe', status=1)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('deletes', [False, True])
+def test_a_damaged_file_of_transactions(machines: Machines, deletes: bool) -> None:
+    site = machines.application()
+    for data in b'intact', os.urandom(50_000):
+        site.commit({0: data})
+        machines.job()
+    machines.damage(r'/0001-.*\.neobackup$', deletes)
+    machines.replace()
+    said = machines.restore(status=1)
+    assert '--list' not in said
+    point, = re.findall(r'(?:--at|Nearest:) (0x\w+)', said)
+    machines.restore('--at', point)
+    assert machines.contents()[0][1] == b'intact'
+    machines.job()
+
+
+@pytest.mark.long
+def test_a_damaged_blob_and_a_closed_account(machines: Machines) -> None:
+    with FaultyStore(server().endpoint) as closed:
+        machines.keep_blobs_in(url_of(new_prefix()), closed.endpoint)
+        machines.application().commit({0: b'root 1'}, {1: os.urandom(600_000)})
+        machines.job()
+        machines.damage(r'/blobs/.*[0-9a-f]{60}$', deletes=False)
+        closed.inject(denied)
+        machines.replace()
+        machines.keep_blobs_in(url_of(new_prefix()), server().endpoint)
+        advice, = re.findall(r'add (--lost-blobs --lost-store \S*\w)', machines.restore(status=1))
+        assert 'lost: blob 0x1' in machines.restore(*advice.split())
+
+
+@pytest.mark.long
+def test_a_killed_restore(machines: Machines) -> None:
+    with FaultyStore(server().endpoint) as store:
+        machines.keep_blobs_in(url_of(new_prefix()), store.endpoint)
+        site = machines.application()
+        site.commit({0: b'root'})
+        last = site.commit({0: b'root 1'}, {1: os.urandom(600_000)})
+        expected = machines.contents()
+        machines.job()
+        machines.replace()
+        store.inject(hold := Hold(), path=sha256(expected[1][2] or b'').hexdigest())
+        with subprocess.Popen([sys.executable, '-m', backup_job.__name__, machines.url,
+                               '-f', machines.conf, '--restore'], cwd=ROOT) as job:
+            has_begun = hold.arrived.acquire(timeout=100)
+            job.kill()
+        assert has_begun
+        store.heal()
+        assert 'partly restored' in machines.job(status=1)
+        machines.restore()
+        machines.job()
+        assert machines.contents() == expected and machines.backups() == [last, last]

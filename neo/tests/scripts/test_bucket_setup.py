@@ -4,6 +4,7 @@ from pathlib import Path
 import pytest
 
 from ...configuration.conf_syntax import UsageError
+from ...scripts import neoctl
 from ...setup.bundles import writing
 from ...setup.bundles.bundle import read_bundle
 from ...setup.bundles.config_files import SYSTEMD
@@ -75,3 +76,10 @@ def test_the_key_is_never_replaced(init: Init) -> None:
 def test_refusals(init: Init, arguments: str, said: str) -> None:
     output = init(HOSTS[0], *arguments.split(), status=1)
     assert said in output and 'hush' not in output and not all_files()
+
+
+@pytest.mark.parametrize('option', ['-flyon/neoctl.conf', '-a127.0.0.1:1'])
+def test_a_restore_does_not_ignore_which_cluster_is_named(
+        init: Init, option: str, capsys: pytest.CaptureFixture[str]) -> None:
+    init(HOSTS[0])
+    assert neoctl.main([option, 'restore', '-y']) and 'with --dir' in capsys.readouterr().err
