@@ -26,7 +26,7 @@ class Readers:
 
     def start(self, read: Callable[[], Iterable[bytes]]) -> Pieces:
         if not self._idle.acquire(blocking=False):
-            threading.Thread(target=self._work, name='neobackup ahead', daemon=True).start()
+            threading.Thread(target=self._work, name='backup read-ahead', daemon=True).start()
         pieces = Pieces()
         self._files.put((read, pieces))
         return pieces
