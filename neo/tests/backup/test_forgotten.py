@@ -3,7 +3,7 @@ import json
 import signal
 import time
 from collections.abc import Iterator
-from contextlib import closing, suppress
+from contextlib import closing, redirect_stderr, redirect_stdout, suppress
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +20,7 @@ from neo.cluster.table.blob_settings import forgotten_buckets, url_of
 from neo.protocol.versions import NEO_2_2
 
 from ..advice import advised
+from ..advice.test_holds import Terminal
 from ..bucket_faults import away, denied, error
 from ..buckets import new_prefix
 from ..daemons import Cluster, wait_for
@@ -156,6 +157,25 @@ def test_a_prefix_that_the_cluster_has_dropped_may_vanish(site: Operator, store:
     store.heal()
     assert 'pinned again' in fails(site.folder, *address(site.cluster))
     assert 'only referenced' in succeeds('--list', site.folder)
+
+
+def test_a_store_that_refuses_listings_has_lost_nothing(site: Operator, store: Store) -> None:
+    site.commit({0: b'root'}, {1: b'blob'})
+    site.back_up('--reference-blobs')
+    store.inject(denied, 'GET', 'blobs%2F')
+    assert 'cannot verify' in fails(site.folder, *address(site.cluster), '--lost-blobs')
+    assert not list(site.folder.glob('blobs/lost/*'))
+
+
+def test_a_store_returns_during_the_question(site: Operator, store: Store,
+                                             monkeypatch: pytest.MonkeyPatch) -> None:
+    site.commit({0: b'root'}, {1: b'blob'})
+    site.ctl('set', 'blob-store', 'cluster')
+    store.inject(GONE)
+    terminal = Terminal(monkeypatch, store.heal)
+    with redirect_stdout(terminal), redirect_stderr(terminal):
+        site.ctl('blobs', 'forget', url_of(store.client.bucket), status=1)
+    assert 'is readable' in terminal.getvalue() and not forgotten_buckets(site.settings())
 
 
 def test_what_counts_as_gone(site: Operator, store: Store) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from neo.backup.backup import LAST_FILE
+from neo.backup.medium.file_locks import LOCK
 from neo.client.blobs.bucket import s3
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.blobs.deletion import pins
@@ -114,6 +115,8 @@ def test_backups_and_blobs_never_overlap(single: Site, proxy: FaultyStore) -> No
     for path in '', '/blobs', '/x/y':
         assert 'overlaps the backup' in set_store('/a/media-backup/test' + path, 1)
     assert 'is not empty' in set_store('/a/media-backup', 1)
+    site.open().medium.remove(LOCK)     # some copy tools omit empty files
+    assert 'overlaps the backup' in set_store('/a/media-backup/test/x', 1)
 
     inside = backup('/a/media-backup/test/x').bucket    # NEO 2.2 sets it without looking
     with Cluster(admin=True) as new:

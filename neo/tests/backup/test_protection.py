@@ -45,6 +45,11 @@ def place_of(bucket: Bucket) -> tuple[str, ...]:
     return url_of(bucket), '--endpoint', bucket.endpoint
 
 
+def commit_later(site: Site) -> None:
+    list(site.storage.import_transactions([[
+        (tid_at(time.time() + 100 * DAY), ' ', b'', b'', b'', [(0, b'later 1', None)])]]))
+
+
 def two_full_backups(site: Site, *place: Any) -> None:
     """The first one, which alone has a certain blob, has expired for a command run `later`."""
     site.commit({0: b'root 1'}, {1: b'old'})
@@ -52,8 +57,7 @@ def two_full_backups(site: Site, *place: Any) -> None:
     site.commit({}, {1: b'new'})
     site.pack()
     succeeds(*place, *address(site.cluster), '--full')
-    list(site.storage.import_transactions([[
-        (tid_at(time.time() + 100 * DAY), ' ', b'', b'', b'', [(0, b'later 1', None)])]]))
+    commit_later(site)
     succeeds(*place, *address(site.cluster))
 
 
@@ -81,6 +85,19 @@ def test_a_directory_expires_without_the_cluster(single: Site) -> None:
     assert 'the clock may be wrong' in later(*command) and single.files() == files
     assert 'removed 1 old blob' in later(*command, '--trust-clock')
     assert single.files() == files[2:] and single.restored() == single.contents()
+
+
+def test_a_wrong_clock_rewrites_no_file(single: Site) -> None:
+    single.commit({0: b'old'})
+    single.back_up()
+    single.commit({0: b'new'})
+    single.pack()
+    single.back_up()
+    commit_later(single)
+    single.back_up()
+    command, files = (*EXPIRE, single.folder), single.files()
+    assert 'the clock may be wrong' in later(*command) and single.files() == files
+    assert 'rewrote' in later(*command, '--trust-clock')
 
 
 def test_damage_that_stops_a_merge_does_not_stop_the_expiry(tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.blob import Blob
@@ -211,6 +212,16 @@ def test_a_corrupt_object_is_not_reused(single: Site, store: Store) -> None:
         assert destination.files() == blobs
     corrupt()
     succeeds(*destination.command)      # it only compares
+    assert destination.files() == blobs
+
+    corrupt()
+    storage, transaction, tid = site.cluster.client(), TransactionMetaData(), destination.last() + 1
+    path = site.directory / 'copied'
+    path.write_bytes(blobs[1])
+    storage.tpc_begin(transaction, p64(tid))    # as ZODB's own tools copy
+    storage.restoreBlob(p64(1), p64(tid), BLOB, str(path), None, transaction)
+    storage.tpc_vote(transaction)
+    storage.tpc_finish(transaction)
     assert destination.files() == blobs
 
 

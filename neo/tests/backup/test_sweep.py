@@ -93,3 +93,23 @@ def test_a_removal_during_a_sweep_gets_another_one(folder: Directory) -> None:
     list(chore)
     list(sweep(folder, print))
     assert left(folder) == {b'new'}
+
+
+@pytest.mark.parametrize('is_damaged', [False, True])
+@pytest.mark.parametrize('steps', range(1, 6))
+def test_another_process_reuses_a_content_in_the_last_of_many_turns(
+        folder: Directory, steps: int, is_damaged: bool) -> None:
+    old = add(folder, summary(0, 1), entries(b'old'))
+    add(folder, summary(0, 1, 2, 2))
+    folder.remove([old])
+    chore, other = sweep(folder, print), Directory(folder.path)
+    for tid in range(1, steps + 1):
+        next(chore, None)
+        is_last = tid == steps
+        name = add(other, summary(tid, tid + 1, 2, 2), entries(b'old') if is_last else None)
+        if is_last and is_damaged:
+            os.truncate(path_of(folder, name), 100)
+        folder.turns += 1
+        folder.refresh()
+    list(chore)
+    assert b'old' in left(folder)

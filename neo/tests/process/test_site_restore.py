@@ -291,6 +291,19 @@ def test_a_damaged_file_of_transactions(machines: Machines, deletes: bool) -> No
 
 
 @pytest.mark.long
+def test_damage_does_not_lead_to_the_backup_of_an_earlier_cluster(machines: Machines) -> None:
+    machines.application().commit({0: b'earlier'})
+    machines.job()
+    machines.replace()
+    machines.restore()
+    machines.application().commit({0: b'later'})
+    machines.job()
+    machines.damage(r'^2-.*\.neobackup$', deletes=True)
+    machines.replace()
+    assert 'missing' in machines.restore(status=1) and not machines.contents()
+
+
+@pytest.mark.long
 def test_a_damaged_blob_and_a_closed_account(machines: Machines) -> None:
     with FaultyStore(server().endpoint) as closed:
         machines.keep_blobs_in(url_of(new_prefix()), closed.endpoint)

@@ -195,6 +195,7 @@ def test_pins_confirm_again_after_a_prefix_has_come_back(scene: Scene, undo: Any
     confirm()
     assert not scene.goes(left, GRACE)
     assert 'deletion is suspended' in scene.a.order(undo)
+    assert table_of(scene.a).policies.blobs.suspended
     scene.a.order(RESUME)
     assert scene.has_problem('pin backup-1') and scene.keys() == {left.key}
     confirm()

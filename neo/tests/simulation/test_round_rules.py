@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 
+from neo.client.blobs.bucket.names import Reference, marker_key
 from neo.client.blobs.bucket.prefix import Unfinished
 from neo.client.blobs.deletion import lists, ownership, pins
 from neo.client.core.primary_requests import Question
@@ -12,7 +13,7 @@ from neo.protocol.packets import PinStandby, SetBlobStore
 from neo.protocol.types import PinnedStandby
 from neo.simulation.inventory import Thread
 
-from .test_disturbed_rounds import GRACE, LEFT, OTHER, SEALING, Scene
+from .test_disturbed_rounds import GRACE, LEFT, OTHER, SEALING, Scene, store_the_content
 
 
 @pytest.fixture
@@ -81,6 +82,15 @@ def test_the_marker_of_an_object_that_is_gone_is_removed(scene: Scene) -> None:
     assert list(scene.bucket.list(LEFT.key))
     scene.run()
     assert not list(scene.bucket.list(LEFT.key))
+
+
+def test_a_marker_does_not_stand_in_for_a_referenced_object(scene: Scene) -> None:
+    used: list[Reference] = []
+    scene.do(store_the_content(scene, used))
+    scene.store.write(marker_key(used[0].key, 'copied'), b'')
+    del scene.store.objects[used[0].key]
+    scene.run()
+    assert scene.results[-1].missing == 1
 
 
 def test_each_batch_is_reported(scene: Scene) -> None:
