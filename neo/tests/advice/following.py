@@ -18,7 +18,7 @@ from neo.cluster.monitoring import health
 from neo.cluster.nodes import events
 from neo.ctl.node import Ctl
 from neo.protocol.packets import DescribeCluster, PlanHistory
-from neo.runtime.ask import TIMEOUT, NoAnswer, succeeded
+from neo.runtime.ask import TIMEOUT, NoAnswer, NotReady, succeeded
 from neo.scripts.neoctl import execute
 
 from ..master.conversation import CLUSTER, write_all
@@ -88,7 +88,13 @@ class _Admins:
         assert self._repeats < len(PAUSES), 'the command does not end'
         with offline(False):    # simulated workers are threads
             self._neoctl.wait(PAUSES[self._repeats])
-            return self._neoctl.ask(request)
+            try:
+                return self._neoctl.ask(request)
+            except NotReady as refusal:
+                if self._repeats < len(PAUSES) - 1:
+                    raise
+                # neoctl would have given up by now, but its own deadline is in real time.
+                raise NoAnswer(str(refusal)) from refusal
 
 
 class Simulated(Neoctl):
