@@ -123,7 +123,7 @@ class Chores:
 
     def _compare(self) -> Iterator[None]:
         """Check that a new full backup has every live object of its predecessor.  If not, and the
-        old one can be continued, remove the new one."""
+        old one can be continued, discard the new one."""
         old, new = self._replaced, self._directory.current
         if old is None or new is None or old.copy == new.copy:
             return
@@ -133,11 +133,11 @@ class Chores:
         except Damaged as error:
             failure = str(error)
         except LostObjects as error:
-            names = [name for branch in self._directory.branches if branch.copy == new.copy
-                     for name in branch.names]
-            removed = self._copying.can_continue(old) and self._directory.remove(names)
-            failure = '%s. The new full backup %s' % (
-                error, 'was removed, and the old one continues' if removed else 'is incomplete')
+            outcome = 'is incomplete'
+            if self._copying.can_continue(old):
+                self._directory.discard(new.copy)
+                outcome = 'was discarded, and the old one continues'
+            failure = '%s. The new full backup %s' % (error, outcome)
         self._replaced = None
         if failure:
             raise ChoreFailed(failure)

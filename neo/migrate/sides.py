@@ -124,7 +124,7 @@ class Side:
 
     files = None            # a storage that has the files of its blobs
     may_lack_files = True   # of blobs: else that is an error
-    may_lack_objects = False    # in a bucket; finding out takes a request for each blob
+    may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
     in_bytes = False
     position = 0

@@ -289,9 +289,13 @@ class Command:
         source = self.connect()
         with closing(source.storage):
             source.read_state()         # before the long part
-            if self.show(directory):
+            is_damaged = bool(self.show(directory))
+            try:
+                branch, _ = choose(directory.branches, None, self.options.branch)
+            except BackupError:
+                if not is_damaged:
+                    raise
                 raise BackupError('the backup was not compared with the cluster')
-            branch, _ = choose(directory.branches, None, self.options.branch)
             comparison = Comparison(directory, branch, source, self.progress, self.share)
             comparison.run()
         print(*map(printable, comparison.result.splitlines()), sep='\n', flush=True)
@@ -300,6 +304,9 @@ class Command:
         if comparison.problems:
             raise BackupError('keep this backup, run `neoctl check`, and make another one in a new'
                               ' directory')
+        if is_damaged:
+            raise BackupError('the comparison has found no difference, but the check has failed:'
+                              ' see above')
         return 0
 
 

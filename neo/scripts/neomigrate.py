@@ -72,7 +72,7 @@ def parser():
     add_state_options(result)
     result.add_argument('-b', '--blob-dir', metavar='DIR', help='blob directory of the FileStorage')
     result.add_argument('--lost-blobs', action='store_true', help='copy objects whose blob file is'
-                        ' missing (default: copy nothing)')
+                        ' missing, or corrupt in a bucket (default: copy nothing)')
     result.add_argument('--future', action='store_true', help='copy transactions that are more than'
                         ' a year ahead of the clock, or have oids above 2^40 (default: refuse'
                         ' them). With TLS, this requires an operator certificate')

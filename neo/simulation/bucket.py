@@ -61,7 +61,7 @@ class SimulatedClient(BucketClient):
             self.counters['retries'] += 1
         effect()
 
-    def put(self, key: str, data: bytes) -> None:
+    def put(self, key: str, data: bytes, is_patient: bool = True) -> None:
         self._perform(lambda: self._store.write(key, data))
 
     def delete(self, keys: Iterable[str]) -> None:

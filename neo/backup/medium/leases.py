@@ -25,6 +25,7 @@ UNFENCED = 'blobs/', UNFINISHED         # named by their bytes or at random, the
 WRITE = 'write'                 # its holder alone changes the backup
 EXPIRE = 'expire'               # its holder alone merges and expires, whenever it also has WRITE
 WAIT = 'wait'                   # a backup asks an expiry for WRITE
+PAUSE = 'pause'                 # a backup has lent WRITE to an expiry, and not to other backups
 READ, REMOVE = 'read', 'remove'         # they exclude each other
 EXCLUSIVE = WRITE, EXPIRE, REMOVE
 KEY = re.compile(FOLDER + r'(?P<name>(?P<kind>[a-z]+)\.(?P<term>\d{1,4})\.(?P<holder>[\w@-]+)\.\w+)'
@@ -155,10 +156,15 @@ class Leases(Coordination):
         self.settle()
         if not is_expiry:               # a backup that is stopped has its last commits to save
             self._ignores_stop_until = time.monotonic() + self._term
-        self._release(WRITE)
-        while not self._expected(WRITE) and waiting & {it.name for it in self._expected(kind)}:
-            self._poll()
-        self._acquire(WRITE)
+        try:
+            if not is_expiry:
+                self._announce(PAUSE)
+            self._release(WRITE)
+            while not self._expected(WRITE) and waiting & {it.name for it in self._expected(kind)}:
+                self._poll()
+            self._acquire(WRITE)
+        finally:
+            self._release(PAUSE)
         self.confirm()
         return True
 
@@ -200,18 +206,20 @@ class Leases(Coordination):
         return Window(int(min(stamps)), int(USABLE * self._term))
 
     # -- taking a lease ---------------------------------------------------------------------------
-    def _try(self, kind: str, conflict: str) -> bool:
+    def _try(self, kind: str, *conflicts: str) -> bool:
         self._announce(kind)
-        if self._others(conflict):
+        if self._others(*conflicts):
             self._release(kind)
         return kind in self._held
 
     def _acquire(self, kind: str) -> None:
         first_seen: dict[str, float] = {}
+        is_new_backup = kind == WRITE and not self._is_writer and EXPIRE not in self._held
+        conflicts = [WRITE, PAUSE] if is_new_backup else [kind]
         try:
-            while self._expected(kind) or not self._try(kind, kind):
+            while self._expected(*conflicts) or not self._try(kind, *conflicts):
                 if not self._is_writer:
-                    self._refuse_rival(kind, first_seen)
+                    self._refuse_rival(conflicts, first_seen)
                 if kind == WRITE and self.has_other_expiry and WAIT not in self._held:
                     self._announce(WAIT)
                 self._poll()
@@ -221,10 +229,10 @@ class Leases(Coordination):
         if EXPIRE in self._held:
             self._keeps_turn_until = time.monotonic() + TURN * self._term
 
-    def _refuse_rival(self, kind: str, first_seen: dict[str, float]) -> None:
+    def _refuse_rival(self, kinds: list[str], first_seen: dict[str, float]) -> None:
         """Raise BlockingIOError once a process with the same job proves to be alive."""
-        takes_turns = kind == WRITE and (EXPIRE in self._held or self.has_other_expiry)
-        for other in self._others(kind):
+        for other in self._others(*kinds):
+            takes_turns = other.kind == WRITE and (EXPIRE in self._held or self.has_other_expiry)
             if not first_seen:
                 self.notify('waiting for process %s, which is using %s. If it was killed, that'
                             ' takes up to %d s' % (other.holder, self._url, self._term))
@@ -238,17 +246,17 @@ class Leases(Coordination):
         with self._lock:
             self._listing = list(self._client.list(FOLDER))
 
-    def _others(self, kind: str) -> list[Other]:
+    def _others(self, *kinds: str) -> list[Other]:
         """Return the leases that may have been valid at the last listing."""
         with self._lock:
             own = {lease.name for lease in self._held.values()}
             found = sorted(filter(None, map(self._valid, self._listing)))
         return list({other.name: other for other in found
-                     if other.kind == kind and other.name not in own}.values())
+                     if other.kind in kinds and other.name not in own}.values())
 
-    def _expected(self, kind: str) -> list[Other]:
+    def _expected(self, *kinds: str) -> list[Other]:
         """Return those that have probably not lapsed since.  This only decides when to try."""
-        return [other for other in self._others(kind) if other.ends >= self.now()]
+        return [other for other in self._others(*kinds) if other.ends >= self.now()]
 
     def _valid(self, listed: Listed) -> Other | None:
         match = KEY.fullmatch(listed.key)
@@ -287,7 +295,7 @@ class Leases(Coordination):
     def _write(self, leases: list[Lease]) -> None:
         sent = time.monotonic()
         for lease in leases:
-            self._client.put(lease.next_key(), b'')
+            self._client.put(lease.next_key(), b'', is_patient=False)
         listing = list(self._client.list(FOLDER))
         stamps = {listed.key: listed.modified for listed in listing}
         for lease in leases:

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from ...client.encoding.compression import compressor
-from ...client.exception import MissingObject
+from ...client.exception import BrokenData, MissingObject
 from ...client.packing.deletions import is_of_pack
 from ...cluster.ids import without_chunks
 from ...cluster.table.facts import Facts
@@ -18,7 +18,7 @@ from ...protocol.types import CHUNKS, Encoding, StoredMetadata, StoredRecord
 from ..source.source import Source
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import CHUNK, METADATA, STORED, Entry, logical, transactions
+from ..store.entries import CHUNK, METADATA, REFERENCED, STORED, Entry, logical, transactions
 from ..store.errors import lost_record_advice
 from .restore import facts_at
 
@@ -181,8 +181,8 @@ class ClusterHistory(History):
     def _read_blob(self, tid: int, entry: Entry) -> Iterator[bytes]:
         try:
             yield from self._source.read_blob(entry[1], tid)
-        except MissingObject:
-            if not self._side.may_lack_objects:
+        except (MissingObject, BrokenData):
+            if not self._side.may_lack_objects or entry[0] != REFERENCED:
                 raise
             self._side.lost.add((tid, entry[1]))
 

@@ -112,11 +112,14 @@ def remove_merged(directory: Directory, now: float) -> Iterator[None]:
 
 def remove_spare(directory: Directory, notify: Callable[[str], None]) -> Iterator[None]:
     """Remove the damaged files that have no transactions, or whose transactions other files have.
-    They would fail each check, and stop sweeps and pins.  Raises Damaged."""
+    They would fail each check, and stop sweeps and pins.  Discarded files go too.
+    Raises Damaged."""
     def is_spare(name: Name) -> bool:
         return name in directory.damaged and not any(
             branch.problem for branch in directory.branches if branch.copy == name.copy)
 
+    if directory.discarded and directory.current and not directory.current.problem:
+        yield from directory.remove_in_steps(directory.discarded)
     for name in filter(is_spare, list(directory.damaged)):
         others = [file.name for branch in directory.branches if branch.number == name.branch
                   for file in branch.files
@@ -151,10 +154,11 @@ def remove_replaced(directory: Directory, names: list[Name], replacements: set[N
 
 def remove_old_extents(directory: Directory, now: float) -> None:
     """Keep the last extent of each branch, and those that were the last one a short while ago.
-    That of a discarded branch stays until there is a newer branch."""
+    That of a discarded branch stays until its files are gone, and there is a newer branch."""
     branches = {branch.number for branch in directory.branches}
+    needed = branches | {name.branch for name in directory.discarded}
     old = [extent for extent in directory.extents
-           if extent.branch not in branches and extent.branch < max(branches, default=0)]
+           if extent.branch not in needed and extent.branch < max(branches, default=0)]
     for extent, following in pairwise(sorted(directory.extents)):
         with suppress(FileNotFoundError):
             if (extent.branch == following.branch

@@ -9,10 +9,12 @@ from threading import Event
 
 from ZODB.POSException import POSKeyError
 
+from ...client.blobs.bucket.s3 import is_unreachable
 from ...client.blobs.bucket.tasks import Task
 from ...client.exception import (BrokenData, BucketRefused, BucketUnavailable, MissingObject,
                                  NoObject, NoRevision)
 from ...cluster.formatting import count
+from ...cluster.table.blob_settings import location_of
 from ...migrate.sides import reason
 from ..source.downloads import TRIES, read_object
 from ..source.pauses import Cancelled
@@ -29,6 +31,7 @@ from ..verifying.losses import NAMED
 from ..verifying.referenced import MARK, buckets_of, pin_names
 
 BATCH = 100                     # replacements that are made durable together
+UNVERIFIED = 'cannot verify or replace blobs of the backup: '
 
 
 def read_marked(directory: Directory) -> Generator[None, None, None]:
@@ -58,7 +61,8 @@ class Repair:
         self._buckets = {**buckets_of(directory), **self._in_use}
         for bucket in state.forgotten:
             self._buckets.pop(bucket.id, None)
-        self._dropped = self._buckets.keys() - self._in_use.keys()
+        self._dropped = {id: bucket for id, bucket in self._buckets.items()
+                         if id not in self._in_use}
         # What is added from now on may not be in the listings.
         self._files = [file.name for branch in directory.branches for file in branch.files
                        if file.blobs and file.format > 1]
@@ -120,15 +124,22 @@ class Repair:
     def _give_up(self, id: bytes, error: Exception) -> None:
         """Ask this bucket no more.  One that the cluster has retired need not exist."""
         del self._buckets[id]
-        if id in self._in_use:
+        is_outage = isinstance(error, BucketUnavailable) and not is_unreachable(error)
+        if id in self._in_use or self._accepts and is_outage:
             self.errors[id] = reason(error)
 
     def _mark_dropped(self) -> Iterator[None]:
         """The cluster cannot forget a bucket that it no longer lists, so the backup does that."""
-        for id in self._dropped:
+        for id, bucket in self._dropped.items():
             mark = MARK + id.hex()
             if self._accepts or flags.is_set(self._directory, mark):
                 found = yield from self._list(id)
+                if id in self.errors:
+                    self.problem = UNVERIFIED + self.errors[id]
+                    continue
+                if found is None and not flags.is_set(self._directory, mark):
+                    self._notify('the blobs that are only in %s count as lost, until a later backup'
+                                 ' can read it' % location_of(bucket))
                 flags.change(self._directory, mark, found is None)
 
     def _lacking(self, name: Name) -> Iterator[IndexedBlob | None]:
@@ -230,7 +241,7 @@ class Repair:
                     accepted.add(content)
                     continue
                 if error:               # an outage is no loss
-                    self.problem = 'cannot verify or replace blobs of the backup: ' + error
+                    self.problem = UNVERIFIED + error
                 else:
                     lost += 1
                     self._report_loss(blob, lost)

@@ -440,6 +440,20 @@ class Directory:
             yield
         return True
 
+    def discard(self, copy: int) -> None:
+        """Stop using the newest full backup, even if its files cannot be removed now."""
+        branches = [branch for branch in self.branches if branch.copy == copy]
+        if not self.remove([name for branch in branches for name in branch.names]):
+            for branch in reversed(branches):
+                self._add_extent(Extent(DISCARDED, branch.number, branch.end))
+                self._branches = None
+
+    @property
+    def discarded(self) -> list[Name]:
+        """The files that `discard` has left."""
+        in_use = {branch.number for branch in self.branches}
+        return [name for name in (*self.intact, *self.damaged) if name.branch not in in_use]
+
     def _branches_within(self, names: set[Name]) -> set[int]:
         return {branch.number for branch in self.branches
                 if branch.names and names.issuperset(branch.names)}

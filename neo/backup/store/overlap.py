@@ -12,17 +12,23 @@ from ...protocol.types import Bucket
 from ..medium.bucket import BucketMedium
 from ..medium.file_locks import LOCK
 from ..medium.interface import Medium
+from .contents import BLOBS
 from .errors import BackupError
 from .file_format import Extent, Name
 
 
 def refuse_any_blobs(medium: Medium) -> None:
-    """Raise BackupError if any cluster has its blobs at or above the backup, or below a new one."""
+    """Raise BackupError if any cluster has its blobs at or above the backup, or below a new one.
+    It is not among the blobs of another backup either, which would remove its files."""
     if not isinstance(medium, BucketMedium):
         return
     client = medium.client
     for prefix in client, *client.parents():
         _refuse_owned(medium, prefix)
+        parent, _, name = prefix.bucket.prefix.rpartition('/')
+        if parent and name == BLOBS and _is_backup(outer := client.at(parent)):
+            raise BackupError('%s belongs to the backup %s: use another prefix'
+                              % (url_of(prefix.bucket), url_of(outer.bucket)))
     for listed in () if medium.exists(LOCK) else client.list():
         folder, _, name = listed.key.rpartition('/')
         if folder and name == ownership.OWNER:
@@ -55,9 +61,14 @@ def _overlap_error(medium: Medium, bucket: Bucket, cluster: str) -> BackupError:
 def backup_around(client: BucketClient) -> Bucket | None:
     """Return the prefix of a backup that is this one, or contains it."""
     for prefix in client, *client.parents():
-        with suppress(BucketRefused):
-            keys = (listed.key for start in (LOCK, '0')
-                    for listed in prefix.list(start, recursive=False))
-            if any(key == LOCK or Extent.parse(key) or Name.parse(key) for key in keys):
-                return prefix.bucket
+        if _is_backup(prefix):
+            return prefix.bucket
     return None
+
+
+def _is_backup(prefix: BucketClient) -> bool:
+    with suppress(BucketRefused):
+        keys = (listed.key for start in (LOCK, '0')
+                for listed in prefix.list(start, recursive=False))
+        return any(key == LOCK or Extent.parse(key) or Name.parse(key) for key in keys)
+    return False

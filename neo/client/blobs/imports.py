@@ -14,7 +14,7 @@ from ...protocol.checksum import checksum
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ...protocol.types import CHUNKS, Encoding, Record
 from ..core.client import Client
-from ..exception import NEOStorageError
+from ..exception import BrokenData, NEOStorageError
 from . import record as blob_record
 from .bucket.buckets import target_of
 from .import_uploads import BucketImport
@@ -67,8 +67,8 @@ def copied_without(oid, tid):
 
 def blobs_of(storage, records, lost=copied_without, probes=False):
     """`{oid: ForeignBlob}` of the blobs among these records of another storage; `lost(oid, tid)` is
-    called for those whose file is not there.  An object in a bucket is looked up only with
-    `probes`; otherwise a missing one fails when it is opened."""
+    called for those whose file is not there.  An object in a bucket is read only with
+    `probes`; otherwise a missing or corrupt one fails when it is opened."""
     found = {}
     for record in records:
         if is_blob_record(record.data):
@@ -90,10 +90,18 @@ def _known(storage, record, probes):
     if isinstance(blobs, Blobs) and blobs.buckets.are_in_use():
         blob = storage._reads.blob(u64(record.oid), u64(record.tid))
         if (reference := blob.reference) is not None:
-            if probes and not blobs.buckets.has(reference):
+            if probes and not (blobs.buckets.has(reference) and _is_intact(storage, record)):
                 raise POSKeyError(record.oid)
             return blob.size, reference.digest
     return ()
+
+
+def _is_intact(storage, record):
+    try:
+        storage.openCommittedBlobFile(record.oid, record.tid).close()
+    except BrokenData:
+        return False
+    return True
 
 
 class Upload:

@@ -18,6 +18,7 @@ from neo.client.blobs.deletion import pins
 from neo.client.exception import BucketForgotten, BucketRefused
 from neo.cluster.table.blob_settings import forgotten_buckets, url_of
 from neo.protocol.versions import NEO_2_2
+from neo.scripts import neomigrate
 
 from ..advice import advised
 from ..advice.test_holds import Terminal
@@ -26,7 +27,7 @@ from ..buckets import new_prefix
 from ..daemons import Cluster, wait_for
 from ..former import Releases
 from ..process.test_blob_commands import Operator
-from .sites import address, fails, succeeds
+from .sites import address, fails, run, succeeds
 from .test_buckets import Store
 from .test_contents import path_of
 from .test_follow import await_backup, current
@@ -149,7 +150,11 @@ def test_a_prefix_that_the_cluster_has_dropped_may_vanish(site: Operator, store:
     store.inject(GONE)
     assert 'no longer used by the cluster' in site.back_up()
     assert 'run a backup with --lost-blobs' in fails('--check', site.folder)
-    site.back_up('--lost-blobs')
+    store.inject(error(503, 'SlowDown'))
+    assert 'SlowDown' in fails(site.folder, *address(site.cluster), '--lost-blobs')
+    assert 'only referenced' in succeeds('--list', site.folder)
+    store.inject(GONE)
+    assert 'count as lost' in site.back_up('--lost-blobs')
     site.back_up()
     for cluster in (), address(site.cluster):
         assert 'only referenced' not in succeeds('--check', site.folder, *cluster)
@@ -346,3 +351,17 @@ def test_with_the_previous_release(tmp_path: Path, capsys: Any) -> None:
                                       '--to-filestorage', path, '-b', path + '.b')
             assert restore.wait() == 0, restore.log()
             assert files(FileStorage(path, blob_dir=path + '.b', read_only=True)) == {1: b'saved'}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('options', [(), ('--no-history',)])
+def test_a_migration_can_do_without_a_corrupt_object(site: Operator, store: Store,
+                                                     options: tuple[str, ...]) -> None:
+    site.commit({0: b'root 1 2'}, {1: b'corrupt', 2: b'kept'})
+    key, = [listed.key for listed in store.client.list(BLOBS) if listed.size == 7]
+    store.client.put(key, b'CORRUPT')
+    path = str(site.directory / 'Data.fs')
+    status, said = run('-s', site.cluster.masters, '-c', site.cluster.name, '-d', path,
+                       '-b', path + '.b', '--lost-blobs', *options, main=neomigrate.main)
+    assert status == 0 and '0x1' in said, said
+    assert files(FileStorage(path, blob_dir=path + '.b', read_only=True)) == {2: b'kept'}

@@ -10,9 +10,10 @@ from neo.backup.medium.coordination import Identity, LeaseLost
 from neo.backup.medium.leases import FOLDER, Leases
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.exception import BucketUnavailable
+from neo.migrate.migration import Interrupted
 from neo.protocol.types import Bucket
 
-from ..bucket_faults import Exchange, FaultyStore, away, denied, years_later
+from ..bucket_faults import Exchange, FaultyStore, Hold, away, denied, years_later
 from ..buckets import new_prefix, running, server
 from ..daemons import wait_for
 from ..servers.garage import Garage
@@ -193,3 +194,31 @@ def test_leases_end_without_deletion_and_have_few_versions(
     with second.writing():
         pass
     assert not said and not list(client.list(FOLDER))
+
+
+@pytest.mark.long
+def test_a_stalled_renewal_is_repeated_in_time(proxy: FaultyStore) -> None:
+    writer, _ = process(new_prefix(), proxy, leases.TERM)
+    with writer.writing():
+        proxy.inject(Hold(), 'PUT', FOLDER, times=1)
+        writer.confirm()
+
+
+def test_no_second_backup_takes_the_turn_that_a_follower_has_given(proxy: FaultyStore) -> None:
+    bucket, slow, said = new_prefix(), Hold(), list[str]()
+    (follower, _), (expiry, _), (second, _) = process(bucket, proxy), *map(process, [bucket] * 2)
+    second.notify, second.stop = said.append, lambda: bool(said)
+    with ThreadPoolExecutor() as pool, follower.writing():
+        with ExitStack() as stack:
+            begun = pool.submit(stack.enter_context, expiry.expiring())
+            while not follower.has_other_expiry:
+                follower.confirm()
+            proxy.inject(slow, 'PUT', '/write.')
+            turn = pool.submit(follower.give_turn)
+            begun.result()
+        try:
+            with pytest.raises(Interrupted), second.writing():
+                pass
+        finally:
+            slow.release()
+        assert turn.result()

@@ -24,8 +24,10 @@ from neo.simulation.two_sites import START
 from neo.standby.rescued import rescues
 
 from ..advice import advised
+from ..bucket_faults import FaultyStore, denied
+from ..buckets import server
 from ..daemons import Cluster, wait_for
-from .media import on_both_media
+from .media import in_bucket, on_both_media
 from .sites import Site, address, contents, fails, succeeds
 from .test_folder import copies_after_expiry, flip
 from .test_restores import stored
@@ -224,6 +226,36 @@ def test_a_full_backup_that_lacks_a_live_object_is_not_kept(single: Site) -> Non
     succeeds(site.folder, *address(site.cluster), *advice.split())
     site.back_up('--full')
     assert copies_after_expiry(site, 91) == {3} and site.restored()[1][1] == PICKLE
+
+
+@pytest.mark.long
+def test_a_full_backup_that_lacks_an_object_is_discarded_without_deleting(single: Site) -> None:
+    site = single
+    with FaultyStore(server().endpoint) as proxy:
+        site.folder = in_bucket(endpoint=proxy.endpoint)
+        proxy.inject(denied, 'DELETE')
+        site.commit({0: b'root 1', 1: PICKLE})
+        site.back_up()
+        site.pack()
+        lose(site, 'oid = 1')
+        assert 'has lost object 0x1,' in fails(site.folder, *address(site.cluster), '--full')
+        site.commit({2: b'later'})
+        site.back_up()
+        assert site.restored().keys() == {0, 1, 2}
+        succeeds('--check', site.folder)
+        assert 'has lost object 0x1,' in fails(site.folder, *address(site.cluster), '--full')
+        proxy.heal()
+        succeeds('--expire', '--keep', '90d', site.folder)
+        assert copies(site) == {'0001'} and site.restored().keys() == {0, 1, 2}
+
+
+def test_a_damaged_old_backup_does_not_prevent_the_comparison(single: Site) -> None:
+    single.commit({0: b'root'})
+    single.back_up()
+    single.back_up('--full')
+    for file, result in zip(single.files(), ['equals cluster', 'was not compared'], strict=True):
+        flip(file, 90)
+        assert result in fails('--check', single.folder, *address(single.cluster))
 
 
 def test_the_last_backup_of_a_live_object_does_not_expire(single: Site) -> None:

@@ -126,6 +126,20 @@ def test_backups_and_blobs_never_overlap(single: Site, proxy: FaultyStore) -> No
     assert 'keeps its blobs' in fails(site.folder, *address(site.cluster))
 
 
+@pytest.mark.long
+def test_a_backup_inside_another_keeps_its_files(single: Site) -> None:
+    site, outer = single, in_bucket()
+    site.commit({0: b'root'}, {1: b'blob'})
+    inner, among_marks = [in_bucket(outer.bucket, prefix=outer.bucket.prefix + path)
+                          for path in ('/inner', '/blobs/lost')]
+    for site.folder in outer, inner, outer, inner:
+        site.back_up('--full')
+        site.expire(time.time() + 86400)
+    for site.folder in outer, inner:
+        assert len(site.files()) <= 2 and site.restored() == site.contents()
+    assert 'belongs to the backup' in fails(among_marks, *address(site.cluster))
+
+
 # -- copies ---------------------------------------------------------------------------------------
 def reverse_listing(exchange: Exchange) -> None:
     exchange.forward()

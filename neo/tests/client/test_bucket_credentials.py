@@ -95,3 +95,17 @@ def test_a_refusal_says_whether_the_profile_was_found(settings: Path, sections: 
         store.inject(faults.denied)
         with pytest.raises(BucketRefused, match=said):
             client.get('key')
+
+
+@pytest.mark.long
+def test_restricted_credentials_and_a_bucket_name_in_the_endpoint(settings: Path) -> None:
+    store = running(MinIO)
+    bucket = new_prefix(store)._replace(endpoint=store.endpoint + '/neo')
+    own = {'Effect': 'Allow', 'Action': ['s3:*'],
+           'Resource': ['arn:aws:s3:::neo', 'arn:aws:s3:::neo/%s/*' % bucket.prefix]}
+    user = store.new_user_with({'Version': '2012-10-17', 'Statement': [own]})
+    settings.write_text(user.profile())
+    with closing(BucketClient(bucket)) as client:
+        for request in REQUESTS[:2]:
+            with pytest.raises(BucketRefused, match='must not contain the bucket name'):
+                request(client)

@@ -43,7 +43,7 @@ class SteppedClient(SimulatedClient):
     def _before(self, kind: str, key: str) -> None:
         self.reach('%s %s' % (kind, key.partition('/')[0]))
 
-    def put(self, key: str, data: bytes) -> None:
+    def put(self, key: str, data: bytes, is_patient: bool = True) -> None:
         self._before('put', key)
         super().put(key, data)
 

@@ -98,10 +98,11 @@ class BucketClient:
         return {'Bucket': self.bucket.name, 'Key': self._prefix + key}
 
     # -- small objects and listings ---------------------------------------------------------------
-    def put(self, key: str, data: bytes) -> None:
+    def put(self, key: str, data: bytes, is_patient: bool = True) -> None:
+        """Unless it `is_patient`, a stalled request is repeated early, and may arrive later."""
         self._s3.retry(self.url(key), lambda s3: _acknowledged(s3.put_object(
             **self._address(key), Body=data, ContentLength=len(data),
-            ContentMD5=content_md5(data))), is_patient=True)
+            ContentMD5=content_md5(data))), is_patient=is_patient)
 
     def accepts_damaged(self, key: str) -> bool:
         """Write an object with a wrong checksum, and return whether the store has accepted it."""

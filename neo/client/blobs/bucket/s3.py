@@ -13,6 +13,7 @@ from functools import cache
 from hashlib import md5
 from traceback import walk_tb
 from typing import Any, TypeVar
+from urllib.parse import urlsplit
 from weakref import WeakKeyDictionary
 
 from ....runtime.system import clock
@@ -84,6 +85,7 @@ class S3:
         self.fence: Fence | None = None
         self.if_gone = ''                       # ends the errors that a lost store would cause
         self._profile_note = ''                 # ends those that the credentials may cause
+        self._used_endpoint = endpoint          # it may come from the AWS settings
 
     def close(self) -> None:
         clients, self._clients = self._clients, {}
@@ -126,6 +128,7 @@ class S3:
                     s3={'payload_signing_enabled': False}))
         except ValueError as error:
             raise BucketRefused('the S3 settings are invalid: %s' % error) from error
+        self._used_endpoint = client.meta.endpoint_url
         client.meta.events.register('before-call.s3.DeleteObjects', _add_md5)
         client.meta.events.register('before-sign.s3', _send_at_once)
         client.meta.events.register('after-call.s3', self._note_answer)
@@ -181,7 +184,8 @@ class S3:
                     raise
                 if not isinstance(translated, BucketUnavailable):
                     if _may_need_other_credentials(error):
-                        translated.args = (str(translated) + self._profile_note,)
+                        translated.args = (str(translated) + self._profile_note
+                                           + _endpoint_note(self._used_endpoint, url),)
                     if isinstance(translated, Refused) and translated.code in OF_A_LOST_STORE:
                         translated.args = (str(translated) + self.if_gone,)
                     raise translated from error
@@ -257,6 +261,14 @@ def _may_need_other_credentials(error: Any) -> bool:
         return False
     status = error.response.get('ResponseMetadata', {}).get('HTTPStatusCode')
     return status in REJECTED_STATUS or code_of(error) in OF_CREDENTIALS
+
+
+def _endpoint_note(endpoint: str, url: str) -> str:
+    """With the bucket name twice in a request, restricted credentials do not cover its key."""
+    bucket, parts = url.split('/')[2], urlsplit(endpoint)
+    if bucket in parts.path.split('/') or parts.netloc.startswith(bucket + '.'):
+        return '. Check the endpoint too: it must not contain the bucket name'
+    return ''
 
 
 def _is_from_refresh(error: Exception) -> bool:
