@@ -33,7 +33,7 @@ test-long: $(VENV)/.installed-test
 test-python:
 	tools/test-python $(PYTHON) $(ARGS)
 
-rehearsal: $(VENV)/.installed
+rehearsal: $(VENV)/.installed-test
 	$(VENV)/bin/python tools/rehearsal $(PARTS)
 
 check: $(VENV)/.installed-test
