@@ -103,7 +103,7 @@ def test_all_dependencies_are_pinned(python: str) -> None:
     pins = {canonicalize_name(pin.name): str(pin.specifier) for pin in applying(lines, set())}
     project = tomllib.loads((ROOT / 'pyproject.toml').read_text())['project']
     pending = applying(project['dependencies'], set())
-    for extra in 'tls', 'encryption', 's3', 'zstd', 'pymysql', 'mysql':
+    for extra in 'tls', 'encryption', 's3', 'pymysql', 'mysql':
         pending += applying(project['optional-dependencies'][extra], set())
     while pending:
         needed = pending.pop()

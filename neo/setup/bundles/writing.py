@@ -12,7 +12,7 @@ from . import backup_secrets, config_files, settings
 from .bundle import Bundle, read_bundle
 from .config_files import NEO_CONF
 from .layout import APPLICATION, CA, Layout, Site, file_name
-from .release import PACKAGE, Release, order, own_release, package_files, zipped
+from .release import PACKAGE, Release, order, package_files, zipped
 from .sites import LAYOUT
 
 INSTALLER = 'install.pyz'
@@ -43,13 +43,11 @@ def make_bundles(site: Site, other: Site | None, release: Release | None, now: i
     layout, out = site
     found = settings.read_settings(layout, out)
     extras = found.extras()
-    # An application can choose zstd at any time, and storages and collections look into records.
-    zstd = ['zstd'] if release is own_release() else []
     bundles: Bundles = {}
     for host in layout.hosts:
         texts = config_files.machine_files(layout, host, out / CA, other)
         texts[NEO_CONF] = found.apply(texts[NEO_CONF], layout, host)
-        bundles[host] = Bundle(layout, host, now, _encoded(texts), release, (*extras, *zstd),
+        bundles[host] = Bundle(layout, host, now, _encoded(texts), release, tuple(extras),
                                found.files)
         if bundles[host].backs_up_to_bucket:
             bundles[host] = _with_bucket_backup(bundles[host], site)

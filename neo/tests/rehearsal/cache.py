@@ -113,5 +113,5 @@ def wheels() -> Path:
             '--python-version', PYTHON_VERSION, '--only-binary', ':all:']
         call(*download, *newest)
         if pins:
-            call(*download, '--constraint', PINS, *newest, *extras['pymysql'], *extras['zstd'])
+            call(*download, '--constraint', PINS, *newest, *extras['pymysql'])
     return cached('wheels', (newest, pins), build)

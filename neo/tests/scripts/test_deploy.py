@@ -56,7 +56,7 @@ def test_six_commands() -> None:
 def test_a_bundle_has_the_release(cluster: None) -> None:
     bundle = read_bundle('%s/%s.tar' % (OUT, HOSTS[0]))
     assert bundle.release and bundle.release.version == __version__
-    assert 'ZODB==' in bundle.release.constraints and bundle.extras == ('zstd',)
+    assert 'ZODB==' in bundle.release.constraints and bundle.extras == ()
     names = zipfile.ZipFile(io.BytesIO(bundle.release.wheel)).namelist()
     assert {'neo/client/component.xml', 'neo_zodb-%s.dist-info/entry_points.txt' % __version__
             } <= {*names} and not any(name.startswith('neo/tests') for name in names)
@@ -95,7 +95,7 @@ def test_site_settings(cluster: None) -> None:
     assert (one['storage_1']['readers'], two['storage_1']['readers']) == ('2', '3')
     assert (one['admin']['http'], one['admin']['http-hosts']) == ('0.0.0.0:80', 'one\ntwo')
     assert first.settings == {'aws.conf': b'[default]\n'}
-    assert first.extras == ('s3', 'pymysql', 'zstd')
+    assert first.extras == ('s3', 'pymysql')
     application = read_bundle('%s/application.tar' % OUT)
     assert (application.settings, application.extras) == ({}, ('s3',))
 
