@@ -10,14 +10,14 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import closing
-from pathlib import Path
 from statistics import median
 from typing import Any
 
 from ZODB.Connection import TransactionMetaData
 from ZODB.utils import z64
 
-from .peers import NEO, BenchError, family
+from .content.meter import bytes_written
+from .peers import NEO, BenchError
 
 from neo.client.Storage import Storage
 from neo.protocol.packets import SetBlobStore
@@ -43,8 +43,7 @@ def make_file(path: str, megabytes: int) -> None:
 
 def written(peer: Any) -> int:
     """Return the bytes that the storages and their readers have written to files."""
-    return sum([int(Path('/proc/%d/io' % pid).read_text().split()[3])
-                for storage in peer.cluster.storages for pid in family(storage.pid)])
+    return sum(bytes_written(storage.pid) for storage in peer.cluster.storages)
 
 
 def commit(storage: Any, oid: bytes, path: str) -> None:

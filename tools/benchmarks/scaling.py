@@ -17,6 +17,7 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from . import scaling_workloads as scaled
+from .content import blobs
 from .peers import NEO, ZEO, BenchError, InProcess, Peer, RelStoragePostgreSQL, of_checkout, offers
 from .rounds import Medians, Servers, figure, times_as_fast
 from .surroundings import Distant, LoggedSyncs, SlowDisk
@@ -100,6 +101,13 @@ ROWS = {
     'link-random': Row(RANDOM, ONE, (PG,), Distant, LINK),
     'link-commit': Row(WORKLOADS['commit'], BOTH, (PG, ZEO), Distant, LINK),
     'link-counter': Row(WORKLOADS['counter'], ONE, (ZEO,), Distant, LINK)}
+USUAL = list(ROWS)          # the others run only if they are named
+ROWS |= {
+    'blobs-1m': Row(blobs.transfers(1, 400), BOTH, (ZEO,)),
+    'blobs-30m': Row(blobs.transfers(30, 15), BOTH, (ZEO,)),
+    'blobs-256m': Row(blobs.transfers(256, 1), BOTH, (ZEO,))}
+GROUPS = {
+    'blobs': ['blobs-1m', 'blobs-30m', 'blobs-256m']}
 
 
 SURROUNDED: dict[tuple[Kind, Kind], Kind] = {}

@@ -18,6 +18,7 @@ import tempfile
 import threading
 import time
 from functools import partial
+from hashlib import file_digest
 from pathlib import Path
 from random import Random
 
@@ -32,12 +33,14 @@ from persistent import Persistent
 from persistent.list import PersistentList
 from persistent.mapping import PersistentMapping
 from transaction import TransactionManager
+from xxhash import xxh3_64
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
 from ZODB.utils import p64, u64
 
 from benchmarks import maintenance_work, scaling_work, site_work
+from benchmarks.content.stopwatch import Stopwatch
 
 SIZE = 1024             # of each object
 FOLDER = 100            # small objects, one that refers to the others included
@@ -442,32 +445,35 @@ class Work:
     copy_blobs = copy       # under this name, the peer gets a blob directory
 
     def write_blobs(self, size, count):
-        """MB/s, from the beginning of each commit to its end."""
+        """Return the seconds and the CPU seconds of the commits."""
         self.open()
         blobs = self.connection.root()['blobs'] = PersistentList()
         self.manager.commit()
-        part, spent = os.urandom(1 << 20), 0
+        part, watch = bytearray(os.urandom(1 << 20)), Stopwatch()
         for _ in range(int(count)):
-            blob = Blob()
+            blob, digest = Blob(), xxh3_64()
             with blob.open('w') as file:
                 for left in range(int(size), 0, -len(part)):
+                    part[::4096] = os.urandom(len(part) // 4096)     # no two chunks are equal
                     file.write(part[:left])
-            blobs.append(blob)
-            start = time.perf_counter()
-            self.manager.commit()
-            spent += time.perf_counter() - start
-        return int(size) * int(count) / 1e6 / spent
+                    digest.update(part[:left])
+            blobs.append((blob, digest.digest()))
+            with watch:
+                self.manager.commit()
+        return watch.seconds, watch.cpu
 
     def read_blobs(self, size, count):
-        """MB/s, of blobs that this process has not seen."""
+        """Return the seconds and the CPU seconds to fetch blobs that this client has not seen."""
         self.open()
-        blobs, spent = list(self.connection.root()['blobs'])[-int(count):], 0
-        for blob in blobs:
-            start = time.perf_counter()
-            with blob.open() as file:
-                spent += time.perf_counter() - start
+        blobs, watch = self.connection.root()['blobs'], Stopwatch()
+        assert len(blobs) == int(count)
+        for blob, digest in blobs:
+            with watch:
+                file = blob.open()
+            with file:
                 assert os.fstat(file.fileno()).st_size == int(size)
-        return int(size) * int(count) / 1e6 / spent
+                assert file_digest(file, xxh3_64).digest() == digest, 'a blob has changed'
+        return watch.seconds, watch.cpu
 
     def close(self):
         self.manager.abort()

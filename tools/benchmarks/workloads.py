@@ -139,8 +139,9 @@ def blobs(size: int, count: int) -> Run:
     one per transaction."""
     def run(peer: Peer, scale: Scale) -> list[float]:
         number = max(1, scale(count))
-        written = peer.ask('write_blobs', size, number)
-        return [written, peer.ask('read_blobs', size, number)]
+        upload, _ = peer.ask('write_blobs', size, number)
+        download, _ = peer.ask('read_blobs', size, number)
+        return [size * number / 1e6 / seconds for seconds in (upload, download)]
     return run
 
 

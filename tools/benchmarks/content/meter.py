@@ -1,0 +1,51 @@
+"""CPU time and disk writes of a peer's servers."""
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Self
+
+from ..peers import Peer, family, worked
+
+Titles = tuple[tuple[str, str], ...]
+
+
+def bytes_written(pid: int) -> int:
+    """Return what a process and its descendants have passed to write calls."""
+    total = 0
+    for member in family(pid):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            lines = Path('/proc/%d/io' % member).read_text().splitlines()
+            total += int(dict(line.split(': ') for line in lines)['wchar'])
+    return total
+
+
+class Meter:
+    """After the block, `cpu` has the servers' CPU seconds, and `written` their bytes per copy."""
+
+    def __init__(self, peer: Peer) -> None:
+        self._servers = peer.processes()
+        self._copies = 1 + getattr(peer, 'replicas', 0)
+
+    def _read(self) -> tuple[float, int]:
+        return (sum(worked(server) for server in self._servers),
+                sum(bytes_written(server.pid) for server in self._servers))
+
+    def __enter__(self) -> Self:
+        os.sync()           # or this peer's fsyncs would wait for the previous peer's writes
+        self._cpu, self._written = self._read()
+        return self
+
+    def __exit__(self, *error: Any) -> None:
+        cpu, written = self._read()
+        self.cpu = cpu - self._cpu
+        self.written = (written - self._written) / self._copies
+
+    def transfer(self, size: int, seconds: float, client_cpu: float) -> list[float]:
+        """Return the figures of `transfer_titles`, for `size` bytes."""
+        megabytes = size / 1e6
+        return [megabytes / seconds, 1e3 * client_cpu / megabytes, 1e3 * self.cpu / megabytes]
+
+
+def transfer_titles(title: str) -> Titles:
+    return ((title, 'MB/s'), (title + ': client CPU per MB', 'ms'),
+            (title + ': server CPU per MB', 'ms'))
