@@ -1,5 +1,6 @@
 """Loading revisions of objects, as ZODB asks for them."""
 from collections import deque
+from contextlib import closing
 from itertools import islice
 from struct import Struct
 
@@ -18,6 +19,7 @@ from ..core.reads.loads import LoadObject
 from ..encoding.compression import decompress
 from ..encoding.ids import SIZE, bound, oid_to_read, serial_to_read
 from ..exception import BrokenData, NoBlobFile, NoObject, NoRevision
+from . import blob_reads
 from .reader_loads import ReaderLoads
 
 from_bytes = int.from_bytes
@@ -129,7 +131,7 @@ class Reads:
     def blob(self, oid, tid):
         """The `Blob` that this revision is; POSKeyError if it is none."""
         try:
-            found, _, kind, _, data, _ = self._access.repeat(stored, oid, tid + 1)
+            found, kind, data = self._access.repeat(_blob_record, oid, tid + 1)
         except (NoObject, NoRevision):
             raise POSKeyError(p64(oid))
         if found != tid or data is None:
@@ -152,13 +154,20 @@ class Reads:
 
     def chunks(self, session, oids, tid):
         """The bytes of each of these chunks of a blob, as of `tid`; some are asked for ahead."""
-        coming = deque()
-        for oid in oids:
-            coming.append((oid, session.call(Client.load_before, oid, tid + 1)))
-            if len(coming) == BLOB_CHUNKS_AHEAD:
-                yield _arrived(session, *coming.popleft(), tid + 1)
+        coming, before = deque(), tid + 1
+
+        def oldest():
+            oid, found, load = coming.popleft()
+            return found.data if found else _arrived(session, oid, load, before)
+
+        with closing(blob_reads.revisions(session, oids, before)) as revisions:
+            for oid, found in revisions:
+                load = None if found else session.call(Client.load_before, oid, before)
+                coming.append((oid, found, load))
+                while coming and (coming[0][1] or len(coming) == BLOB_CHUNKS_AHEAD):
+                    yield oldest()
         while coming:
-            yield _arrived(session, *coming.popleft(), tid + 1)
+            yield oldest()
 
     def _hear_of(self, tid):
         """Nobody sees a transaction that lastTransaction does not know yet."""
@@ -171,6 +180,16 @@ def stored(session, oid, before):
     """The result of `Client.load_before`, once it is known to be what was stored."""
     load = session.threads.run(Client.load_before, session.core, oid, before)
     return _whole(session, load, oid, before).result
+
+
+def _blob_record(session, oid, before):
+    """Return `(tid, encoding, data)` from the cache, or else from a reader if possible."""
+    if session.core.at_hand(oid, before) is None:
+        (_, found), = blob_reads.revisions(session, [oid], before)
+        if found:
+            return found.tid, found.encoding, found.data
+    tid, _, encoding, _, data, _ = stored(session, oid, before)
+    return tid, encoding, data
 
 
 def _arrived(session, oid, load, before):

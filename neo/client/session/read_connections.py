@@ -100,7 +100,7 @@ class ReadConnections:
         self._pools: dict[Peer, Pool] = {}
         self._lines: deque[tuple[int, str]] = deque()   # for the background thread to log
         self._sweep_at = 0.0
-        self._patience = max(LEAST_PATIENCE, min(limits.READ_PATIENCE, core.wait_timeout / 2))
+        self.patience = max(LEAST_PATIENCE, min(limits.READ_PATIENCE, core.wait_timeout / 2))
 
     # -- for application threads ------------------------------------------------------------
     def serves(self, peer: Peer) -> bool:
@@ -110,7 +110,7 @@ class ReadConnections:
 
     def ask(self, peer: Peer, packet: ReadSnapshot,
             meanwhile: Callable[[], object] | None = None) -> Answer:
-        connection = self._take(peer)
+        connection = self.take(peer)
         if connection is None:
             return None
         try:
@@ -119,9 +119,9 @@ class ReadConnections:
                 meanwhile()
             answer = connection.receive(packet)
         except BaseException as error:
-            self._drop(peer, connection, error)
+            self.drop(peer, connection, error)
             return None
-        return answer if self._give_back(peer, connection) and type(answer) is not Error else None
+        return answer if self.give_back(peer, connection) and type(answer) is not Error else None
 
     def ask_all(self, requests: Sequence[tuple[Peer, ReadSnapshot]]) -> list[Answer]:
         """Return an answer for each request.  The storages work on them in parallel."""
@@ -129,18 +129,18 @@ class ReadConnections:
         places: dict[Peer, list[int]] = {}
         for place, (peer, _) in enumerate(requests):
             places.setdefault(peer, []).append(place)
-        last_start = monotonic() + self._patience / 2   # so that timeouts do not add up
+        last_start = monotonic() + self.patience / 2   # so that timeouts do not add up
         while places:
             sent = []
             for peer, left in places.items():
-                connection = self._take(peer) if monotonic() < last_start else None
+                connection = self.take(peer) if monotonic() < last_start else None
                 if connection is not None:
                     try:
                         for place in left[:limits.READS_IN_FLIGHT]:
                             connection.send(requests[place][1])
                         sent.append((peer, connection, left))
                     except BaseException as error:
-                        self._drop(peer, connection, error)
+                        self.drop(peer, connection, error)
             places = {}
             for peer, connection, left in sent:
                 try:
@@ -148,9 +148,9 @@ class ReadConnections:
                         answer = connection.receive(requests[place][1])
                         answers[place] = None if type(answer) is Error else answer
                 except BaseException as error:
-                    self._drop(peer, connection, error)
+                    self.drop(peer, connection, error)
                     continue
-                if self._give_back(peer, connection) and len(left) > limits.READS_IN_FLIGHT:
+                if self.give_back(peer, connection) and len(left) > limits.READS_IN_FLIGHT:
                     places[peer] = left[limits.READS_IN_FLIGHT:]
         is_open = self._threads.end is None
         return [answer if is_open and peer.data.peer is peer else None
@@ -158,18 +158,19 @@ class ReadConnections:
 
     def tell(self, peer: Peer, packet: LeaveTrail) -> None:
         """Send a hint if that needs no waiting, not even for a new connection."""
-        connection = self._take(peer, may_open=False)
+        connection = self.take(peer, may_open=False)
         if connection is not None:
             connection.deadline = monotonic()
             try:
                 connection.send(packet, is_request=False)
             except BaseException as error:
-                self._drop(peer, connection, error)
+                self.drop(peer, connection, error)
                 return
-            self._give_back(peer, connection)
+            self.give_back(peer, connection)
 
     # -- taking and returning connections ---------------------------------------------------
-    def _take(self, peer: Peer, may_open: bool = True) -> BlockingConnection | None:
+    def take(self, peer: Peer, may_open: bool = True) -> BlockingConnection | None:
+        """Return a connection, which the caller passes to `give_back` or `drop`, or closes."""
         if not here[0]:
             return None                 # the connections belong to the parent process
         try:
@@ -177,11 +178,11 @@ class ReadConnections:
         except LookupError:
             pass
         else:
-            connection.deadline = monotonic() + self._patience
+            connection.deadline = monotonic() + self.patience
             return connection
         return self._open(peer) if may_open and self.serves(peer) else None
 
-    def _give_back(self, peer: Peer, connection: BlockingConnection) -> bool:
+    def give_back(self, peer: Peer, connection: BlockingConnection) -> bool:
         """Return whether the answers that have arrived on the connection are valid."""
         pool = self._pools.get(peer)
         if pool is None or peer.data.peer is not peer or self._threads.end is not None:
@@ -192,25 +193,25 @@ class ReadConnections:
             pool.close_if_free(connection)
         return True
 
-    def _drop(self, peer: Peer, connection: BlockingConnection, error: BaseException) -> None:
+    def drop(self, peer: Peer, connection: BlockingConnection, error: BaseException) -> None:
         """Close the connection after an exception.  Raise that again if it is an interrupt."""
         was_ended = connection.is_ended
         connection.close()
         if not is_failure(error):
             raise error
         pool = self._pools.get(peer)
-        if pool is not None and pool.probe_at is None and not was_ended and self._is_current(peer):
+        if pool is not None and pool.probe_at is None and not was_ended and self.is_current(peer):
             self._back_off(pool, error)
 
-    def _is_current(self, peer: Peer) -> bool:
+    def is_current(self, peer: Peer) -> bool:
         return bool(here[0]) and peer.data.peer is peer and self._threads.end is None
 
     # -- opening ----------------------------------------------------------------------------
     def _open(self, peer: Peer) -> BlockingConnection | None:
-        if not self._is_current(peer):
+        if not self.is_current(peer):
             return None
         pool = self._pools.get(peer) or self._pools.setdefault(peer, Pool(peer))
-        connection = pool.add(monotonic() + self._patience)
+        connection = pool.add(monotonic() + self.patience)
         if connection is None:
             return None
         try:
@@ -220,7 +221,7 @@ class ReadConnections:
                     raise NoAnswer
                 in_time = connection.wait(writing)
         except BaseException as error:
-            self._drop(peer, connection, error)
+            self.drop(peer, connection, error)
             return None
         return connection
 
@@ -291,7 +292,7 @@ class ReadConnections:
             return
         connection.deadline = pool.usable_since = now
         pool.probe = pool.probe_at = None
-        if self._give_back(pool.peer, connection) and pool.is_reported:
+        if self.give_back(pool.peer, connection) and pool.is_reported:
             pool.is_reported = False
             self._log_later(logging.INFO, 'using the readers of %s again' % pool.peer)
 

@@ -1,5 +1,6 @@
 """Reading blobs: their sizes, concurrent and interrupted downloads, and missing blobs."""
 import os
+import signal
 import threading
 from functools import partial
 from itertools import count
@@ -8,13 +9,17 @@ from pathlib import Path
 import pytest
 from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import POSKeyError, ReadOnlyError
-from ZODB.utils import z64
+from ZODB.utils import u64, z64
 
+from ...client.blobs.record import oids_of
 from ...client.blobs.transfer import Blobs
-from ...protocol.limits import BLOB_CHUNK
+from ...client.core.reads.loads import LoadObject
+from ...protocol.limits import BLOB_CHUNK, BLOB_CHUNKS_AHEAD
 from ..alarms import before_line
-from ..daemons import Cluster
+from ..counting import calls_of
+from ..daemons import Cluster, wait_for
 from .blob_calls import LARGE, commit, read
+from .reading import frozen, reader_of
 from .test_interrupts import lose
 
 
@@ -22,6 +27,22 @@ from .test_interrupts import lose
 def test_sizes(cluster: Cluster, size: int) -> None:
     place = commit(cluster.client(), blob=LARGE[:size])['blob']
     assert read(cluster.client(), place) == LARGE[:size]
+
+
+def test_a_download_needs_only_a_reader_and_survives_its_loss(cluster: Cluster) -> None:
+    data = os.urandom(BLOB_CHUNK * (BLOB_CHUNKS_AHEAD + 3))
+    place = commit(cluster.client(), blob=data)['blob']
+    storage, (oid, tid) = cluster.client(), map(u64, place)
+    reads, session = storage._reads, storage._access.session
+    wait_for(lambda: reads.from_readers.load(session, 0, tid + 1, 0), 'a reader answers')
+    with frozen(cluster.storages[0].pid), calls_of(LoadObject.__init__) as ordinary:
+        assert read(storage, place) == data and not ordinary
+    oids = list(oids_of(reads.blob(oid, tid)))
+    assert next(reads.chunks(session, oids[1:], tid))       # abandoned, with answers in flight
+    chunks = reads.chunks(session, oids, tid)
+    first = next(chunks)
+    os.kill(reader_of(cluster.storages[0]), signal.SIGKILL)
+    assert b''.join([first, *chunks]) == data
 
 
 def test_many_threads_want_the_same(cluster: Cluster, tmp_path: Path) -> None:

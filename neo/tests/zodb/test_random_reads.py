@@ -54,6 +54,6 @@ def test_a_slow_load_is_reported_at_once(cluster: Cluster) -> None:
 
 def test_the_last_load_is_cached_although_no_connection_is_free(cluster: Cluster) -> None:
     loader = Loader(cluster, 300)
-    taken = [loader.readers._take(loader.peer()) for _ in range(limits.READ_CONNECTIONS)]
+    taken = [loader.readers.take(loader.peer()) for _ in range(limits.READ_CONNECTIONS)]
     loader.load()
     assert all(taken) and loader.missing() == (0, 0)

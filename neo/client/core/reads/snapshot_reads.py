@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from ....cluster.nodes.node import Peer
+from ....protocol.checksum import checksum
 from ....protocol.limits import TRAIL
 from ....protocol.packets import LeaveTrail, ReadSnapshot
 from ....protocol.types import CHUNKS, ClusterState, Found
@@ -20,6 +21,7 @@ RUNNING = ClusterState.RUNNING
 SHORTEST = 8            # oids in a trail that is worth reporting
 
 Requests = list[tuple[Peer, ReadSnapshot]]
+Planned = tuple[Peer, Requests]         # with the primary of that time
 Serves = Callable[[Peer], bool]         # whether this storage's readers can be asked
 
 
@@ -121,6 +123,29 @@ def _keep(client: 'Client', record: Found, before: int, is_guess: bool) -> Entry
         return None
     entry: Entry = client.cache.add(oid, tid, next_tid, encoding, checksum, data, None, is_guess)
     return entry
+
+
+def plan_uncached(client: 'Client', oid: int, before: int, serves: Serves) -> Planned | None:
+    """As `plan`, for a revision whose end does not matter, such as a blob chunk."""
+    primary = client.primary
+    if client.phase != RUNNING or before > client.heard + 1:
+        return None
+    table = client.table
+    peer = client.links.for_reading(table, table.placement.of_oid(oid))
+    if peer is None or not serves(peer):
+        return None
+    return primary, [(peer, ReadSnapshot(before, oid, (), None))]
+
+
+def verified(client: 'Client', planned: Planned,
+             answer: ReadSnapshot.Answer | None) -> Found | None:
+    """Return the revision that `plan_uncached` has asked for, if it has arrived intact."""
+    primary, ((_, packet),) = planned
+    if answer is None or not answer.records or client.primary is not primary:
+        return None
+    found = answer.records[0]
+    is_asked = found.oid == packet.oid and found.tid < packet.before
+    return found if is_asked and checksum(found.data) == found.checksum else None
 
 
 def trails(client: 'Client', walk: Walk, serves: Serves,
