@@ -1,26 +1,54 @@
-"""The checksum of a record: of the bytes as stored, from the client to the disk and back."""
+"""Checksums of 16 bytes (docs/design/upgrades.md, "Record checksums").
+
+A record's checksum covers its bytes as stored, from the client to the disk and back.  It is
+XXH3-128, or BLAKE2b if the cluster was not finalized for NEO 2.3.  Nothing says which."""
 from hashlib import blake2b
 
+from xxhash import xxh3_128_digest
+
 _of_nothing = blake2b(digest_size=16)       # a copy of it costs less than a new one
+_BUFFERS = bytes, memoryview                # a corrupt row may have text, which xxhash would accept
+
+# For new records.  Collisions can be constructed, so equal checksums do not prove equal data.
+record_checksum = xxh3_128_digest
 
 
 def checksum(data):
-    """16 bytes; a deletion has that of no bytes."""
+    """Return the cryptographic checksum, BLAKE2b; a deletion has that of no bytes."""
     sum = _of_nothing.copy()
     if data:
         sum.update(data)
     return sum.digest()
 
 
-def checksums(data, sizes):
-    """Return the concatenated checksums of the consecutive parts of `data` with these sizes."""
-    new, found, start = _of_nothing.copy, [], 0
+def matches(data, expected):
+    """Return whether a record's data has this checksum, of either kind."""
+    if type(data) in _BUFFERS and record_checksum(data) == expected:
+        return True
+    sum = _of_nothing.copy()
+    if data:
+        sum.update(data)
+    return sum.digest() == expected
+
+
+def all_match(data, sizes, expected):
+    """Return whether the consecutive parts of `data` have these concatenated checksums."""
+    start = at = 0
     for size in sizes:
-        sum = new()
-        sum.update(data[start:start + size])
-        found.append(sum.digest())
+        part, sum = data[start:start + size], expected[at:at + 16]
+        if record_checksum(part) != sum and checksum(part) != sum:
+            return False
         start += size
-    return b''.join(found)
+        at += 16
+    return at == len(expected)
+
+
+def for_neo_2_2(record):
+    """Return the Record with a checksum that NEO 2.2 knows.  A wrong checksum stays wrong."""
+    oid, base, tid, encoding, expected, data, data_tid = record
+    if data is None or record_checksum(data) != expected:
+        return record
+    return tuple.__new__(type(record), (oid, base, tid, encoding, checksum(data), data, data_tid))
 
 
 NO_DATA = checksum(None)

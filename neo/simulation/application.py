@@ -15,7 +15,7 @@ from ..client.core.reads.scans import Regroup
 from ..client.exception import (NEOStorageError, NoObject, NoRevision, OutcomeUnknown,
                                 TransactionFailed)
 from ..cluster.ids import term_of, tid_at
-from ..protocol.checksum import checksum
+from ..protocol.checksum import NO_DATA, matches, record_checksum
 from ..protocol.types import CHUNKS, MAX_TID, Encoding, Record
 from . import history as outcome
 
@@ -449,7 +449,7 @@ def load(application, oid, before):
         readers.walk.used.append(found[0])
     if found is not None:
         _, tid, next_tid, encoding, sum, data = found
-        if sum in (None, checksum(data)):
+        if sum is None or matches(data, sum):
             note((application.label, oid, before, tid, next_tid, data))
             return tid, next_tid, encoding, sum, data, None
         application.client.forget(oid, tid)             # readers do not verify checksums
@@ -549,4 +549,5 @@ def attempt_of(data):
 
 
 def record_of(oid, base, data, tid=None):
-    return Record(oid, base, tid, Encoding.PLAIN, checksum(data or b''), data, None)
+    return Record(oid, base, tid, Encoding.PLAIN, record_checksum(data) if data else NO_DATA, data,
+                  None)

@@ -10,7 +10,7 @@ from typing import Any
 from msgpack import packb, unpackb
 
 from ..client.exception import NoObject, NoRevision
-from ..protocol.checksum import NO_DATA, checksum
+from ..protocol.checksum import NO_DATA, record_checksum
 from ..protocol.types import CHUNKS, Encoding, Record
 from .application import load
 
@@ -125,4 +125,5 @@ def record_of(oid: int, base: int, data: bytes | None) -> Record:
     encoding = (Encoding.PLAIN if oid < CHUNKS else Encoding.CHUNK if data else Encoding.COLLECTED)
     if oid and data and len(data) > SIZE:
         encoding = Encoding.BLOB
-    return Record(oid, base, None, encoding, checksum(data) if data else NO_DATA, data, None)
+    return Record(oid, base, None, encoding, record_checksum(data) if data else NO_DATA, data,
+                  None)

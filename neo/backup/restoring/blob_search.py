@@ -209,7 +209,7 @@ def blobs_of(directory: Directory, file: Summary, last: int) -> Iterator[Indexed
 
 
 def _indexed(tid: int, entry: Entry) -> IndexedBlob:
-    kind, oid, encoding, of_record, data, _, size, digest = entry
+    kind, oid, encoding, _, data, _, size, digest = entry
     reference = blob_record.parse(data).reference if encoding == Encoding.BLOB else None
-    return IndexedBlob(tid, oid, of_record, size, digest, kind == STORED_BLOB, reference,
+    return IndexedBlob(tid, oid, checksum(data), size, digest, kind == STORED_BLOB, reference,
                        kind == LOST)

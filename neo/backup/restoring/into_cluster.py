@@ -3,7 +3,7 @@
 from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -15,6 +15,7 @@ from ...client.core.commit.import_batch import BROUGHT_BACK, StreamedImport, are
 from ...client.exception import NEOStorageError
 from ...client.reading.history import wait_for
 from ...cluster.records.digests import MODULUS
+from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.partition_table import PartitionTable
 from ...migrate.migration import Differ
 from ...migrate.progress import Progress
@@ -58,23 +59,35 @@ class ClusterRestore(Restore):
         destination = self.destination
         self._state, facts = destination.read_state(), destination.facts()
         in_bucket = (facts.policies.blobs if facts.policies else NO_BUCKETS).current is not None
-        self._rules = self._rules._replace(keeps_chunks=self._rules.for_standby or not in_bucket)
-        self._key = int.from_bytes(checksum(repr((
-            self.source.identity, self._state.history, self._rules)).encode())[:7])
+        rules = self._rules._replace(keeps_chunks=self._rules.for_standby or not in_bucket)
         key, *numbers = destination.note_checkpoint() or (None,)
-        if key == self._key and len(numbers) == len(Checkpoint._fields) and (
-                numbers[0] <= self._state.last and facts.packed <= self.source.facts().packed):
-            self._verified = Checkpoint(*numbers)
+        is_usable = len(numbers) == len(Checkpoint._fields) and (
+            numbers[0] <= self._state.last and facts.packed <= self.source.facts().packed)
+        for tried in self._possible_rules(rules, key):
+            self._rules, self._key = tried, self._key_of(tried)
+            resumes = is_usable and key == self._key
+            self._verified = Checkpoint(*numbers) if resumes else Checkpoint()
             self.skipped = self._verified.transactions
-        try:
-            while not self._attempt():
-                pass
-        except Mismatch:
-            if self._rules.for_standby:
-                raise Differ('%s is not empty, and not an exact copy of the backup. Use a cluster'
-                             ' that is new or was emptied by `neoctl truncate 0x0`'
-                             % destination.name)
-            super().run()
+            with suppress(Mismatch):
+                while not self._attempt():
+                    pass
+                return
+        if rules.for_standby:
+            raise Differ('%s is not empty, and not an exact copy of the backup. Use a cluster'
+                         ' that is new or was emptied by `neoctl truncate 0x0`' % destination.name)
+        super().run()
+
+    def _possible_rules(self, rules: Rules, key: int | None) -> list[Rules]:
+        """Return the rules to try in turn.  A restore that began before the destination was
+        finalized continues with old checksums.  The `key` of its checkpoint may be lost."""
+        old, new = rules._replace(old_checksums=True), rules._replace(old_checksums=False)
+        if not is_finalized(self.destination.storage._history.table()):
+            return [old]
+        return [old, new] if key == self._key_of(old) else [new, old]
+
+    def _key_of(self, rules: Rules) -> int:
+        described = repr((self.source.identity, self._state.history, rules))
+        return int.from_bytes(checksum(described.encode())[:7])
 
     def _attempt(self) -> bool:
         """Continue from the last checkpoint.  Return False after a failure that may pass."""

@@ -21,7 +21,7 @@ from ...cluster.ids import without_chunks
 from ...cluster.records import digests
 from ...cluster.table.blob_settings import bucket_of
 from ...cluster.table.partition_table import PartitionTable
-from ...protocol.checksum import NO_DATA, checksum
+from ...protocol.checksum import NO_DATA, checksum, for_neo_2_2, record_checksum
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ...protocol.types import (CHUNKS, MAX_OID, REMOVED_BY_PACK, Encoding, Imported, Record,
                                StoredMetadata)
@@ -43,6 +43,7 @@ class Rules(NamedTuple):
     keeps_chunks: bool          # blobs of format 2 keep their chunk oids
     for_standby: bool = False   # references to buckets stay, and so does packed metadata
     compress: str | None = None         # None: records keep their encoding
+    old_checksums: bool = False         # only those that NEO 2.2 knows
 
 
 class Portion(NamedTuple):
@@ -123,7 +124,7 @@ class Portions:
 
     def _add(self, record: Record) -> None:
         oid, _, _, _, _, data, _ = record
-        self._records.append(record)
+        self._records.append(for_neo_2_2(record) if self._rules.old_checksums else record)
         self._count(oid, data is not None, RECORD_OVERHEAD + len(data or b''))
 
     def _count(self, oid: int, exists: bool, size: int) -> None:
@@ -198,7 +199,7 @@ class Portions:
             data_tid = None
         if self._compress is not None and data is not None and encoding in blob_record.PICKLES:
             encoding, data = self._compress(decompress(encoding, data))
-            expected = checksum(data)
+            expected = record_checksum(data)
         return _new(Record, (oid, None, tid, encoding, expected, data, data_tid))
 
     # -- blobs ------------------------------------------------------------------------------------
@@ -219,7 +220,10 @@ class Portions:
             return
         blob = blob_record.parse(record.data)
         if blob.reference is None and rules.keeps_chunks:
-            yield from _chunks(tid, list(blob_record.oids_of(blob)), blob.chunk_size, content)
+            # Backups omit the checksums of chunks, which are of the same kind as their blob's.
+            is_old = checksum(record.data) == record.checksum
+            yield from _chunks(tid, list(blob_record.oids_of(blob)), blob.chunk_size, content,
+                               checksum if is_old else record_checksum)
             yield record
         elif rules.for_standby:
             yield record
@@ -337,9 +341,10 @@ def _once(records: Iterable[Any], seen: set[int]) -> Iterator[Any]:
             yield record
 
 
-def _chunks(tid: int | None, oids: list[int], size: int, content: Content) -> Iterator[Record]:
+def _chunks(tid: int | None, oids: list[int], size: int, content: Content,
+            checksum_of: Callable[[bytes], bytes] = record_checksum) -> Iterator[Record]:
     for oid, data in zip(oids, _cut(content.read(), size), strict=True):
-        yield Record(oid, None, tid, Encoding.CHUNK, checksum(data), data, None)
+        yield Record(oid, None, tid, Encoding.CHUNK, checksum_of(data), data, None)
 
 
 def _cut(pieces: Iterable[bytes], size: int) -> Iterator[bytes]:

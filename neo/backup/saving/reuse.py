@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import cached_property
 from hashlib import blake2b
 
+from ...protocol.checksum import checksum
 from ...protocol.types import StoredRecord
 from ..store.directory import Directory
 from ..store.errors import Damaged
@@ -48,7 +49,8 @@ class Reuse:
     def digest(self, record: StoredRecord, size: int) -> bytes | None:
         """Return the digest if the directory has that content.  A new full backup verifies what it
         shares with an older one, so that it does not inherit damage."""
-        digest = self._writer.digest_of(record.oid, record.checksum, record.data_tid is not None)
+        digest = self._writer.digest_of(record.oid, checksum(record.data),
+                                        record.data_tid is not None)
         found = (digest, False) if digest else self._find(record)
         if found is not None and self._writer.contents.has(found[0], size, verify=found[1]):
             return found[0]
@@ -57,7 +59,7 @@ class Reuse:
     def _find(self, record: StoredRecord) -> tuple[bytes, bool] | None:
         """Return the digest, and whether it comes from another full backup."""
         for tid in filter(None, (record.data_tid, record.tid)):
-            key = _key(tid, record.oid, record.checksum)
+            key = _key(tid, record.oid, checksum(record.data))
             if digest := self._noted.get(key):
                 return digest, False
             for files in self._branches:
@@ -86,5 +88,5 @@ class Reuse:
         return found
 
 
-def _key(tid: int, oid: int, checksum: bytes) -> bytes:
-    return blake2b(b'%x %x %s' % (tid, oid, checksum), digest_size=KEY).digest()
+def _key(tid: int, oid: int, of_record: bytes) -> bytes:
+    return blake2b(b'%x %x %s' % (tid, oid, of_record), digest_size=KEY).digest()

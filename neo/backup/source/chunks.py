@@ -11,7 +11,7 @@ from ...client.exception import BrokenData
 from ...client.session.access import Session
 from ...client.Storage import Storage
 from ...cluster.nodes.node import Peer
-from ...protocol.checksum import checksum
+from ...protocol.checksum import matches
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.packets import ReadSnapshot
 from ...protocol.types import Encoding, StoredRecord
@@ -129,4 +129,4 @@ def _from_readers(session: Session, large: Sequence[int], small: Sequence[int],
     requests += [(peer, ReadSnapshot(tid + 1, None, tuple(oids), None))
                  for peer, oids in together.items()]
     return {oid: data for answer in readers.ask_all(requests) if answer is not None
-            for oid, _, _, expected, data in answer.records if checksum(data) == expected}
+            for oid, _, _, expected, data in answer.records if matches(data, expected)}

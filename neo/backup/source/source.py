@@ -26,7 +26,7 @@ from ...cluster.table.blob_settings import forgotten_buckets, live_buckets
 from ...cluster.table.facts import Facts
 from ...cluster.table.sites import SiteRole, is_in_drill, role_of
 from ...cluster.table.timelines import since
-from ...protocol.checksum import checksum
+from ...protocol.checksum import matches
 from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import DescribeSite, IsPacking, Load, ObjectHistory, ReportBackupCheck
 from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind,
@@ -215,7 +215,7 @@ class Source:
                 for oid, _, encoding, expected, data, _ in page:
                     if oid < CHUNKS or data is None or oid in found:
                         continue
-                    if checksum(data) == expected:
+                    if matches(data, expected):
                         found.add(oid)
                         corrupt.pop(oid, None)
                         yield STORED, oid, encoding, expected, data, None
@@ -248,7 +248,7 @@ class Source:
             except BrokenData:
                 for _, _, _, _, expected, chunk, *_ in self._ask_each_copy(
                         Load(oids[done], tid + 1)):
-                    if checksum(chunk) == expected:
+                    if matches(chunk, expected):
                         break
                 else:
                     raise

@@ -121,7 +121,7 @@ class IndexedBlob(NamedTuple):
     """A blob in the index of a file."""
     tid: int
     oid: int
-    checksum: bytes             # of its record
+    checksum: bytes             # BLAKE2b of its record, whichever checksum that has itself
     size: int
     digest: bytes
     included: bool              # it has a content file; otherwise it is only referenced
@@ -227,7 +227,8 @@ class Writer:
         return self._digests.get((oid, of_record))
 
     def _add_to_index(self, tid: int, entry: Entry) -> IndexedBlob:
-        kind, oid, encoding, of_record, data, _, size, digest = entry
+        kind, oid, encoding, _, data, _, size, digest = entry
+        of_record = checksum(data)
         reference = blob_record.parse(data).reference if encoding == Encoding.BLOB else None
         blob = IndexedBlob(tid, oid, of_record, size, digest, kind == STORED_BLOB, reference,
                            kind == LOST)

@@ -10,7 +10,7 @@ from ZODB.blob import is_blob_record
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
-from ...protocol.checksum import checksum
+from ...protocol.checksum import record_checksum
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ...protocol.types import CHUNKS, Encoding, Record
 from ..core.client import Client
@@ -145,7 +145,7 @@ class Upload:
             for blob, tid, oids in self._blobs:
                 for oid, data in zip(oids, _parts(blob), strict=True):
                     self._session.run(Client.import_chunk, self._importing, Record(
-                        oid, None, tid, Encoding.CHUNK, checksum(data), data, None))
+                        oid, None, tid, Encoding.CHUNK, record_checksum(data), data, None))
         except BaseException as error:
             if self._importing is not None:
                 with suppress(NEOStorageError):         # it is lost already

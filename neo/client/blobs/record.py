@@ -7,7 +7,7 @@ from itertools import chain, starmap
 
 import msgpack
 
-from ...protocol.checksum import checksum
+from ...protocol.checksum import checksum, record_checksum
 from ...protocol.limits import BLOB_CHUNKS
 from ...protocol.types import CHUNKS, Encoding
 from ..exception import BrokenData, NEOStorageError
@@ -29,11 +29,12 @@ def wrap(record, size, chunk_size, oids):
         raise NEOStorageError('a blob of %d bytes cannot be stored: the limit is %d'
                               % (size, BLOB_CHUNKS * chunk_size))
     stored = msgpack.packb((FORMAT, size, chunk_size, _runs(oids), record.encoding, record.data))
-    return record._replace(encoding=Encoding.BLOB, checksum=checksum(stored), data=stored)
+    return record._replace(encoding=Encoding.BLOB, checksum=record_checksum(stored), data=stored)
 
 
 def wrap_reference(record, size, reference):
-    """Return the Record of a blob in a bucket, from that of its pickle."""
+    """Return the Record of a blob in a bucket, from that of its pickle.  Its checksum is the same
+    in every release, because restores build this record again."""
     stored = msgpack.packb((IN_BUCKET, size, *reference, record.encoding, record.data))
     return record._replace(encoding=Encoding.BLOB, checksum=checksum(stored), data=stored)
 

@@ -10,7 +10,7 @@ from ZODB.blob import BlobFile
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
-from ...protocol.checksum import checksum
+from ...protocol.checksum import matches, record_checksum
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import CHUNKS, Encoding, Record
 from ...runtime.system.locks import reentrant_lock
@@ -196,7 +196,8 @@ class Blobs:
 def _store_chunk(pending, path, place, data):
     """Its oid."""
     oid = CHUNKS + pending.session.run(Client.new_oid)
-    record = Record(oid, 0, pending.core.imposed, Encoding.CHUNK, checksum(data), data, None)
+    record = Record(oid, 0, pending.core.imposed, Encoding.CHUNK, record_checksum(data), data,
+                    None)
     pending.run(Client.store_chunk, record)
     pending.chunks.append(partial(_chunk_again, path, place, record._replace(data=None)))
     return oid
@@ -207,6 +208,6 @@ def _chunk_again(path, place, record):
     with open(path, 'rb', 0) as file:
         file.seek(place)
         data = file.read(BLOB_CHUNK)
-    if checksum(data) != record.checksum:
+    if not matches(data, record.checksum):
         raise NEOStorageError('the blob file changed while it was being stored')
     return record._replace(data=data)

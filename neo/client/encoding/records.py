@@ -1,6 +1,6 @@
 """Data as the application knows them, and as they are stored: compressed, with a checksum."""
 from ...protocol import limits
-from ...protocol.checksum import NO_DATA, checksum
+from ...protocol.checksum import NO_DATA, matches, record_checksum
 from ...protocol.types import Encoding, Record
 from ..exception import BrokenData, NEOStorageError
 from .compression import decompress
@@ -20,12 +20,12 @@ def pack(compress, oid, base, tid, data, data_tid=None):
         raise NEOStorageError('object %#x has %d bytes, which exceeds the limit of %d'
                               % (oid, len(data), limits.MAX_OBJECT))
     kind, data = compress(data)
-    return _new(Record, (oid, base, tid, kind, checksum(data), data, data_tid))
+    return _new(Record, (oid, base, tid, kind, record_checksum(data), data, data_tid))
 
 
 def verify(oid, tid, expected, data):
     """BrokenData if the stored bytes are not those that were sent to be stored."""
-    if checksum(data) != expected:
+    if not matches(data, expected):
         raise _broken(oid, tid)
 
 
@@ -35,6 +35,6 @@ def _broken(oid, tid):
 
 def unpack(kind, expected, data, oid, tid):
     """The data of a stored revision; BrokenData."""
-    if checksum(data) != expected:
+    if not matches(data, expected):
         raise _broken(oid, tid)
     return data if kind == PLAIN else decompress(kind, data)

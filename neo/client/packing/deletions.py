@@ -1,7 +1,7 @@
 """A pack's deletions and their reversal: ordinary transactions, retried after conflicts."""
 from contextlib import suppress
 
-from ...protocol.checksum import NO_DATA, checksum
+from ...protocol.checksum import NO_DATA, record_checksum
 from ...protocol.types import Encoding, Record, StoredMetadata
 from ..core.client import Client
 from ..core.commit.transactions import Transaction
@@ -34,7 +34,7 @@ def deletion(oid: int, base: int) -> Record:
 def return_of(oid: int, base: int, encoding: int, data: bytes) -> Record:
     """Return the record that restores an object deleted by `base`, with its stored data.  Unlike an
     undo it uses no back-pointer, since a concurrent pack may be removing that revision."""
-    return Record(oid, base, None, encoding, checksum(data), data, None)
+    return Record(oid, base, None, encoding, record_checksum(data), data, None)
 
 
 def check(session: Session, past: object) -> None:

@@ -10,7 +10,7 @@ from itertools import chain, groupby
 
 from ...cluster.ids import without_chunks
 from ...cluster.table.partition_table import PartitionTable
-from ...protocol.checksum import checksum
+from ...protocol.checksum import matches
 from ...protocol.types import CHUNKS, REMOVED_BY_PACK, Encoding, StoredMetadata, StoredRecord
 from ..blobs.record import chunks_of
 from ..core.reads.scans import PLACE
@@ -128,7 +128,7 @@ class HistoryReader:
         for _, copies in groupby(merge(*scans, key=PLACE), PLACE):
             best, *others = copies
             for other in others:
-                if other != best and (is_dangling(best) or checksum(best.data) != best.checksum):
+                if other != best and (is_dangling(best) or not matches(best.data, best.checksum)):
                     best = other
             yield best
 

@@ -7,7 +7,7 @@ from struct import Struct
 from ZODB.POSException import POSKeyError
 from ZODB.utils import maxtid, p64
 
-from ...protocol.checksum import checksum
+from ...protocol.checksum import matches
 from ...protocol.limits import BLOB_CHUNKS_AHEAD, PREFETCHED_AT_ONCE
 from ...protocol.types import MAX_ID, MAX_OID, Encoding
 from ...runtime.system import clock
@@ -55,7 +55,7 @@ class Reads:
                 at_hand = self.from_readers.load(session, number, before, began)
             if at_hand is not None:
                 entry, found, next_tid, encoding, expected, data = at_hand
-                if expected is None or checksum(data) == expected:
+                if expected is None or matches(data, expected):
                     if entry is not None:
                         entry.checksum = None
                     if began is not None:
@@ -208,7 +208,7 @@ def _whole(session, load, oid, before):
     """`load`, or another one of the same from a storage where the data are not broken."""
     _, _, _, expected, data, _ = load.result
     if expected is not None:
-        while checksum(data) != expected:
+        while not matches(data, expected):
             load = session.threads.run(Client.load_elsewhere, session.core, load, oid, before)
             _, _, _, expected, data, _ = load.result
         if type(load) is LoadObject and load.entry is not None and load.entry.data is data:

@@ -2,7 +2,7 @@
 from bisect import bisect_left, bisect_right
 
 from ...cluster.ids import without_chunks
-from ...protocol.checksum import checksum
+from ...protocol.checksum import matches
 from ...protocol.limits import SCAN_ROWS
 from ...protocol.types import (CHUNKS, MAX_ID, Encoding, Loaded, RecordPosition, Revision,
                                StoredRecord)
@@ -30,7 +30,7 @@ class MemoryReads(Engine):
         """(encoding, checksum, data, data_tid), with the data wherever they are; raises
         BrokenData."""
         found = self._found(oid, tid)
-        if (tid, oid) in self.broken or checksum(found[2]) != found[1]:
+        if (tid, oid) in self.broken or not matches(found[2], found[1]):
             raise BrokenData('object %#x is corrupt at %#x' % (oid, tid), (tid, oid))
         return found
 
@@ -65,7 +65,7 @@ class MemoryReads(Engine):
             tid = tids[i - 1]
             encoding, sum, data, data_tid = self._data[oid, tid]
             if (data is not None and data_tid is None and len(data) <= SMALL
-                    and (tid, oid) not in self.broken and checksum(data) == sum):
+                    and (tid, oid) not in self.broken and matches(data, sum)):
                 return Loaded(oid, tid, tids[i] if i < len(tids) else None, encoding, sum, data)
 
     def outlines(self, wanted):

@@ -8,7 +8,7 @@ from operator import itemgetter
 
 from ...cluster.ids import highest_oid, term_of
 from ...cluster.nodes.node import Refused, refused
-from ...protocol.checksum import checksum
+from ...protocol.checksum import matches
 from ...protocol.packets import Vote
 from ...protocol.types import CHUNKS, MAX_TID, ErrorCode
 from .transaction import OPEN, RESERVED
@@ -85,7 +85,7 @@ def stores(node, peer, txn, packet):
             raise refused('object %#x has tid %#x, which is out of range', oid, tid)
         if data is not None:
             size += len(data)
-            if checksum(data) != sum:
+            if not matches(data, sum):
                 raise Refused(ErrorCode.RETRY, 'object %#x does not match its checksum' % oid)
         elif data_tid is not None:
             pointers.append((oid, tid, data_tid))

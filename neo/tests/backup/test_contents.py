@@ -17,7 +17,7 @@ from neo.backup.store.entries import CHUNK, METADATA, REMOVED, STORED, STORED_BL
 from neo.backup.store.errors import Damaged
 from neo.backup.store.file_format import CHECKPOINT, INDEXED
 from neo.client.blobs import record as blob_record
-from neo.protocol.checksum import checksum
+from neo.protocol.checksum import checksum, record_checksum
 from neo.protocol.limits import BLOB_CHUNK, MiB
 from neo.protocol.types import CHUNKS, Encoding, StoredRecord
 
@@ -145,7 +145,7 @@ def test_records_are_kept_as_the_cluster_stores_them(site: Site) -> None:
         entries = list(folder.stored_entries(folder.branches[0].chain, last))
     metadata, root, stored = entries[:3]
     assert metadata[1:] == tuple(Source('test', site.storage).metadata(first) or ())
-    assert root[:3] == (STORED, 0, Encoding.ZLIB) and root[3] == checksum(root[4])
+    assert root[:3] == (STORED, 0, Encoding.ZLIB) and root[3] == record_checksum(root[4])
     chunks = list(blob_record.chunks_of(stored[4]))
     assert len(chunks) == 2 and chunks == [
         it[1] for it in entries if it[0] == STORED and it[1] >= CHUNKS and it[4] is None]

@@ -1,5 +1,5 @@
 """What a storage tells a client that is about to undo something."""
-from neo.protocol.checksum import NO_DATA
+from neo.protocol.checksum import NO_DATA, record_checksum
 from neo.protocol.packets import FindEarlier, PrepareUndo
 from neo.protocol.types import CHUNKS, Encoding, ErrorCode, Record
 
@@ -38,6 +38,18 @@ def test_the_same_data_at_another_tid(script):
     assert prepare(script, 200, 1).objects == ((1, 500, False, 100),)
     assert prepare(script, 400, 1).objects == ((1, 500, False, 300),)
     assert prepare(script, 500, 1).objects == ((1, 500, True, None),)       # it was deleted
+
+
+def test_equal_checksums_are_not_equal_data(script):
+    def colliding(base, first, second):
+        # These words of XXH3's secret leave only the sum of the words that follow them.
+        data = (b'\xb8\xfe\x6c\x39' + first).ljust(64) + (b'\x7c\x01\x81\x2c' + second).ljust(400)
+        return record(1, base, data)._replace(checksum=record_checksum(data))
+    undone, later = colliding(0, b'a', b'b'), colliding(100, b'b', b'a')
+    assert undone.checksum == later.checksum
+    commit(script, 1, undone)
+    commit(script, 2, later)
+    assert prepare(script, 100, 1).objects == ((1, 200, False, None),)
 
 
 def test_what_can_not_be_undone(script):

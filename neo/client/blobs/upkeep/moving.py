@@ -15,7 +15,7 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
-from ....protocol.checksum import checksum
+from ....protocol.checksum import matches
 from ....protocol.limits import MiB
 from ....protocol.types import Encoding, StoredRecord
 from ...core.client import Client
@@ -110,7 +110,7 @@ class Move:
         storage = self._storage
         for oid, tid, encoding, expected, data, _ in records:
             if encoding == Encoding.BLOB and data is not None:
-                blob = (blob_record.parse(data) if checksum(data) == expected
+                blob = (blob_record.parse(data) if matches(data, expected)
                         else storage._reads.blob(oid, tid))
                 place = blob.reference and blob.reference.bucket
                 target = target_of(storage._history.table(), blob.size)

@@ -4,7 +4,7 @@ from functools import partial
 from itertools import takewhile
 from typing import Any, NamedTuple
 
-from ....protocol.checksum import checksum
+from ....protocol.checksum import matches
 from ....protocol.types import CHUNKS, Encoding, StoredRecord
 from ...core.client import Client
 from ...reading.all_copies import by_storage
@@ -81,7 +81,7 @@ def current(storage: Any) -> Iterator[InBucket]:
 def _in_buckets(storage: Any, records: Iterable[StoredRecord]) -> Iterator[InBucket]:
     for record in records:
         if record.encoding == Encoding.BLOB and record.data is not None:
-            blob = (blob_record.parse(record.data) if checksum(record.data) == record.checksum
+            blob = (blob_record.parse(record.data) if matches(record.data, record.checksum)
                     else storage._reads.blob(record.oid, record.tid))
             if blob.reference is not None:
                 yield InBucket(blob.reference, blob.size, record.oid, record.tid)

@@ -10,8 +10,10 @@ from ....cluster.ids import without_chunks
 from ....cluster.nodes.node import Peer, handles
 from ....cluster.table.partition_table import read_only_text
 from ....protocol import limits
+from ....protocol.checksum import for_neo_2_2
 from ....protocol.packets import Conflict, DoesWait, Error, GiveWay, Vote
 from ....protocol.types import Ballot, Imported, Metadata, NodeKind, ObjectSerial, Record, Spent
+from ....protocol.versions import NEO_2_3
 from ...exception import (ClusterUnavailable, NEOStorageError, PrimaryLost, ReadOnlyError,
                           StoreAgain, TransactionFailed)
 from ..id_blocks import Allocator
@@ -185,13 +187,17 @@ class Transaction:
 
     def add(self, client: Committer, record: Record, internal: bool = False) -> Operation:
         """Route a record.  If it has both data and a `data_tid`, store a back-pointer, unless a
-        pack may be about to remove that revision."""
+        pack may be about to remove that revision.  Every record that a client writes passes here,
+        so this is what keeps new checksums out of a cluster that is not finalized."""
         if record.data_tid is not None:
             if record.data is not None:
                 record = (pointer(record) if record.data_tid > client.table.packed
                           else record._replace(data_tid=None))
             # This includes restores: the revision that it points to must not be packed away.
             self.undoes = self.undoes or record.data_tid is not None
+        table = self.table if self.is_routed else client.table
+        if table.version < NEO_2_3:
+            record = for_neo_2_2(record)
         size = size_of(record)
         self.size += size
         return self.route(client, record.oid, record, None, size, internal)

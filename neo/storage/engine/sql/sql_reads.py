@@ -5,7 +5,7 @@ Ranges of hidden tids are rare: a look whether there are any is all they cost ot
 from contextlib import closing
 from json import dumps
 
-from ....protocol.checksum import NO_DATA, checksum
+from ....protocol.checksum import NO_DATA, matches
 from ....protocol.limits import SCAN_ROWS
 from ....protocol.types import MAX_ID, Encoding, Loaded, RecordPosition, Revision, StoredRecord
 from ..columns import SUM
@@ -69,7 +69,7 @@ class SqlReads(Engine):
             if large is not None:
                 data = self._large(large)
         try:
-            if (checksum(data) == sum and type(encoding) is int
+            if (matches(data, sum) and type(encoding) is int
                     and (data_tid is None or type(data_tid) is int)):
                 return encoding, sum, data, data_tid
         except TypeError:
@@ -108,7 +108,7 @@ class SqlReads(Engine):
         last = before - 1
         return [_new(Loaded, row) for part in parts(oids)
                 for row in self._execute(self._sql.small, (last, as_json(part), last)).fetchall()
-                if type(row[5]) is bytes and checksum(row[5]) == row[4] and type(row[3]) is int]
+                if type(row[5]) is bytes and matches(row[5], row[4]) and type(row[3]) is int]
 
     def _small_visible(self, oid, before):
         try:
@@ -263,7 +263,7 @@ class SqlReads(Engine):
                         return found, RecordPosition(tid, oid)
                     # Nearly all have their data with them, and are whole.
                     if (type(data) is not bytes or type(encoding) is not int or data_tid is not None
-                            or (checksum(data) != sum if verify or len(data) > SMALL else
+                            or (not matches(data, sum) if verify or len(data) > SMALL else
                                 type(sum) is not bytes or len(sum) != SUM)):
                         encoding, sum, data, data_tid = self._whole(
                             oid, tid, encoding, sum, data, data_tid, large)

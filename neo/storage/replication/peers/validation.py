@@ -2,7 +2,7 @@
 than was asked for, or something broken, must not spoil what is here."""
 from operator import lt
 
-from ....protocol.checksum import checksum, checksums
+from ....protocol.checksum import all_match, matches
 from ....protocol.packets import FindMissing, ListRecords, ListTombstones, ListTransactions
 from ....protocol.types import MAX_ID
 from ...engine.columns import is_well_formed
@@ -66,9 +66,9 @@ def _wrong_with_records(answer, packet, rows, placement):
                           or placement.of_oid(next.after_oid) not in rows):
         return 'it reported corrupt data that was not requested'
     for record in records:
-        if checksum(record.data) != record.checksum:
+        if not matches(record.data, record.checksum):
             return 'object %#x at %#x does not match its checksum' % (record.oid, record.tid)
-    if columns and checksums(columns.data, columns.sizes) != columns.checksums:
+    if columns and not all_match(columns.data, columns.sizes, columns.checksums):
         return MISMATCH
     return None
 

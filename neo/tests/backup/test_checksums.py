@@ -1,0 +1,54 @@
+"""Records with either kind of checksum, in clusters that are finalized or not."""
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from neo.protocol.checksum import checksum
+from neo.protocol.limits import MiB
+
+from ..daemons import Cluster
+from .sites import Site
+from .test_restores import assert_same, interrupt, restore, stored
+
+
+@pytest.fixture
+def upgraded() -> Iterator[Cluster]:
+    with Cluster(admin=True, cluster_version='2.2') as cluster:
+        cluster.wait_running()
+        yield cluster
+
+
+def with_new_checksums(cluster: Cluster) -> set[int]:
+    return {it.tid for it in stored(cluster)[1] if it.checksum != checksum(it.data)}
+
+
+def test_records_keep_their_checksums(upgraded: Cluster, tmp_path: Path) -> None:
+    site = Site(upgraded, tmp_path, 'directory')
+    site.commit({0: b'root', 3: b'first'}, {1: os.urandom(MiB)})
+    old = site.commit({3: b'same'})
+    assert upgraded.ctl('finalize', '-y')[1] == 0
+    site.storage.sync()
+    new = site.commit({3: b'same'}, {2: os.urandom(MiB)})
+    site.commit({}, undo=old)
+    assert with_new_checksums(upgraded) == {new}
+    site.back_up()
+    with Cluster(admin=True) as other:
+        restore(site, other, for_standby=True)
+        assert stored(other) == stored(upgraded)
+
+
+@pytest.mark.parametrize('has_checkpoint', [pytest.param(True, marks=pytest.mark.long), False])
+def test_a_restore_that_began_with_old_checksums_ends_so(
+        single: Site, upgraded: Cluster, has_checkpoint: bool) -> None:
+    for oid in range(1, 12 if has_checkpoint else 2):
+        single.commit({0: b'root'}, {oid: os.urandom(MiB)})
+    single.back_up()
+    (interrupt if has_checkpoint else restore)(single, upgraded)
+    assert upgraded.ctl('finalize', '-y')[1] == 0
+    # A seeding would fail rather than compare what applications see.
+    resumed = restore(single, upgraded, for_standby=not has_checkpoint)
+    assert bool(resumed.skipped) == has_checkpoint
+    assert not with_new_checksums(upgraded)
+    assert_same(single, upgraded)
