@@ -5,12 +5,15 @@ import re
 import shutil
 import subprocess
 import sys
+from contextlib import closing
 from importlib.util import find_spec
 from itertools import pairwise
 from pathlib import Path
 from random import Random
 
 import pytest
+import ZODB
+from ZODB.scripts import fstest
 
 from .servers.seaweedfs import program
 
@@ -119,6 +122,31 @@ def test_the_impact_of_a_backup():
 def test_maintenance():
     found = json.loads(bench('--maintenance', '1000', '--json'))['NEO']
     assert found['neoctl check']['CPU s'] > 0 and found['catch-up of everything']['MB'] > .3
+
+
+def test_the_aged_database_is_valid(modules, tmp_path):
+    from benchmarks.aged import database
+    path = tmp_path / 'Data.fs'
+    contents = database.write(path, 10_000)
+    fstest.check(str(path))
+    with closing(ZODB.DB(str(path))) as db:
+        sizes = [len(record.data) for found in db.storage.iterator() for record in found]
+        assert sizes == [500] * contents.records
+        assert len(db.storage) == contents.objects == 2500
+        assert db.open().root()['links'][-1]['links'][0]['text']
+        db.pack()
+        assert len(db.storage) == contents.objects - contents.garbage == 2300
+
+
+def test_rebuilds_and_restores():
+    found = json.loads(bench('--aged', '10000', '--json'))
+    assert len(found) == 6 and all(row['NEO']['MB/s'] > 0 for row in found.values())
+
+
+def test_growth():
+    steps = re.findall(r'^\| (\w+) \| Time \(s\) \| \d+ \| \d+ \| [\d.]+ × \|$',
+                       bench('--growth', '10000', '20000'), re.M)
+    assert steps == ['import', 'backup', 'rebuild', 'check', 'restore', 'pack']
 
 
 def test_a_table():

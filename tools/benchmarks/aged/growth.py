@@ -1,0 +1,114 @@
+"""How time and memory grow with an aged database: `tools/bench --growth`.
+
+The pack is last, so that every step sees all records.  The disk holds at most two copies and the
+backup.  A run takes long, so it continues after a failure with the steps that are still possible.
+"""
+import json
+import shutil
+import sys
+import tempfile
+from argparse import Namespace
+from collections.abc import Callable, Iterator
+from dataclasses import asdict
+from pathlib import Path
+
+from ..peers import ROOT, BenchError
+from . import database
+from .meter import Meter
+from .steps import Site, new_site
+
+SIZES = [2_000_000, 20_000_000]     # records
+SPACE = 3.2                         # bytes of disk per byte of data
+WARNINGS = 10                       # shown for each step
+
+
+class Run:
+    """All steps at one size.  `meters` has those that have finished, even if they `failed` their
+    verification."""
+
+    def __init__(self, records: int, options: Namespace) -> None:
+        self.records, self._profiler = records, options.profiler
+        self.title = '%g GB' % (records * database.SIZE / 1e9)
+        self.meters: dict[str, Meter] = {}
+        self.failed: list[str] = []
+        self._output = sys.stderr if options.json else sys.stdout
+
+    def run(self, folder: Path) -> None:
+        path, backup = folder / 'Data.fs', folder / 'backup'
+        contents = database.write(path, self.records)
+        self._say('%s: %d records of %d objects' % (self.title, contents.records, contents.objects))
+        with new_site(ROOT, profiler=self._profiler) as site:
+            if not self._step(site, 'import', lambda: site.migrate(path),
+                              lambda: site.verify(contents)):
+                return
+            path.unlink()
+            has_backup = self._step(site, 'backup', lambda: site.backup(backup))
+            if self._step(site, 'rebuild', site.rebuild):
+                self._step(site, 'check', site.check)
+        if not has_backup:
+            return
+        with new_site(ROOT, profiler=self._profiler) as site:
+            if self._step(site, 'restore', lambda: site.restore(backup),
+                          lambda: site.verify(contents)):
+                shutil.rmtree(backup)
+                self._step(site, 'pack', site.pack, lambda: site.verify_pack(contents))
+
+    def _step(self, site: Site, name: str, job: Callable[[], Meter],
+              verify: Callable[[], None] | None = None) -> bool:
+        """Return whether the job has finished."""
+        try:
+            meter = self.meters[name] = job()
+            self._say('%s, %s: %.1f s' % (self.title, name, meter.seconds), *meter.lines())
+            if verify:
+                verify()
+        except Exception as error:
+            self.failed.append(name)
+            self._say('%s, %s FAILED: %s: %s' % (self.title, name, type(error).__name__, error))
+        for warning in site.new_warnings()[:WARNINGS]:
+            self._say('    ' + warning)
+        return name in self.meters
+
+    def _say(self, *lines: str) -> None:
+        print(*lines, sep='\n', file=self._output, flush=True)
+
+    def figures(self) -> Iterator[tuple[tuple[str, str], float]]:
+        """Yield `((step, figure), value)` for the steps that have succeeded."""
+        for step, meter in self.meters.items():
+            if step not in self.failed:
+                yield (step, 'Time (s)'), meter.seconds
+                yield (step, 'CPU time (s)'), meter.cpu
+                yield (step, 'Written (MB)'), sum(use.written for use in meter.uses.values())
+                for name, use in meter.uses.items():
+                    yield (step, 'Memory of %s (MB)' % name), use.memory + use.memory_of_children
+
+
+def table(runs: list[Run]) -> Iterator[str]:
+    columns = [dict(run.figures()) for run in runs]
+    yield '| Step | | %s | Growth |' % ' | '.join(run.title for run in runs)
+    yield '|---' * (len(runs) + 3) + '|'
+    for row in dict.fromkeys(row for column in columns for row in column):
+        cells = ['%.0f' % column[row] if row in column else '–' for column in columns]
+        first, last = columns[0].get(row), columns[-1].get(row)
+        factor = '%.1f ×' % (last / first) if first and last else '–'
+        yield '| %s |' % ' | '.join([*row, *cells, factor])
+
+
+def growth(options: Namespace) -> None:
+    runs = [Run(records, options) for records in options.growth or SIZES]
+    needed = SPACE * database.SIZE * max(run.records for run in runs)
+    if shutil.disk_usage(tempfile.gettempdir()).free < needed:
+        raise BenchError('%s needs %.0f GB of free space. Set TMPDIR to a larger disk' % (
+            tempfile.gettempdir(), needed / 1e9))
+    try:
+        for run in runs:
+            with tempfile.TemporaryDirectory(prefix='bench-') as folder:
+                run.run(Path(folder))
+            if run.failed:
+                raise BenchError('failed at %s: %s' % (run.title, ', '.join(run.failed)))
+    finally:
+        if options.json:
+            print(json.dumps({run.records: {
+                step: {'s': meter.seconds} | {name: asdict(use) for name, use in meter.uses.items()}
+                for step, meter in run.meters.items()} for run in runs}, indent=2))
+        else:
+            print('', *table(runs), sep='\n')

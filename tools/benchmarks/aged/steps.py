@@ -1,0 +1,180 @@
+"""An operator's jobs, with the real programs of a checkout.  None has a time limit."""
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+from ZODB.POSException import POSKeyError
+from ZODB.utils import p64, u64
+
+from ..peers import DEFAULT_PARTITIONS, LOOPBACK, BenchError, Cluster, end_with_parent
+from .database import SAMPLES, Contents, checksum, is_garbage
+from .meter import Meter
+
+from neo.client.Storage import Storage
+from neo.protocol.types import NodeState
+
+NAME = 'bench'
+PATIENCE = 3600                         # seconds for a single response
+SHORTEST_POLL, LONGEST_POLL = 0.05, 1.0
+PRECISION = 0.01                        # of elapsed times
+
+
+def expect(what: str, found: object, expected: object) -> None:
+    if found != expected:
+        raise BenchError('%s: %s instead of %s' % (what, found, expected))
+
+
+@contextmanager
+def new_site(root: Path, storages: int = 1, profiler: Any = None) -> Iterator['Site']:
+    """Run an empty cluster, with a replica if it has several storages, and delete it afterwards."""
+    with tempfile.TemporaryDirectory(prefix='bench-') as folder:
+        replicas = int(storages > 1)
+        with Cluster(root, folder, storages, replicas, DEFAULT_PARTITIONS, NAME) as cluster:
+            yield Site(root, cluster, profiler)
+
+
+class Site:
+    """Each job returns its Meter, or raises BenchError or ClusterError."""
+
+    def __init__(self, root: Path, cluster: Any, profiler: Any) -> None:
+        self._root, self._cluster, self._profiler = root, cluster, profiler
+        self._output = cluster.directory / 'command.log'
+        self._seen: set[str] = set()
+        for daemon in cluster.storages:
+            self._profile(daemon.name, daemon)
+        self._neoctl('set', 'check-every', 'never')
+
+    def migrate(self, path: Path, *options: object) -> Meter:
+        return self._run('neomigrate', '-s', path, '-d', self._cluster.masters, '-c', NAME,
+                         *options)
+
+    def backup(self, directory: Path) -> Meter:
+        return self._run('neobackup', directory, '-m', self._cluster.masters, '-c', NAME)
+
+    def restore(self, directory: Path) -> Meter:
+        return self._run('neobackup', '--restore', directory, '-m', self._cluster.masters,
+                         '-c', NAME)
+
+    def pack(self) -> Meter:
+        return self._run('neoctl', '-a', self._cluster.admin_port, '-t', PATIENCE, 'pack')
+
+    def rebuild(self) -> Meter:
+        """Fill a new storage.  It replaces the last of several, or is the replica of a single one.
+        """
+        cluster = self._cluster
+        name = 'storage%d' % (len(cluster.storages) + 1)
+        if len(cluster.storages) > 1:
+            lost = cluster.storages.pop()
+            lost.kill()
+            self._neoctl('drop', self._node(lost.name, NodeState.DOWN))
+        new = cluster.daemon('neostorage', name, '--bind', LOOPBACK,
+                             '--database', cluster.directory / (name + '.sqlite'))
+        cluster.storages.append(new.start())
+        self._profile(name, new)
+        self._neoctl('add', self._node(name, NodeState.PENDING))
+        if not cluster.replicas:
+            self._neoctl('set', 'replicas', '1')
+        return self._run('neoctl', '-a', cluster.admin_port, '-t', PATIENCE, 'tweak')
+
+    def check(self) -> Meter:
+        master = self._cluster.master
+        start, meter = len(master.log()), self._begin()
+        self._neoctl('check')
+        ended = self._wait(meter, lambda: re.search(
+            'the check of .* has finished: (.*)\n', master.log()[start:]))
+        expect('the result of the check', ended[1], 'all copies are equal')
+        return meter
+
+    def verify(self, contents: Contents) -> None:
+        """Compare the number of objects and some transactions."""
+        with self._client() as storage:
+            expect('objects', len(storage), contents.objects)
+            for tid, expected in contents.samples.items():
+                found = checksum((u64(record.oid), record.data)
+                                 for transaction in storage.iterator(p64(tid), p64(tid))
+                                 for record in transaction)
+                expect('the checksum of transaction %#x' % tid, found, expected)
+
+    def verify_pack(self, contents: Contents) -> None:
+        """Compare the counts of the pack that has just run, and what it left of some objects."""
+        live = contents.objects - contents.garbage
+        removed = re.findall(r'storages have removed (\d+) revisions', self._output.read_text())
+        expect('removed revisions', sum(map(int, removed)), contents.records - live)
+        with self._client() as storage:
+            expect('objects', len(storage), live)
+            for oid in range(0, contents.objects, contents.objects // SAMPLES + 1):
+                try:
+                    storage.load(p64(oid))
+                    revisions = len(storage.history(p64(oid), 2))
+                except POSKeyError:
+                    revisions = 0
+                expect('revisions of object %#x' % oid, revisions, int(not is_garbage(oid)))
+
+    def new_warnings(self) -> list[str]:
+        lines = ['%s: %s' % (daemon.name, line) for daemon in self._cluster.daemons
+                 for line in daemon.log().splitlines() if re.search('WARNING|ERROR|CRITICAL', line)]
+        new = [line for line in lines if line not in self._seen]
+        self._seen.update(new)
+        return new
+
+    def _client(self) -> closing[Any]:
+        return closing(Storage(self._cluster.masters, NAME, read_only=True, wait_timeout=PATIENCE))
+
+    def _node(self, name: str, state: int) -> str:
+        """Wait until a storage is in this state, and return its id."""
+        return self._wait(Meter(), lambda: [
+            node.id for node in self._cluster.describe(PATIENCE).nodes
+            if (node.name, node.state) == (name, state)])[0]
+
+    def _neoctl(self, *arguments: str) -> None:
+        done = subprocess.run([*self._cluster.neoctl, '-t', str(PATIENCE), *arguments],
+                              stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        if done.returncode:
+            raise BenchError('neoctl %s failed: %s' % (' '.join(arguments), done.stderr))
+
+    def _profile(self, name: str, process: Any) -> None:
+        if self._profiler:
+            self._profiler.watch(name, process.pid)
+
+    def _begin(self) -> Meter:
+        meter = Meter()
+        for daemon in self._cluster.daemons:
+            meter.watch(daemon.name, daemon)
+        return meter
+
+    def _run(self, program: str, *arguments: object) -> Meter:
+        """Measure until the program has ended, and all copies are up to date."""
+        meter = self._begin()
+        with self._output.open('wb') as output:
+            process = subprocess.Popen(
+                [sys.executable, self._root / program, *map(str, arguments)],
+                stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=end_with_parent)
+        try:
+            meter.watch(program, process)
+            self._profile(program, process)
+            # Its counters stay in /proc until it is reaped.
+            self._wait(meter, lambda: os.waitid(os.P_PID, process.pid,
+                                                os.WEXITED | os.WNOHANG | os.WNOWAIT))
+        finally:
+            process.kill()
+            process.wait()
+        if process.returncode:
+            raise BenchError('%s failed:\n%s' % (program, self._output.read_text()[-2000:]))
+        self._wait(meter, self._cluster.is_complete)
+        return meter
+
+    def _wait(self, meter: Meter, condition: Callable[[], Any]) -> Any:
+        while True:
+            result = condition()
+            meter.sample()
+            if result:
+                return result
+            self._cluster.check()
+            time.sleep(min(max(SHORTEST_POLL, meter.seconds * PRECISION), LONGEST_POLL))
