@@ -158,7 +158,7 @@ def _write(directory: Directory, newest: int, summary: Summary, files: Group,
     """Add the file that replaces `files`.  Return False if the branch `newest` has got a successor
     meanwhile, which may need what the file omits."""
     first = transactions = blobs = 0
-    with directory.new_file() as writer:
+    with directory.replacement_of(files) as writer:
         for entry in entries:
             if entry is not None:
                 writer.add(entry)

@@ -23,7 +23,7 @@ from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import REMOVED, STORED, STORED_BLOB, Entry, Oids
 from ..store.errors import FIND_COPY, BackupError
-from ..store.file_format import Name, Summary, Writer
+from ..store.file_format import FORMAT, FORMAT_OF_2_2, Name, Summary, Writer
 from ..store.overlap import refuse_blobs_of_cluster
 from ..store.tasks import in_thread
 from .forgotten import Completion, ForgottenBlobs
@@ -107,7 +107,7 @@ class Copying:
                 if not (has_begun and tip.after):
                     pace.begin(state.last)
                     has_begun = True
-                with self._directory.new_file() as writer:
+                with self._directory.new_file(_format(state)) as writer:
                     summary = yield from self._write_beside(writer, tip, state, handover)
                     current = self._directory.current
                     # A restore takes the newest complete branch, so that must not lag behind.
@@ -239,7 +239,7 @@ class Copying:
         if not (self._has_begun and tip.after):     # a run or a new full backup starts
             self._pace.begin(state.last)
             self._has_begun = True
-        with self._directory.new_file() as writer:
+        with self._directory.new_file(_format(state)) as writer:
             return self._add(writer, self._writing(writer, tip, state, seconds, self._pace)())
 
     def _hold(self, tid: int) -> None:
@@ -388,6 +388,10 @@ class Copying:
             blobs += entry[0] >= STORED_BLOB
             pace.worked(tid)
         return blobs
+
+
+def _format(state: State) -> int:
+    return FORMAT if state.is_finalized else FORMAT_OF_2_2
 
 
 def _is_valid(tip: Tip, before: State, after: State) -> bool:

@@ -23,6 +23,7 @@ from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import without_chunks
 from ...cluster.table.blob_settings import forgotten_buckets, live_buckets
+from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.facts import Facts
 from ...cluster.table.sites import SiteRole, is_in_drill, role_of
 from ...cluster.table.timelines import since
@@ -57,6 +58,7 @@ class State(NamedTuple):
     clean_cuts: tuple[bytes, ...] = ()      # see IsPacking
     forgotten: tuple[Bucket, ...] = ()      # the buckets that are gone for good
     current_bucket: bytes | None = None
+    is_finalized: bool = False  # otherwise NEO 2.2 can read all records up to `last`
 
     @property
     def whole_from(self) -> int:
@@ -288,4 +290,4 @@ def _state(core: Client, now: float, last: int, packs: IsPacking.Answer) -> Stat
     return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
                  table.packed, collected, table.pruned, table.policies.prunes,
                  live_buckets(blobs), tuple(packs.clean_cuts), forgotten_buckets(blobs),
-                 blobs.current)
+                 blobs.current, is_finalized(table))

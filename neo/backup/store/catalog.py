@@ -123,8 +123,9 @@ class Catalog:
 
 
 def _places(page: str, excerpts: Page) -> dict[Key, Place]:
+    """Leave out the files of a later release: opening them refuses the backup."""
     return {key: Place(page, _size(excerpt), summary_of(excerpt.summary, excerpt.format))
-            for key, excerpt in excerpts.items()}
+            for key, excerpt in excerpts.items() if excerpt.format <= FORMAT}
 
 
 def _size(excerpt: Excerpt) -> int:

@@ -34,7 +34,7 @@ class Checksums:
 
 
 class FastChecksums(Checksums):
-    """The seal of format 2: most processors compute SHA-256 in hardware."""
+    """The seal since format 2: most processors compute SHA-256 in hardware."""
 
     def _tag(self, number: int, data: bytes) -> bytes:
         tag = sha256(self._salt + number.to_bytes(12, 'big'))

@@ -16,8 +16,9 @@ from .catalog import Catalog, Stamp
 from .contents import Contents
 from .entries import STARTS, Entry, logical, stored
 from .errors import BackupError, Damaged
-from .file_format import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer, blobs_in,
-                          entries_in, read_entries, read_frames, read_index, read_summary)
+from .file_format import (DISCARDED, FORMAT, FORMAT_OF_2_2, Extent, IndexedBlob, Name, Summary,
+                          Writer, blobs_in, entries_in, read_entries, read_frames, read_index,
+                          read_summary)
 
 T = TypeVar('T')
 UNSWEPT = UNFINISHED + 'sweep'  # an empty file: there may be contents that no file names
@@ -344,14 +345,20 @@ class Directory:
                 return
             last = min(last, point)
             self.expect_contents(file.name)
-            for entry in entries_in(self._ahead.read(file.name, self.size([file.name]))):
+            for entry in entries_in(file.name, self._ahead.read(file.name, self.size([file.name]))):
                 if entry[0] in STARTS and entry[1] > last:
                     break
                 yield entry
 
     # -- changes ------------------------------------------------------------------------------
-    def new_file(self) -> closing[Writer]:
-        return closing(Writer(self.contents))
+    def new_file(self, format: int = FORMAT) -> closing[Writer]:
+        return closing(Writer(self.contents, format))
+
+    def replacement_of(self, files: Iterable[Summary]) -> closing[Writer]:
+        """Return a new file to merge or rewrite these.  That needs no cluster: any file of a later
+        format shows that it was finalized."""
+        formats = {file.format for file in (*files, *self.intact.values())}
+        return self.new_file(max(FORMAT_OF_2_2, *formats))
 
     def add(self, writer: Writer, summary: Summary) -> None:
         if self.medium.is_remote and not self.claims:

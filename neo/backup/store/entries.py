@@ -10,7 +10,7 @@ them, and format 1 consists of them:
     REMOVED, oid                            a pack has removed that record: what came of it is void
 
 *Stored* entries are what the cluster stores.  `Directory.stored_entries` and
-`Source.stored_transactions` yield them, and format 2 consists of them:
+`Source.stored_transactions` yield them, and later formats consist of them:
 
     METADATA, tid, ttid, status, user, description, extension, oids     a StoredMetadata
     STORED, oid, encoding, checksum, data, tid of the data

@@ -15,6 +15,8 @@ import msgpack
 
 from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.names import Reference
+from ...client.encoding.compression import unzip
+from ...cluster.records import zstd
 from ...cluster.table.facts import Facts
 from ...protocol.checksum import checksum
 from ...protocol.limits import MiB
@@ -28,13 +30,15 @@ from .errors import BackupError, Damaged
 from .workers import Workers
 
 MAGIC = b'NEO backup\n'
-FORMAT = 2                      # the latest
+FORMAT = 3                      # the latest
+FORMAT_OF_2_2 = 2               # written until the cluster is finalized
+LEVEL = 1                       # of zlib and zstd
 HEADER = struct.Struct('>11sB?32s16s')  # magic, version, encrypted, salt, key check; a checksum
 START = HEADER.size + TAG               # where frames begin
 LENGTH = struct.Struct('>I')
 FRAME = MiB                     # bytes of entries in a frame
 SUMMARY = (1 << 64) - 1         # the frame number of the summary
-PLAIN, ZLIB, INDEX = b'\0', b'\1', b'\2'        # the first byte of a frame
+PLAIN, ZLIB, INDEX, ZSTD = b'\0', b'\1', b'\2', b'\3'   # the first byte of a frame
 CHECKPOINT = 32 * MiB           # bytes of blobs in one transaction, after which they are saved
 INDEXED = 4096                  # blobs in an INDEX frame
 EDGE = 16384                    # bytes that are read at once from either end of a file
@@ -135,11 +139,9 @@ class Writer:
 
     `size` counts the bytes written so far, without contents."""
 
-    format = FORMAT
-
-    def __init__(self, contents: Contents) -> None:
+    def __init__(self, contents: Contents, format: int) -> None:
         salt, key = os.urandom(32), contents.key
-        self._contents = contents
+        self._contents, self.format = contents, format
         self._medium, self._seal = contents.medium, seal_of(salt, key, self.format)
         self._file = self._medium.create()
         header = HEADER.pack(MAGIC, self.format, key is not None, salt, self._seal.key_check)
@@ -256,7 +258,8 @@ class Writer:
             self._write_index()
 
     def add_frame(self, frame: bytes) -> None:
-        """Add a frame of another file, of any format.  Add all of its frames, in their order."""
+        """Add a frame of a file that has no later format.  Add all of its frames, in order."""
+        assert frame[:1] != ZSTD or self.format > FORMAT_OF_2_2
         self._flush()
         if frame[:1] == INDEX:
             for blob in _index_of(frame):
@@ -271,7 +274,8 @@ class Writer:
         self._write(self._workers.limit)
 
     def _sealed(self, number: int, kind: bytes | None, data: bytes) -> bytes:
-        return self._seal.seal(number, _compressed(data) if kind is None else kind + data)
+        frame = _compressed(data, self.format) if kind is None else kind + data
+        return self._seal.seal(number, frame)
 
     def _write(self, most: int) -> None:
         """Write the frames that are sealed, and wait until at most so many others are left."""
@@ -316,14 +320,15 @@ class Writer:
         self._file.discard()
 
 
-def _compressed(data: bytes) -> bytes:
-    """Compress a frame, unless a sample shows that it is incompressible, as images and archives
-    are: those would take most of the time."""
+def _compressed(data: bytes, format: int) -> bytes:
+    if format > FORMAT_OF_2_2:
+        return ZSTD + zstd.compress(data, LEVEL, with_checksum=True)
+    # Unlike zstd, zlib would spend most of its time on incompressible images and archives.
     if len(data) == FRAME:
         sample = b''.join([data[at:at + 1024] for at in range(0, FRAME, FRAME // 16)])
-        if len(zlib.compress(sample, 1)) > .95 * len(sample):
+        if len(zlib.compress(sample, LEVEL)) > .95 * len(sample):
             return PLAIN + data
-    return ZLIB + zlib.compress(data, 1)
+    return ZLIB + zlib.compress(data, LEVEL)
 
 
 def read_summary(medium: str | Medium, name: Name, key: bytes | None) -> Summary:
@@ -342,16 +347,29 @@ def read_frames(medium: str | Medium, name: Name, key: bytes | None,
 
 def read_entries(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[Entry]:
     """Yield the entries as the file has them: a merged one can have both kinds.  Raises Damaged."""
-    return entries_in(read_frames(medium, name, key))
+    return entries_in(name, read_frames(medium, name, key))
 
 
-def entries_in(frames: Iterable[bytes]) -> Iterator[Entry]:
+def entries_in(name: Name, frames: Iterable[bytes]) -> Iterator[Entry]:
     entries = msgpack.Unpacker(use_list=False, max_buffer_size=0)
     for frame in frames:
         if frame[:1] != INDEX:
-            data = memoryview(frame)[1:]
-            entries.feed(zlib.decompress(data) if frame[:1] == ZLIB else data)
+            try:
+                entries.feed(_decompressed(frame))
+            except (ValueError, zlib.error) as error:
+                raise Damaged('%s is damaged: %s' % (name, error))
             yield from entries
+
+
+def _decompressed(frame: bytes) -> bytes | memoryview:
+    kind, data = frame[:1], memoryview(frame)[1:]
+    if kind == ZSTD:
+        return zstd.decompress(data, FRAME)
+    if kind == ZLIB:
+        return unzip(data, FRAME)
+    if kind != PLAIN:
+        raise ValueError('a frame is of an unknown kind')
+    return data
 
 
 def read_index(medium: str | Medium, name: Name, key: bytes | None) -> Iterator[IndexedBlob]:

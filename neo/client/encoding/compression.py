@@ -7,8 +7,6 @@ from ...protocol.types import Encoding
 from ..blobs import record as blob_record
 from ..exception import BrokenData
 
-NO_ZSTD = 'zstd requires the zstandard package or Python 3.14'
-
 
 def parse(setting):
     """`(Encoding, level)` of a setting as users write it: a boolean, 'zlib', 'zlib=6', 'zstd',
@@ -37,8 +35,6 @@ def _parse_name(text):
     if not level.isdecimal() or int(level) not in levels:
         raise ValueError('the level of %s must be from %d to %d, not %r' % (
             name, levels[0], levels[-1], level))
-    if kind == Encoding.ZSTD and not zstd.IS_THERE:
-        raise ValueError(NO_ZSTD)
     return kind, int(level)
 
 
@@ -64,12 +60,12 @@ def compressor(setting):
     return compress
 
 
-def _unzip(data):
-    """Of an object that can have been stored: a few bytes could become gigabytes."""
+def unzip(data, limit=MAX_OBJECT):
+    """Decompress up to `limit` bytes: a few bytes could become gigabytes."""
     reader = zlib.decompressobj()
-    result = reader.decompress(data, MAX_OBJECT)
+    result = reader.decompress(data, limit)
     if not reader.eof:
-        raise ValueError('it is truncated, or larger than %d bytes' % MAX_OBJECT)
+        raise ValueError('it is truncated, or larger than %d bytes' % limit)
     return result
 
 
@@ -81,10 +77,6 @@ def decompress(kind, data):
         blob = blob_record.parse(data)
         return decompress(blob.encoding, blob.data)
     try:
-        if kind == Encoding.ZLIB:
-            return _unzip(data)
-        if zstd.IS_THERE:
-            return zstd.decompress(data)
+        return unzip(data) if kind == Encoding.ZLIB else zstd.decompress(data)
     except Exception as error:
         raise BrokenData('the data cannot be decompressed: %s' % error)
-    raise BrokenData('the data is compressed with zstd: ' + NO_ZSTD)

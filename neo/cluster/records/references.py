@@ -46,7 +46,7 @@ def _beginning(encoding: int, data: bytes, size: int) -> bytes:
     try:
         if encoding == Encoding.ZLIB:
             return zlib.decompressobj().decompress(data, size)
-        if encoding == Encoding.ZSTD and zstd.IS_THERE:
+        if encoding == Encoding.ZSTD:
             return zstd.beginning(data, size)
     except Exception:
         pass                            # the client that loads the record gets the error

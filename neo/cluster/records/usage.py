@@ -2,7 +2,6 @@
 from collections.abc import Iterable
 
 from ...protocol.types import CHUNKS, Encoding, StoredRecord, Subtotal
-from . import zstd
 from .references import class_name
 
 # Class names, the subtotals that refer to them, and the records that are left to the client.
@@ -21,8 +20,6 @@ def of_revisions(records: Iterable[StoredRecord]) -> Sums:
 
 
 def _add_up(records: Iterable[tuple[int, bool, StoredRecord]]) -> Sums:
-    # Only clients know how large a blob is.
-    opaque = (Encoding.BLOB,) if zstd.IS_THERE else (Encoding.BLOB, Encoding.ZSTD)
     names: dict[str, int] = {}
     sums: dict[tuple[int, int | None], list[int]] = {}
     left = []
@@ -32,7 +29,7 @@ def _add_up(records: Iterable[tuple[int, bool, StoredRecord]]) -> Sums:
             continue
         if not has_data or data is None:
             place, size = None, 0
-        elif encoding in opaque:
+        elif encoding == Encoding.BLOB:         # only clients know how large a blob is
             left.append(record)
             continue
         else:

@@ -6,7 +6,7 @@ from ...protocol.versions import NEO_2_2, NEO_2_3, OLDEST, PRESENT
 
 RELEASES = {NEO_2_2: '2.2', NEO_2_3: '2.3'}
 PREVIOUS, CURRENT = RELEASES[OLDEST], RELEASES[PRESENT]
-ENABLES = 'record checksums, databases and state files in the format of NEO 2.3'
+ENABLES = 'record checksums, databases, state files and backups in the format of NEO 2.3'
 TOO_OLD = ('the cluster is finalized for NEO %s, and refuses NEO %s: upgrade the node, application'
            ' or tool that still runs it' % (CURRENT, PREVIOUS))
 

@@ -3,6 +3,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from neo.backup.store.contents import Contents
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import TRANSACTION, Entry, logical
 from neo.backup.store.file_format import START, Name, Summary, Writer
@@ -11,7 +12,8 @@ from neo.backup.store.file_format import START, Name, Summary, Writer
 class Format1Writer(Writer):
     """Writes a file as NEO 2.1 did."""
 
-    format = 1
+    def __init__(self, contents: Contents) -> None:
+        super().__init__(contents, 1)
 
     def add(self, entry: Entry) -> None:
         for part in logical([entry], self._contents.read_blob):
@@ -34,7 +36,7 @@ def add(folder: Directory, file: Summary, entries: Iterable[Entry] | None = None
     """By default, the file has an empty transaction for each of its tids."""
     if entries is None:
         entries = map(begun, range(file.name.after + 1, file.name.last + 1))
-    with folder.new_file() as writer:
+    with folder.new_file(file.format) as writer:
         for entry in entries:
             writer.add(entry)
         folder.add(writer, file)

@@ -207,7 +207,7 @@ def test_a_branch_may_mix_both_formats(site: Site, other: Cluster) -> None:
     site.commit({}, {5: os.urandom(MiB)})
     site.back_up()
     with site.open().reading() as folder:
-        assert [file.format for file in folder.branches[0].files] == [1, 2]
+        assert [file.format for file in folder.branches[0].files] == [1, 3]
     restore(site, other, point=replaced)
     resumed = restore(site, other)
     assert (resumed.compared, resumed.copied) == (4, 2)

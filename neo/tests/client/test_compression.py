@@ -1,5 +1,3 @@
-import subprocess
-import sys
 import zlib
 from random import Random
 
@@ -12,7 +10,6 @@ from ...protocol.limits import COMPRESS_ABOVE
 from ...protocol.types import Encoding
 
 TEXT = b'All work and no play. ' * 100
-ZSTD = zstd.IS_THERE
 
 
 @pytest.mark.parametrize('setting, parsed', [
@@ -29,23 +26,7 @@ def test_bad_settings(setting):
         compression.parse(setting)
 
 
-WITHOUT_ZSTD = """
-import sys
-sys.modules['zstandard'] = sys.modules['compression.zstd'] = None
-import pytest
-from neo.client.encoding import compression
-with pytest.raises(ValueError, match='zstandard'):
-    compression.parse('zstd')
-with pytest.raises(compression.BrokenData, match='zstandard'):
-    compression.decompress(compression.Encoding.ZSTD, b'x')
-"""
-
-
-def test_zstd_that_is_not_there():
-    subprocess.run([sys.executable, '-c', WITHOUT_ZSTD], check=True)
-
-
-@pytest.mark.parametrize('setting', ['zlib', 'zlib=1'] + ['zstd', 'zstd=5'] * ZSTD)
+@pytest.mark.parametrize('setting', ['zlib', 'zlib=1', 'zstd', 'zstd=5'])
 def test_there_and_back(setting):
     kind, data = compression.compressor(setting)(TEXT)
     assert kind != Encoding.PLAIN and len(data) < len(TEXT)
@@ -67,7 +48,7 @@ def test_broken_data(kind):
         compression.decompress(kind, b'no compressed data')
 
 
-@pytest.mark.parametrize('kind', [Encoding.ZLIB] + [Encoding.ZSTD] * ZSTD)
+@pytest.mark.parametrize('kind', [Encoding.ZLIB, Encoding.ZSTD])
 def test_few_bytes_do_not_become_gigabytes(kind):
     blocks = compression.MAX_OBJECT // (1 << 20) + 2
     if kind == Encoding.ZLIB:

@@ -74,7 +74,7 @@ def test_of_python_2() -> None:
 
 
 @pytest.mark.parametrize('encoding, compress', [(Encoding.ZLIB, zlib.compress)] + [
-    (Encoding.ZSTD, lambda data: zstd.compress(data, 3))] * zstd.IS_THERE)
+    (Encoding.ZSTD, lambda data: zstd.compress(data, 3))])
 def test_compressed(encoding: int, compress: object) -> None:
     assert callable(compress)
     for data in stored():
