@@ -79,7 +79,7 @@ class Backup:
                 state = self._catch_up_and_repair()
                 self._coordination.confirm()
                 self._report(state)
-                self._finish(self.chores.run(self._copy_all))
+                self._run_chores(state)
                 if self._blob_problem:
                     raise ChoreFailed('the backup has all transactions, but may lack blobs')
                 if self.chores.pin_problem or self.copying.pinning.was_unpinned:
@@ -92,6 +92,15 @@ class Backup:
                     raise
                 written = self.copying.written
                 self._notify('trying again: %s' % reason(error))
+
+    def _run_chores(self, reported: State) -> None:
+        try:
+            self._finish(self.chores.run(self._copy_all))
+        except ChoreFailed:
+            current = self._directory.current
+            if current and not current.problem and current.last < reported.last:
+                self._report(self._catch_up_and_repair())       # its successor was discarded
+            raise
 
     def _catch_up_and_repair(self) -> State:
         self._finish(read_marked(self._directory))
@@ -204,7 +213,6 @@ class Backup:
         yield from self.chores.run(self.copying.copy_beside)
 
     def _catch_up(self) -> State:
-        before = self._directory.current
         try:
             state = self.copying.catch_up()
         except OSError as error:
@@ -214,7 +222,6 @@ class Backup:
                 self._running_chores.close()    # this removes the file that a chore is writing
             self.chores.make_room()     # otherwise a full disk would stay full
             state = self.copying.catch_up()
-        self.chores.note_previous(before)
         return state
 
     def _is_sound(self) -> bool:

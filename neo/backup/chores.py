@@ -16,7 +16,7 @@ from .saving.appending import Copying
 from .store.branches import Branch
 from .store.directory import Directory
 from .store.errors import BackupError, Damaged, LostObjects
-from .verifying.losses import check_no_loss
+from .verifying.losses import check_no_loss, predecessors, set_uncompared, uncompared
 
 AFTER_FAILURE = 6 * 3600.0      # seconds until a failed full backup or expiry is tried again
 
@@ -39,7 +39,6 @@ class Chores:
         self._coordination = directory.medium.coordination
         self.pin_problem: str | None = None
         self._retry_at = 0.0
-        self._replaced: Branch | None = None    # not yet compared with its successor
 
     @property
     def owes_full_backup(self) -> bool:
@@ -49,11 +48,6 @@ class Chores:
     def trusts_clock(self) -> bool:
         """Whether the operator's consent is still unused."""
         return self._clock is not None and self._clock.is_trusted
-
-    def note_previous(self, branch: Branch | None) -> None:
-        """Have the branch that was current compared, if a new full backup has replaced it."""
-        if branch is not None and branch.copy != self._current_copy():
-            self._replaced = branch
 
     def postpone(self) -> None:
         """Try no full backup and no expiry for a while, after ChoreFailed."""
@@ -116,16 +110,18 @@ class Chores:
             raise ChoreFailed('the new full backup has failed: %s' % reason(error))
         if self._current_copy() == before:
             return                      # the cluster was rolled back, or emptied
-        self._replaced = next((branch for branch in reversed(self._directory.branches)
-                               if branch.copy == before and branch.complete), None)
         yield from self._compare()
         self.record_extent()
 
     def _compare(self) -> Iterator[None]:
+        for old in uncompared(self._directory):
+            yield from self._compare_with(old)
+
+    def _compare_with(self, old: Branch) -> Iterator[None]:
         """Check that a new full backup has every live object of its predecessor.  If not, and the
         old one can be continued, discard the new one."""
-        old, new = self._replaced, self._directory.current
-        if old is None or new is None or old.copy == new.copy:
+        new = self._directory.current
+        if new is None or new.copy <= old.copy:
             return
         failure = None
         try:
@@ -134,11 +130,13 @@ class Chores:
             failure = str(error)
         except LostObjects as error:
             outcome = 'is incomplete'
-            if self._copying.can_continue(old):
+            takes_over = [it.number for it in predecessors(self._directory)[:1]] == [old.number]
+            if takes_over and self._copying.can_continue(old):
                 self._directory.discard(new.copy)
                 outcome = 'was discarded, and the old one continues'
             failure = '%s. The new full backup %s' % (error, outcome)
-        self._replaced = None
+        self._directory.sync()          # the flag must not end before a discarded backup does
+        set_uncompared(self._directory, old, False)
         if failure:
             raise ChoreFailed(failure)
 

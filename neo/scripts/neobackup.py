@@ -27,7 +27,7 @@ from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError
 from ..backup.store.keys import key_for
 from ..backup.store.overlap import refuse_any_blobs
-from ..backup.verifying import checking, report
+from ..backup.verifying import checking, losses, report
 from ..backup.verifying.comparison import Comparison
 from ..backup.verifying.referenced import ReferencedBlobs
 from ..client.exception import ClusterRefused, ClusterUnavailable, NEOStorageError, RequestRefused
@@ -94,6 +94,8 @@ class Command:
     @contextmanager
     def reading(self, directory: Directory) -> Iterator[None]:
         with directory.reading(), closing(self.referenced_blobs(directory)) as self.referenced:
+            for warning in losses.warnings(directory):
+                self.notify(warning)
             yield
 
     def referenced_blobs(self, directory: Directory) -> ReferencedBlobs:

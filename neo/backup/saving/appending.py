@@ -26,6 +26,7 @@ from ..store.errors import FIND_COPY, BackupError
 from ..store.file_format import FORMAT, FORMAT_OF_2_2, Name, Summary, Writer
 from ..store.overlap import refuse_blobs_of_cluster
 from ..store.tasks import in_thread
+from ..verifying.losses import set_uncompared
 from .forgotten import Completion, ForgottenBlobs
 from .ownership import check_owner
 from .pinning import Pinning
@@ -298,6 +299,9 @@ class Copying:
         """Add the file if it has a summary.  Return whether it completes the backup."""
         if summary is None:
             return False
+        current = self._directory.current
+        if summary.complete and current and current.copy != summary.name.copy:
+            set_uncompared(self._directory, current, True)
         self._directory.add(writer, summary)
         self._announced.clear()
         self.written += self._directory.size([summary.name]) + writer.contents.written

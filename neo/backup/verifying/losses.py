@@ -9,13 +9,37 @@ from itertools import islice
 
 from ...cluster.table.timelines import since
 from ..source.source import State
+from ..store import flags
 from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import BLOB, RECORD, REMOVED, TRANSACTION, Oids
 from ..store.errors import Damaged, LostObjects
 
 NAMED = 10                      # oids in a message
+UNCOMPARED = 'uncompared-%04d'  # a flag: this full backup has to be compared with its successor
 Stored = tuple[int, dict[int, bool]]
+
+
+def set_uncompared(directory: Directory, old: Branch, value: bool) -> None:
+    flags.change(directory, UNCOMPARED % old.copy, value)
+
+
+def predecessors(directory: Directory) -> list[Branch]:
+    """Return the last complete branch of each full backup before the current one, newest first."""
+    by_copy = {branch.copy: branch for branch in directory.branches if branch.complete}
+    return [*reversed(by_copy.values())][1:]
+
+
+def uncompared(directory: Directory) -> list[Branch]:
+    """Return the predecessors that may have an object which the current backup lacks."""
+    return [old for old in predecessors(directory)
+            if flags.is_set(directory, UNCOMPARED % old.copy)]
+
+
+def warnings(directory: Directory) -> list[str]:
+    return ['the newest full backup has not been compared with branch %d yet: the next backup does'
+            ' that. If it lacks an object, use --branch %d' % (old.number, old.number)
+            for old in uncompared(directory)]
 
 
 def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State) -> Iterator[None]:

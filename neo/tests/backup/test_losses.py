@@ -18,6 +18,7 @@ from neo.client.core.client import Client
 from neo.client.exception import BrokenData
 from neo.client.packing.deletions import Change, deletion, return_of
 from neo.client.writing.imports import BATCH_BYTES
+from neo.migrate.migration import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import CHUNKS
 from neo.simulation.two_sites import START
@@ -247,6 +248,24 @@ def test_a_full_backup_that_lacks_an_object_is_discarded_without_deleting(single
         proxy.heal()
         succeeds('--expire', '--keep', '90d', site.folder)
         assert copies(site) == {'0001'} and site.restored().keys() == {0, 1, 2}
+
+
+@on_both_media
+def test_a_full_backup_that_ends_before_its_comparison_is_compared_later(single: Site) -> None:
+    site = single
+    site.commit({0: b'root 1', 1: PICKLE})
+    site.back_up()
+    site.pack()
+    lose(site, 'oid = 1')
+    with pytest.raises(Interrupted):
+        site.back_up_with(lambda: '0002' in copies(site), full=True)
+    warning = succeeds('--list', site.folder)
+    assert site.restored('--branch', 1).keys() == {0, 1}
+    site.commit({2: b'later'})
+    assert 'has lost object 0x1,' in fails(site.folder, *address(site.cluster))
+    assert copies(site) == {'0001'} and site.restored().keys() == {0, 1, 2}
+    assert '--branch 1' in warning and '--branch 1' not in succeeds('--list', site.folder)
+    site.back_up()
 
 
 def test_a_damaged_old_backup_does_not_prevent_the_comparison(single: Site) -> None:
