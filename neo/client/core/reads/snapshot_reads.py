@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from ....cluster.nodes.node import Peer
-from ....protocol.checksum import checksum
+from ....protocol.checksum import matches
 from ....protocol.limits import TRAIL
 from ....protocol.packets import LeaveTrail, ReadSnapshot
 from ....protocol.types import CHUNKS, ClusterState, Found
@@ -145,7 +145,7 @@ def verified(client: 'Client', planned: Planned,
         return None
     found = answer.records[0]
     is_asked = found.oid == packet.oid and found.tid < packet.before
-    return found if is_asked and checksum(found.data) == found.checksum else None
+    return found if is_asked and matches(found.data, found.checksum) else None
 
 
 def trails(client: 'Client', walk: Walk, serves: Serves,
