@@ -580,10 +580,13 @@ class Load:
     BROKEN_DATA.  A deletion gives NO_OBJECT if no revision follows it, otherwise NO_REVISION.
 
     `around` and `elsewhere` are unused, but part of the frames that NEO 2.2 sends and expects.  A
-    storage ignores the number, and leaves the lists empty."""
+    storage ignores the number, and leaves the lists empty.
+
+    `next_tid` may conceal a transaction that is still locked, but none below `horizon`."""
     oid: Oid
     before: Tid
     around: Default(Count, 0)
+    horizon: New(Tid, 0, since=4)
 
     class Answer:
         oid: Oid
@@ -604,10 +607,11 @@ class LoadSome:
     large, corrupt, deleted or not readable here, or that would require waiting, are omitted.  The
     answer covers only the first `looked_at` objects if there was no room for more.
 
-    `around` is ignored, as in Load."""
+    `around` and `horizon` are as in Load."""
     oids: List(Oid, LOADS_AT_ONCE)
     before: Tid
     around: Count
+    horizon: New(Tid, 0, since=4)
 
     class Answer:
         records: List(Loaded, LOADS_AT_ONCE)
@@ -620,15 +624,18 @@ class ReadSnapshot:
     objects in `others`.  The primary must have announced `before` - 1 to the client.  Objects that
     the reader cannot serve are omitted, and the client uses `Load` for them.
 
-    `trail` is what clients have loaded after the object `trail_of`."""
+    `trail` is what clients have loaded after the object `trail_of`.  With a `horizon`, which is a
+    later announced snapshot, `ends` has each record's next tid if that is below the horizon."""
     before: Tid
     oid: Optional(Oid)
     others: List(Oid, LOADS_AT_ONCE)
     trail_of: Optional(Oid)
+    horizon: New(Tid, 0, since=4)
 
     class Answer:
         records: List(Found, LOADS_AT_ONCE + 1)     # `oid` comes first
         trail: Trail
+        ends: New(List(Optional(Tid), LOADS_AT_ONCE + 1), (), since=4)
 
 
 @packet(code=96, route='client -> storage')

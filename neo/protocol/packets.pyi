@@ -334,6 +334,7 @@ class Load(_Packet):
     oid: int
     before: int
     around: int = ...
+    horizon: int = ...
     class Answer(_Packet):
         oid: int
         tid: int
@@ -350,6 +351,7 @@ class LoadSome(_Packet):
     oids: tuple[int, ...]
     before: int
     around: int
+    horizon: int = ...
     class Answer(_Packet):
         records: tuple[Loaded, ...]
         looked_at: int
@@ -359,9 +361,11 @@ class ReadSnapshot(_Packet):
     oid: int | None
     others: tuple[int, ...]
     trail_of: int | None
+    horizon: int = ...
     class Answer(_Packet):
         records: tuple[Found, ...]
         trail: bytes
+        ends: tuple[int | None, ...] = ...
 
 class LeaveTrail(_Packet):
     trail: bytes

@@ -13,7 +13,7 @@ from ..cluster.nodes import events
 from ..protocol import codec
 from ..protocol.packets import Error, Identify, ReadSnapshot
 from ..protocol.types import ClusterState, Loaded
-from ..storage.engine.snapshot_reads import Row, SnapshotReads
+from ..storage.engine.snapshot_reads import End, Row, SnapshotReads
 from ..storage.readers import shared
 from ..storage.trails import Trails
 from .turns import Wait, in_turns
@@ -25,13 +25,13 @@ LAGS = .1                       # chance that a request overtakes changes
 AT_COMMIT, AT_RESTRICTION = .01, .5
 
 Answer = ReadSnapshot.Answer | None
-Query = Callable[[], list[Row]]
+Query = Callable[[], list[Any]]
 
 
 class Queries(SnapshotReads):
     """Passes each query of a reader to `run`, which decides when it happens."""
 
-    def __init__(self, reads: SnapshotReads, run: Callable[[Query], list[Row]]) -> None:
+    def __init__(self, reads: SnapshotReads, run: Callable[[Query], list[Any]]) -> None:
         self._reads, self.run = reads, run
 
     def one(self, oid: int, before: int) -> list[Row]:
@@ -39,6 +39,9 @@ class Queries(SnapshotReads):
 
     def small(self, oids: Sequence[int], before: int) -> list[Row]:
         return self.run(lambda: self._reads.small(oids, before))
+
+    def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
+        return self.run(lambda: self._reads.ends(oids, before, horizon))
 
     def close(self) -> None:
         """The storage's Readers closes the connection, which they all share."""

@@ -38,8 +38,18 @@ def must_wait(node, peer, packet, request_id):
     return False
 
 
+def horizon_must_wait(node, peer, packet, request_id):
+    """Park a read while a lock could conceal a revision below its horizon; return whether so."""
+    ttid = node.transactions.locked_below(packet.horizon)
+    if ttid is not None:
+        park(node, peer, packet, request_id, ttid)
+    return ttid is not None
+
+
 @handles(Load, sender=CLIENT, phase=RUNNING)
 def load(node, peer, packet, request_id):
+    if packet.horizon and horizon_must_wait(node, peer, packet, request_id):
+        return
     if not must_wait(node, peer, packet, request_id):
         node.answer(peer, request_id, revision(node, packet))
 
@@ -66,6 +76,8 @@ def revision(node, packet):
 
 @handles(LoadSome, sender=CLIENT, phase=RUNNING)
 def load_some(node, peer, packet, request_id):
+    if packet.horizon and horizon_must_wait(node, peer, packet, request_id):
+        return
     oids, records, size, looked_at = packet.oids, [], 0, 0
     while looked_at < len(oids) and size < node.amounts.chunk:
         part = oids[looked_at:looked_at + LOOKED_UP]

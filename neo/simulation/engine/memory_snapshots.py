@@ -4,7 +4,7 @@ from typing import Any
 
 from ...protocol.limits import LARGEST_READ
 from ...storage.engine.interface import SMALL
-from ...storage.engine.snapshot_reads import Row, SnapshotReads
+from ...storage.engine.snapshot_reads import End, Row, SnapshotReads
 
 
 class MemorySnapshots(SnapshotReads):
@@ -17,6 +17,15 @@ class MemorySnapshots(SnapshotReads):
 
     def small(self, oids: Sequence[int], before: int) -> list[Row]:
         return [row for oid in oids for row in self._last(oid, before, SMALL)]
+
+    def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
+        return [(oid, self._end(oid, before, horizon)) for oid in oids]
+
+    def _end(self, oid: int, before: int, horizon: int) -> int | None:
+        end = None
+        while (found := self._engine.committed_revision(oid, horizon)) and found[0] >= before:
+            end = horizon = found[0]
+        return end
 
     def _last(self, oid: int, before: int, largest: int) -> list[Row]:
         found = self._engine.committed_revision(oid, before)

@@ -3,6 +3,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
 Row = tuple[int, int, int, bytes, bytes]        # the fields of the protocol's Found
+End = tuple[int, int | None]                    # an oid and a tid
 
 
 class SnapshotReads(ABC):
@@ -20,6 +21,11 @@ class SnapshotReads(ABC):
     @abstractmethod
     def small(self, oids: Sequence[int], before: int) -> list[Row]:
         """Return the last revisions below `before` that have at most SMALL bytes, in any order."""
+
+    @abstractmethod
+    def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
+        """Return each object's first tid with `before` <= tid < `horizon`, or None.  Deletions and
+        pointers count."""
 
     @abstractmethod
     def close(self) -> None:

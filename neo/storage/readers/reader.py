@@ -114,6 +114,7 @@ class Reader(Node):
         """Return the answer for an identified client.  A driver may call this between turns."""
         shared, grant, oid = self._words, self._grant, packet.oid
         rows: Any = ()
+        ends = None
         for _ in ATTEMPTS:
             changes = shared[CHANGES]
             if shared[GRANT] != grant.number:
@@ -121,6 +122,8 @@ class Reader(Node):
                 break
             hidden_from = shared[HIDDEN_FROM]
             try:
+                if packet.horizon:      # first, since a pack removes a revision before its end
+                    ends = self._ends(packet, hidden_from)
                 rows = self._reads.one(oid, packet.before) if (
                     oid is not None and grant.placement.of_oid(oid) in grant.readable) else []
                 if packet.others:
@@ -135,13 +138,23 @@ class Reader(Node):
                 break
         else:
             rows = ()
+        if ends is not None:
+            rows = [row for row in rows if row[0] in ends]
         size = 0
         for row in rows:
             size += len(row[4])
         self._counts[0] += len(rows)
         self._counts[1] += size
         return ReadSnapshot.Answer(
-            rows, b'' if packet.trail_of is None else self._trails.after(packet.trail_of))
+            rows, b'' if packet.trail_of is None else self._trails.after(packet.trail_of),
+            () if ends is None else [ends[row[0]] for row in rows])
+
+    def _ends(self, packet: ReadSnapshot, hidden_from: int) -> dict[int, int | None]:
+        """Return the next tids by oid, except those that may belong to a hidden transaction."""
+        oids = packet.others if packet.oid is None else [packet.oid, *packet.others]
+        here = self._grant.placement.within(oids, self._grant.readable)
+        return {oid: tid for oid, tid in self._reads.ends(here, packet.before, packet.horizon)
+                if tid is None or tid < hidden_from}
 
     def _small(self, oids: Sequence[int], before: int) -> list[Row]:
         here = self._grant.placement.within(oids, self._grant.readable)

@@ -62,17 +62,6 @@ def test_an_old_snapshot_fills_the_cache_as_well() -> None:
     assert not c.do('load_before', 2, 13).done
 
 
-def test_a_snapshot_that_is_too_old_does_not() -> None:
-    c, (storage,) = conversation()
-    c.client.changes = Changes(1)
-    c.client.changes.forget(10)
-    c.master.says(Invalidate(12, (2,)))
-    c.master.says(Invalidate(13, (4,)))         # the one before is forgotten
-    fetch(c, [2, 3])
-    tells(storage, loaded(2), loaded(3, 4, 11))
-    assert c.do('load_before', 3, 11).done and not c.do('load_before', 2, 11).done
-
-
 def test_rows_of_other_storages_are_asked_for_at_once() -> None:
     c, (one, two) = conversation(storages=2)
     fetch(c, [1, 3, 4])

@@ -58,7 +58,7 @@ class Thread(Conversation):
 
 
 def sent(planned: Any) -> list[tuple[Any, ...]]:
-    return [(peer.id, *packet.values()[1:]) for peer, packet in planned[1]]
+    return [(peer.id, *packet.values()[1:4]) for peer, packet in planned[1]]
 
 
 def test_the_needed_object_and_the_guesses_are_cached() -> None:
@@ -100,10 +100,10 @@ def test_an_object_that_was_cached_before_comes_alone() -> None:
     assert sent(t.plan(1, 13, expected=(1, 2))) == [('S1', 1, (), None)]
 
 
-def test_only_announced_and_recent_snapshots_use_readers() -> None:
+def test_only_announced_snapshots_use_readers() -> None:
     t = Thread()
     assert [t.plan(1, before) is not None for before in (10, 11, 12, MAX_ID)] == [
-        False, True, False, False]
+        True, True, False, False]
     t.master.says(Invalidate(12, ()))
     assert t.plan(1, 13) is None        # ZODB does not know it yet
     t.client.delivered(14)              # late news of a timeline that has ended
@@ -134,6 +134,36 @@ def test_an_answer_is_dropped_once_the_changes_since_are_forgotten() -> None:
     t.master.says(Invalidate(12, (1,)))
     t.master.says(Invalidate(13, (4,)))
     assert t.accept(planned, answer(found(1))) is None and not len(t.client.cache)
+
+
+def test_an_old_snapshot_is_read_ahead_with_the_end_of_each_revision() -> None:
+    t = Thread()
+    planned = t.plan(1, 7, expected=(1, 2, 3, 4))
+    assert planned[1][0][1].horizon == 11
+    t.master.says(Invalidate(12, (1, 3)))
+    answered = ReadSnapshot.Answer([*map(found, (1, 2, 3, 4))], b'', [8, 9, None, None])
+    assert t.accept(planned, answered) == (5, 8)
+    assert [t.client.at_hand(oid, 7)[2] for oid in (2, 3, 4)] == [9, 12, None]
+
+
+def test_an_old_snapshot_is_not_believed_without_the_ends() -> None:
+    t = Thread()
+    planned = t.plan(1, 7)
+    assert snapshot_reads.peek(t.client, planned, [answer(found(1))]) is None
+    assert t.accept(planned, answer(found(1))) is None
+    t.client.changes.forget(12)
+    assert t.accept(planned, ReadSnapshot.Answer([found(1)], b'', [None])) is None
+    assert not len(t.client.cache)
+    t.client.links.reach('S1').version = 3
+    assert t.plan(1, 7) is None
+
+
+def test_many_changed_objects_are_read_ahead() -> None:
+    t = Thread()
+    for oid in range(20):
+        t.client.cache.add(oid, 5, 8 if oid < 12 else None, 0, None, b'')
+    others = [sent(t.plan(oid, expected=tuple(range(20))))[0][2] for oid in range(9)]
+    assert others == [()] * snapshot_reads.ALONE + [(9, 10, 11)]
 
 
 def test_an_answer_from_before_a_reconnection_is_dropped() -> None:

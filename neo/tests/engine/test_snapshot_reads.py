@@ -69,6 +69,16 @@ def test_what_is_omitted_does_not_uncover_an_older_revision(engine: Any, reads: 
         assert reads.one(oid, 2) == [row(oid, 1)]
 
 
+def test_the_ends_of_revisions(engine: Any, reads: Any) -> None:
+    add(engine, 1, 1, records=[record(oid) for oid in (1, 2, 3, 4)])
+    add(engine, 2, 2, records=[record(1, None), record(2, None, data_tid=1)])
+    add(engine, 3, 3, records=[record(1), record(3)])
+    engine.commit()
+    add(engine, 4, 4, records=[record(4)])
+    assert dict(reads.ends([1, 2, 3, 4], 2, 5)) == {1: 2, 2: 2, 3: 3, 4: None}
+    assert reads.ends([3], 2, 3) == [(3, None)] and reads.ends([], 2, 3) == []
+
+
 def test_only_commits_are_seen(engine: Any, reads: Any) -> None:
     add(engine, 1, 1, records=[record(1), record(2)])
     assert reads.one(1, MAX_ID) == []

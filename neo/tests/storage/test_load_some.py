@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from ...protocol.packets import Conflict, LoadSome, TableChanged, Vote
+from ...protocol.packets import Conflict, Load, LoadSome, TableChanged, Vote
 from ...protocol.types import Cell, CellState, ErrorCode
 from .script import PARTITIONS, TTID, record, table
 from .test_checking import broken
@@ -41,6 +41,16 @@ def test_what_would_have_to_wait_is_left_out(script: Any) -> None:
     script.m.unlock(TTID + 1)
     assert some(script, 2, 3) == [(2, 200), (3, 100)]
     assert some(script, 2, before=150) == [(2, 100)]
+
+
+def test_no_revision_below_the_horizon_is_concealed(script: Any) -> None:
+    script.commit(script.a, script.m, TTID, 100, record(2))
+    script.a.voted(TTID + 1, record(2, 100))
+    script.m.lock(TTID + 1, 200)
+    assert script.a.ask(Load(2, 150, 0, 200)).next_tid is None
+    one, many = script.a.say(Load(2, 150, 0, 201)), script.a.say(LoadSome((2,), 150, 0, 201))
+    script.m.unlock(TTID + 1)
+    assert script.a.answer_to(one).next_tid == script.a.answer_to(many).records[0].next_tid == 200
 
 
 def test_what_is_broken_deleted_or_large_is_left_out(script: Any) -> None:

@@ -220,6 +220,18 @@ def test_truncated_revisions_are_hidden_until_their_removal_is_committed(script:
     assert read(party, 1, 2) == [(1, 100), (2, 300)]
 
 
+def test_a_truncated_revision_is_not_the_end_of_another(script: WithReader) -> None:
+    def ends(horizon: int) -> dict[int, int | None]:
+        answer = party.ask(ReadSnapshot(101, 1, (2,), None, horizon))
+        return {it[0]: end for it, end in zip(answer.records, answer.ends, strict=True)}
+    party = truncated(script)
+    assert ends(301) == {2: None}
+    script.slices()
+    script.wait(limits.LAZY_COMMIT)
+    script.commit(script.client('C2', 2), script.m, 2 * TTID, 300, record(2, 100))
+    assert ends(301) == {1: None, 2: 300} and ends(300) == {1: None, 2: None}
+
+
 def test_a_query_is_repeated_if_a_hidden_range_ends_meanwhile(script: WithReader) -> None:
     party = truncated(script)
     script.during = [lambda: (script.slices(), script.wait(limits.LAZY_COMMIT))]

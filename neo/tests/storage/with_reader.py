@@ -56,6 +56,9 @@ class WithReader(Script):
     def small(self, oids: Any, before: int) -> Any:
         return self.reads.small(oids, before)
 
+    def ends(self, oids: Any, before: int, horizon: int) -> Any:
+        return self.reads.ends(oids, before, horizon)
+
     def _publish(self, effect: Any) -> None:
         if self.held is None:
             self.reader.step(effect.change)

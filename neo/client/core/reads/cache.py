@@ -304,3 +304,13 @@ class Cache:
         entry.older = None
         # A hole in a queue must not hold memory; who was given the entry has its record.
         entry.data = b''
+
+
+class AtSnapshot:
+    """The oids that a cache can serve at an announced snapshot.  This needs no lock."""
+
+    def __init__(self, cache: Cache, before: int) -> None:
+        self._cache, self._before = cache, before
+
+    def __contains__(self, oid: object) -> bool:
+        return self._cache.peek(oid, self._before) is not None

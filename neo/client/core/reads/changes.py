@@ -1,12 +1,16 @@
 """The objects that recent transactions have changed.
 
 A storage's answer gives an object's revision at a snapshot.  It cannot say whether that is still
-current, since the client may have received newer invalidations meanwhile; this module can."""
+current, since the client may have received newer invalidations meanwhile; this module can.
+For a snapshot that is older than these changes, a request names a *horizon*: the present snapshot,
+up to which the storage reports the changes itself (docs/design/reads.md, "Old snapshots")."""
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Sequence
 
 from ....protocol.limits import CHANGES
+
+HORIZONS = 4            # the first protocol version that has them
 
 
 class Changes:

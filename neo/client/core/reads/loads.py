@@ -6,6 +6,7 @@ from ....protocol import limits
 from ....protocol.packets import FoundBroken, ListTransactions, Load
 from ....protocol.types import CHUNKS
 from ...exception import NoObject
+from .changes import HORIZONS
 from .failover import Read
 
 
@@ -48,6 +49,11 @@ class LoadObject(Read):
 
     def sent(self, client):
         self.known = min(self.packet.before, client.heard + 1)
+        if self.known < client.changes.since and self.id < CHUNKS and self.peer.version >= HORIZONS:
+            self.known = client.heard + 1
+            self.packet = Load(self.id, self.packet.before, 0, self.known)
+        elif self.packet.horizon:       # of an earlier attempt
+            self.packet = Load(self.id, self.packet.before)
 
     def makes_sense(self, answer):
         next_tid, before = answer.next_tid, self.packet.before

@@ -10,6 +10,7 @@ from ....protocol.packets import Error, LoadSome
 from ....protocol.types import CHUNKS, ClusterState
 from ..operation import Operation
 from .cache import OVERHEAD, Cache
+from .changes import HORIZONS, Changes
 from .failover import Fetcher
 from .loads import LoadObject, keep, make_sense
 
@@ -18,6 +19,7 @@ class Prefetcher(Fetcher, Protocol):
     """The client, as prefetching needs it."""
 
     cache: Cache
+    changes: Changes
     prefetches: 'Prefetches'
 
 
@@ -86,10 +88,13 @@ class Fetch(Operation):
 
     def send(self, client: Prefetcher, peer: Peer) -> None:
         self.known = min(self.before, client.heard + 1)
+        horizon = 0
+        if self.known < client.changes.since and peer.version >= HORIZONS:
+            self.known = horizon = client.heard + 1
         self.peer, self.asked = peer, client.now
         client.prefetches.coming.update(dict.fromkeys(self.oids, self))
         client.operations.wait_for(client, self)
-        client.ask(peer, LoadSome(tuple(self.oids), self.before, 0), self)
+        client.ask(peer, LoadSome(tuple(self.oids), self.before, 0, horizon), self)
 
     def wait(self, client: Prefetcher, load: LoadObject) -> LoadObject:
         self.waiting.append(load)

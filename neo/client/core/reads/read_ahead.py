@@ -50,7 +50,7 @@ class Walk:
     """The loads of one thread."""
 
     __slots__ = ('used', 'unsearched', 'blocks', 'block_end', 'expected', 'trail', 'news',
-                 'is_random', 'uncached')
+                 'is_random', 'uncached', 'snapshot', 'changed')
 
     def __init__(self) -> None:
         self.used: deque[Entry] = deque(maxlen=8 * TRAIL)   # first uses since the last miss
@@ -62,6 +62,7 @@ class Walk:
         self.news = 0                   # from this place on, a known trail has predicted them
         self.is_random = False          # the last miss was not worth any guesses
         self.uncached: Any = None       # then its answer, until the next miss
+        self.snapshot = self.changed = 0    # its misses of which another revision was cached
 
 
 class ReadAhead:

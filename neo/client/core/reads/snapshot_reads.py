@@ -3,7 +3,7 @@
 The thread that needs an object plans the requests without the core's lock, sends them on read
 connections of its own, and takes the lock once to cache the answers (docs/design/reads.md).
 """
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Any
 
 from ....cluster.nodes.node import Peer
@@ -11,7 +11,8 @@ from ....protocol.checksum import matches
 from ....protocol.limits import TRAIL
 from ....protocol.packets import LeaveTrail, ReadSnapshot
 from ....protocol.types import CHUNKS, ClusterState, Found
-from .cache import Entry
+from .cache import AtSnapshot, Entry
+from .changes import HORIZONS
 from .read_ahead import Walk
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 
 RUNNING = ClusterState.RUNNING
 SHORTEST = 8            # oids in a trail that is worth reporting
+ALONE = 8               # changed objects that a thread loads at one snapshot without guesses
 
 Requests = list[tuple[Peer, ReadSnapshot]]
 Planned = tuple[Peer, Requests]         # with the primary of that time
@@ -36,18 +38,26 @@ def plan(client: 'Client', walk: Walk, oid: int, before: int,
     primary = client.primary
     if client.phase != RUNNING or oid >= CHUNKS or oid in client.prefetches.coming:
         return None
-    if not (client.changes.since <= before <= client.last_tid + 1 and before <= client.heard + 1):
+    if before > client.last_tid + 1 or before > client.heard + 1:
         return None
+    horizon = client.heard + 1 if before < client.changes.since else 0
     table, for_reading = client.table, client.links.for_reading
     peer = for_reading(table, table.placement.of_oid(oid))
-    if peer is None or not serves(peer):
+    if peer is None or not serves(peer) or horizon and peer.version < HORIZONS:
         return None
-    cached = client.cache.newest
-    if client.read_ahead is None or oid in cached:      # then so were the objects that follow it
-        return primary, [(peer, ReadSnapshot(before, oid, (), None))]
+    cached: Container[int] = client.cache.newest
+    is_alone = False
+    if oid in cached:
+        # Then so are the objects that follow it, unless many of them have changed too.
+        walk.changed = walk.changed + 1 if before == walk.snapshot else 1
+        walk.snapshot, is_alone = before, walk.changed <= ALONE
+        if not is_alone:
+            cached = AtSnapshot(client.cache, before)
+    if client.read_ahead is None or is_alone:
+        return primary, [(peer, ReadSnapshot(before, oid, (), None, horizon))]
     guesses, last = client.read_ahead.guess(walk, oid, cached)
     if last is None or not guesses and last == oid:
-        return primary, [(peer, ReadSnapshot(before, oid, (), last))]
+        return primary, [(peer, ReadSnapshot(before, oid, (), last, horizon))]
     partitions = table.placement.of_oids([*guesses, last])
     peers = {partition: for_reading(table, partition) for partition in dict.fromkeys(partitions)}
     by_peer: dict[Peer | None, list[int]] = {storage: [] for storage in (peer, *peers.values())}
@@ -56,7 +66,7 @@ def plan(client: 'Client', walk: Walk, oid: int, before: int,
     tells = peers[partitions[-1]]
     return primary, [
         (storage, ReadSnapshot(before, oid if storage is peer else None, tuple(others),
-                               last if storage is tells else None))
+                               last if storage is tells else None, horizon))
         for storage, others in by_peer.items() if storage is not None and serves(storage)]
 
 
@@ -81,7 +91,8 @@ def accept(client: 'Client', walk: Walk, planned: tuple[Peer, Requests],
     """Cache the answers, which took `seconds`.  Return the needed object as `Cache.peek` does."""
     primary, requests = planned
     before, changes, cache = requests[0][1].before, client.changes, client.cache
-    if client.primary is not primary or before < changes.since:
+    horizon = requests[0][1].horizon
+    if client.primary is not primary or (horizon or before) < changes.since:
         return None             # the timeline may have changed, or later changes are forgotten
     needed = None
     for (peer, packet), answer in zip(requests, answers):
@@ -89,9 +100,13 @@ def accept(client: 'Client', walk: Walk, planned: tuple[Peer, Requests],
             continue
         if packet.trail_of is not None:
             walk.expected = answer.trail[:len(answer.trail) // 8 * 8]
-        records = answer.records
+        records, ends = answer.records, {}
+        if horizon:
+            if len(answer.ends) != len(records):
+                continue        # NEO 2.2 ignores the horizon
+            ends = {record[0]: end for record, end in zip(records, answer.ends) if end is not None}
         if records and records[0].oid == packet.oid:
-            entry = _keep(client, records[0], before, False)
+            entry = _keep(client, records[0], before, ends, False)
             if entry is not None:
                 needed = (entry, entry.tid, entry.next_tid, entry.encoding, entry.checksum,
                           entry.data or records[0].data)        # it may have been evicted at once
@@ -107,18 +122,20 @@ def accept(client: 'Client', walk: Walk, planned: tuple[Peer, Requests],
                 oid = record[0]
                 if oid in asked:
                     asked.remove(oid)
-                    if oid in changes.tids or oid in cache.newest or record[1] >= before:
-                        _keep(client, record, before, True)
+                    if (oid in changes.tids or oid in ends or oid in cache.newest
+                            or record[1] >= before):
+                        _keep(client, record, before, ends, True)
                     else:
                         plain.append(record)
             cache.add_guesses(plain)
     return needed
 
 
-def _keep(client: 'Client', record: Found, before: int, is_guess: bool) -> Entry | None:
+def _keep(client: 'Client', record: Found, before: int, ends: dict[int, int],
+          is_guess: bool) -> Entry | None:
     """Cache a revision, unless it cannot be the last one below `before`."""
     oid, tid, encoding, checksum, data = record
-    next_tid = client.changes.after(oid, tid)
+    next_tid = ends[oid] if oid in ends else client.changes.after(oid, tid)
     if tid >= before or next_tid is not None and next_tid < before:
         return None
     entry: Entry = client.cache.add(oid, tid, next_tid, encoding, checksum, data, None, is_guess)

@@ -8,7 +8,7 @@ from typing import Any
 from ....protocol.limits import LARGEST_READ
 from ....protocol.types import Encoding
 from ..interface import EngineError
-from ..snapshot_reads import Row, SnapshotReads
+from ..snapshot_reads import End, Row, SnapshotReads
 from .mysql_dialect import BY_OID
 from .mysql_server import PART, Address, Server
 
@@ -26,6 +26,9 @@ SMALL = ('SELECT oid, tid, encoding, checksum, data'
          f" FROM (SELECT o, (SELECT tid FROM {_LAST % 'o'}) AS last"
          " FROM JSON_TABLE(%s, '$[*]' COLUMNS (o BIGINT PATH '$')) AS wanted) AS found"
          f' STRAIGHT_JOIN {BY_OID} ON oid = o AND tid = last WHERE data IS NOT NULL AND {_VALID}')
+ENDS = (f'SELECT o, (SELECT tid FROM {BY_OID} WHERE oid = o AND tid >= %s AND tid < %s'
+        " ORDER BY oid, tid LIMIT 1) FROM JSON_TABLE(%s, '$[*]' COLUMNS (o BIGINT PATH '$'))"
+        ' AS wanted WHERE IS_USED_LOCK(%s) = %s')
 
 
 class MysqlSnapshots(SnapshotReads):
@@ -43,7 +46,10 @@ class MysqlSnapshots(SnapshotReads):
     def small(self, oids: Sequence[int], before: int) -> list[Row]:
         return self._ask(SMALL, (before, str(list(oids)), *self._lock))
 
-    def _ask(self, statement: str, values: tuple[Any, ...]) -> list[Row]:
+    def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
+        return self._ask(ENDS, (before, horizon, str(list(oids)), *self._lock))
+
+    def _ask(self, statement: str, values: tuple[Any, ...]) -> list[Any]:
         """Connect again once if necessary: the server closes idle connections."""
         if self._is_closed:
             raise EngineError('the database is closed')

@@ -8,7 +8,7 @@ from urllib.parse import quote
 from ....protocol.limits import LARGEST_READ
 from ....protocol.types import Encoding
 from ..interface import EngineError
-from ..snapshot_reads import Row, SnapshotReads
+from ..snapshot_reads import End, Row, SnapshotReads
 from .sqlite_sharing import admitted
 
 SUFFIXES = '', '-wal', '-shm'
@@ -30,6 +30,8 @@ ONE = ('SELECT oid, tid, encoding, checksum, COALESCE(obj.data, large.data) FROM
        f' AND LENGTH(large.data) <= {LARGEST_READ})')
 SMALL = ('SELECT oid, tid, encoding, checksum, data FROM JSON_EACH(?1) AS wanted CROSS JOIN obj'
          f" ON {_LAST.format('wanted.value')} WHERE {_VALID} AND TYPEOF(data) = 'blob'")
+ENDS = ('SELECT value, (SELECT tid FROM obj WHERE oid = wanted.value AND tid >= ?2 AND tid < ?3'
+        ' ORDER BY tid LIMIT 1) FROM JSON_EACH(?1) AS wanted')
 
 
 class SqliteSnapshots(SnapshotReads):
@@ -58,7 +60,10 @@ class SqliteSnapshots(SnapshotReads):
     def small(self, oids: Sequence[int], before: int) -> list[Row]:
         return self._retry(SMALL, (str(list(oids)), before))
 
-    def _retry(self, statement: str, values: tuple[Any, ...]) -> list[Row]:
+    def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
+        return self._retry(ENDS, (str(list(oids)), before, horizon))
+
+    def _retry(self, statement: str, values: tuple[Any, ...]) -> list[Any]:
         attempts = ATTEMPTS
         while True:
             try:
