@@ -169,6 +169,37 @@ def test_the_scaling_table():
         assert float(re.search(r'links: ([\d.]+) ms', lines[0])[1]) >= 0.25
 
 
+def scaling(*rows):
+    """{(title, storages): {peer: [value]}}"""
+    found = json.loads(bench('--scaling', '--json', *rows))['rows']
+    return {(row['title'], row['storages']): row['passes'] for row in found}
+
+
+def test_bytes_written_for_blobs():
+    found = scaling('blobs-1m')
+    for storages in 1, 3:
+        written = found['upload of 1 MiB: written per byte and copy', storages]
+        assert written['ZEO'] == pytest.approx([1], abs=.01) and 1 <= written['NEO'][0] < 2.5
+
+
+def test_a_changed_blob_is_noticed(modules):
+    from benchmarks.peers import ZEO, BenchError
+    with ZEO() as peer:
+        peer.ask('write_blobs', 1000, 1)
+        digest = peer.ask('digest_with_blobs')
+        path, = Path(peer.dir, 'blobs').rglob('*.blob')
+        path.unlink()
+        path.write_bytes(bytes(1000))
+        assert peer.ask('digest_with_blobs') != digest
+        with pytest.raises(BenchError, match='a blob has changed'):
+            peer.ask('read_blobs', 1000, 1)
+
+
+if 'NEO_PLONE_VENV' in os.environ:  # the installation takes minutes
+    def test_real_plone():
+        assert set(scaling('plone')['Plone, cold page', 3]) == {'NEO', 'ZEO', 'FileStorage'}
+
+
 @pytest.mark.skipif(not shutil.which('cc'), reason='needs a C compiler')
 def test_each_copy_syncs(modules):
     from benchmarks.peers import NEO2

@@ -1,6 +1,6 @@
 """Compares a full backup and a restore with those of the peers: `tools/bench --backup`.
 
-All peers have the same history, half of whose bytes are blobs.  Each time includes a `sync` after
+All peers have the same history, half text and half random blobs.  Each time includes a `sync` after
 the command, because only neobackup waits for the disk itself.
 """
 import json
@@ -12,7 +12,7 @@ import time
 from contextlib import suppress
 from typing import Any
 
-from .peers import NEO, ROOT, BenchError, RelStoragePostgreSQL
+from .peers import NEO, BenchError, RelStoragePostgreSQL, of_checkout
 from .postgresql import programs
 from .work import make_file_with_blobs
 
@@ -35,24 +35,18 @@ def run(*command: Any) -> tuple[float, float]:
     return time.perf_counter() - began, used.ru_maxrss / 1000
 
 
-class TwoStorages(NEO):
-    """Each has half of the data."""
-
-    storages = 2
-
-
-def restores(neobackup: list[Any], is_large: bool) -> Figures:
+def restores(kind: type[NEO], neobackup: list[Any], is_large: bool) -> Figures:
     def into(peer: NEO) -> list[str]:
         return list(map(str, [*neobackup, '--restore', '-m', peer.address, '-c', 'bench']))
 
     found = {}
-    with NEO() as empty:
+    with kind() as empty:
         found['restore (s)'], found['restore (MB of memory)'] = run(*into(empty))
     if is_large:
         return found
-    with TwoStorages() as empty:
+    with type('NEO', (kind,), {'storages': 2})() as empty:
         found['restore into two storages (s)'], _ = run(*into(empty))
-    with NEO() as empty:
+    with kind() as empty:
         with suppress(subprocess.TimeoutExpired):
             subprocess.run(into(empty), capture_output=True, timeout=.75 * found['restore (s)'])
         found['resuming after a kill at 75 % (s)'], _ = run(*into(empty))
@@ -63,17 +57,17 @@ def restores(neobackup: list[Any], is_large: bool) -> Figures:
     return found
 
 
-def of_neo(path: str, blobs: str, is_large: bool) -> Figures:
+def of_neo(kind: type[NEO], path: str, blobs: str, is_large: bool) -> Figures:
     found = {}
-    with NEO() as peer:
+    with kind() as peer:
         cluster = ['-m', peer.address, '-c', 'bench']
-        neobackup = [sys.executable, ROOT / 'neobackup', os.path.join(peer.dir, 'backup')]
-        run(sys.executable, ROOT / 'neomigrate', '--no-check', '-s', path, '-b', blobs,
+        neobackup = [sys.executable, kind.root / 'neobackup', os.path.join(peer.dir, 'backup')]
+        run(sys.executable, kind.root / 'neomigrate', '--no-check', '-s', path, '-b', blobs,
             '-d', peer.address, '-c', 'bench')
         found['backup (s)'], found['backup (MB of memory)'] = run(*neobackup, *cluster)
         peer.ask('commits', 4, 1)       # ten with those that prepare them
         found['ten more transactions (s)'], _ = run(*neobackup, *cluster)
-        found.update(restores(neobackup, is_large))
+        found.update(restores(kind, neobackup, is_large))
     return found
 
 
@@ -102,7 +96,11 @@ def backups(options: Any) -> None:
     with tempfile.TemporaryDirectory(prefix='bench-') as folder:
         source = folder + '/Data.fs', folder + '/blobs'
         make_file_with_blobs(*source, options.backup)
-        found = {'neobackup': of_neo(*source, options.backup > LARGE)}
+        is_large = options.backup > LARGE
+        found = {'neobackup': of_neo(NEO, *source, is_large)}
+        if options.against:
+            found['neobackup of ' + options.against.name] = of_neo(
+                of_checkout(options.against, NEO), *source, is_large)
         if 'zeo' in options.peers:
             found['repozo and cp'] = of_repozo(*source)
         if 'relstorage-postgresql' in options.peers:
@@ -113,4 +111,5 @@ def backups(options: Any) -> None:
     for name, figures in found.items():
         print('%s, %d MB:' % (name, options.backup))
         for title, value in figures.items():
-            print('    %-40s %.1f' % (title, value))
+            ratio = '' if name == 'neobackup' else '  x %.2f' % (value / found['neobackup'][title])
+            print('    %-40s %.1f%s' % (title, value, ratio))

@@ -70,13 +70,21 @@ def costs(options: Any, servers: Servers) -> None:
     maker.close()
     work = Work(NEONotAhead.name, peer.address)     # each read needs its own request
     work.open(len(oids) + 1000)
+    ahead, compressing = Work(NEO.name, peer.address), Work('NEO, compressing', peer.address)
+    ahead.open(len(oids) + 1000)
+    compressing.open()
     found = {title: cheapest(samples, clocks) for title, samples in {
         'commit of one object of 1 KiB': commits(work, 1, 5, scale(80)),
         'one object of 1 KiB, in a commit of 100': commits(work, 100, 1, scale(60)),
         'commit of an object of 4 MiB': large(work, scale(20)),
         'cold read, one by one': reads(work, oids[::2], 50, False),
-        'prefetched read': reads(work, oids[1::2], 100, True)}.items()}
-    work.close()
+        'prefetched read': reads(work, oids[1::2], 100, True),
+        'cold read with read-ahead': reads(ahead, oids, len(oids) // 3, False),
+        'one object of 1 KiB, in a commit of 100, with `compress`':
+            commits(compressing, 100, 1, scale(60)),
+        'commit of an object of 4 MiB, with `compress`': large(compressing, scale(20))}.items()}
+    for client in work, ahead, compressing:
+        client.close()
     if options.json:
         print(json.dumps(found, indent=2))
         return

@@ -119,7 +119,7 @@ def measure_within(seconds: float, workload: Workload, kinds: list[type[Peer]], 
 
 
 def times_as_fast(unit: str, one: float, other: float) -> float:
-    return other / one if unit in ('ms', 's', 'storages', 'bytes') else one / other
+    return other / one if unit in ('ms', 's', 'storages', 'bytes', 'attempts') else one / other
 
 
 def comparison(unit: str, number: int, ours: Medians, theirs: Medians) -> str:

@@ -10,6 +10,7 @@ import platform
 import sys
 import sysconfig
 import time
+from collections.abc import Callable
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -17,7 +18,7 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from . import scaling_workloads as scaled
-from .content import blobs
+from .content import backups, blobs, plone
 from .peers import NEO, ZEO, BenchError, InProcess, Peer, RelStoragePostgreSQL, of_checkout, offers
 from .rounds import Medians, Servers, figure, times_as_fast
 from .surroundings import Distant, LoggedSyncs, SlowDisk
@@ -29,7 +30,7 @@ PART = 5                    # a round here is this many times shorter
 RENDERING = 100e-6          # roughly the CPU seconds that Plone needs per loaded object
 Kind = type[Peer]
 PG = RelStoragePostgreSQL
-RIVALS = {PG: 'PG', ZEO: 'ZEO', InProcess: 'FileStorage'}
+RIVALS = {PG: 'PG', ZEO: 'ZEO', InProcess: 'FileStorage', backups.Repozo: 'repozo'}
 
 
 class Shape(NamedTuple):
@@ -46,6 +47,8 @@ class Row(NamedTuple):
     rivals: tuple[Kind, ...] = ()
     surroundings: Kind | None = None
     title: str = ''         # added to those of the figures
+    prepare: Callable[[], object] | None = None     # runs once, without a time limit
+    limit: float = 90       # seconds for a round of one peer
 
 
 def pages(title: str, *args: Any) -> Workload:
@@ -55,6 +58,15 @@ def pages(title: str, *args: Any) -> Workload:
 
 def single(run: Any, title: str, unit: str) -> Workload:
     return Workload(run, 1, (title, unit))
+
+
+def on_plone(workload: Workload, *rivals: Kind) -> Row:
+    return Row(workload, BOTH, (ZEO, *rivals), plone.WithSite, prepare=plone.ZOPE.warm_up)
+
+
+def plone_backup(shapes: tuple[Shape, ...]) -> Row:
+    return Row(backups.BACKUP, shapes, (backups.Repozo,), backups.WithHistory,
+               prepare=plone.ZOPE.history, limit=600)
 
 
 ONE, THREE, REPLICATED = (Shape(1),), (Shape(3),), (Shape(3, 1),)
@@ -70,8 +82,8 @@ ROWS = {
     'zlib': Row(pages('loads of a cold page, zc.zlibstorage', 'zlib'), THREE, (PG,)),
     'rendered': Row(pages('cold page with rendering', 'fresh', RENDERING), REPLICATED,
                     (PG, InProcess)),
-    'consecutive': Row(CONSECUTIVE, ONE, (PG,)),
-    'random': Row(RANDOM, ONE, (PG,)),
+    'consecutive': Row(CONSECUTIVE, BOTH, (PG,)),
+    'random': Row(RANDOM, BOTH, (PG,)),
     'hot': Row(WORKLOADS['hot'], BOTH, (PG, ZEO)),
     'commit': Row(WORKLOADS['commit'], BOTH, (ZEO,)),
     'commit100': Row(WORKLOADS['commit100'], BOTH, (PG, ZEO)),
@@ -103,11 +115,25 @@ ROWS = {
     'link-counter': Row(WORKLOADS['counter'], ONE, (ZEO,), Distant, LINK)}
 USUAL = list(ROWS)          # the others run only if they are named
 ROWS |= {
+    'scattered': Row(single(scaled.scattered_capacity, 'busiest storage, edits of 40 objects',
+                            'commits per CPU second'), (*REPLICATED, Shape(12, 1))),
+    'site': Row(LOADS, BOTH, (ZEO,)),
+    'iterate': Row(WORKLOADS['iterate'], BOTH, (ZEO,)),
+    'blobs-10k': Row(WORKLOADS['blobs-10k'], BOTH, (ZEO,)),
     'blobs-1m': Row(blobs.transfers(1, 400), BOTH, (ZEO,)),
     'blobs-30m': Row(blobs.transfers(30, 15), BOTH, (ZEO,)),
-    'blobs-256m': Row(blobs.transfers(256, 1), BOTH, (ZEO,))}
+    'blobs-256m': Row(blobs.transfers(256, 1), BOTH, (ZEO,)),
+    'plone-pages': on_plone(plone.PAGES, InProcess),
+    'plone-edits': on_plone(plone.EDITS),
+    'plone-editors': on_plone(plone.EDITORS),
+    'plone-files': on_plone(plone.FILES),
+    'plone-backup': plone_backup(ONE),
+    'plone-backup3': plone_backup(REPLICATED)}
 GROUPS = {
-    'blobs': ['blobs-1m', 'blobs-30m', 'blobs-256m']}
+    'basics': ['site', 'consecutive', 'random', 'hot', 'commit', 'commit100', 'counter', 'iterate',
+               'blobs-10k', 'large'],
+    'blobs': ['blobs-1m', 'blobs-30m', 'blobs-256m'],
+    'plone': ['plone-pages', 'plone-edits', 'plone-editors', 'plone-files']}
 
 
 SURROUNDED: dict[tuple[Kind, Kind], Kind] = {}
@@ -134,7 +160,8 @@ def columns(name: str, shape: Shape, options: Any) -> dict[str, Kind]:
             asked = name == 'random8' and options.readers is not None
             found[title] = cluster(shape, root, options.readers if asked and offers(
                 root, 'neostorage', '--readers') else None)
-    found.update({RIVALS[kind]: kind for kind in row.rivals
+    rivals = row.rivals if options.peers else ()
+    found.update({RIVALS[kind]: kind for kind in rivals
                   if kind is not PG or find_spec('psycopg2')})
     return {title: surrounded(kind, row.surroundings) if row.surroundings else kind
             for title, kind in found.items()}
@@ -151,12 +178,12 @@ Results = dict[tuple[str, Kind], dict[int, Medians]]        # of each pass, by r
 def run_pass(number: int, results: Results, options: Any, servers: Servers) -> None:
     names = options.workloads
     for position, name in enumerate(names):
-        start, kinds = time.monotonic(), kinds_of(name, options)
+        start, row, kinds = time.monotonic(), ROWS[name], kinds_of(name, options)
         rounds: dict[Kind, list[list[float]]] = {kind: [] for kind in kinds}
         for turn in range(number, number + (options.rounds or 1)):
             for kind in list(rounds)[::-1 if turn % 2 else 1]:
                 try:
-                    rounds[kind].append(servers.round(ROWS[name].workload, kind, options.scale, 90))
+                    rounds[kind].append(servers.round(row.workload, kind, options.scale, row.limit))
                 except (BenchError, ClusterError) as e:
                     print('%s, %s: %s' % (name, kind.name, e), file=sys.stderr)
                     del rounds[kind]
@@ -218,7 +245,11 @@ def report(results: Results, passes: int, options: Any) -> None:
 
 def scaling(options: Any, servers: Servers) -> None:
     """Run as many of the passes as fit into the time, and print the table even if interrupted."""
-    if not find_spec('psycopg2'):
+    rows = [ROWS[name] for name in options.workloads]
+    for row in rows:
+        if row.prepare:
+            row.prepare()
+    if options.peers and any(PG in row.rivals for row in rows) and not find_spec('psycopg2'):
         print('PostgreSQL is left out: run tools/install-postgresql', file=sys.stderr)
     results: Results = {}
     start, passes = time.monotonic(), 0

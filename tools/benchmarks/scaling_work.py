@@ -123,6 +123,19 @@ def add_synced(work: Any, count: str, log: str) -> list[list[int]]:
     return found
 
 
+def edit_scattered(work: Any, path: str, count: str) -> None:
+    """Commit changes of 40 random objects at a time, which are loaded beforehand."""
+    oids = work.saved(path)
+    work.open(len(oids) + 1000)
+    items = [work.connection.get(p64(oid)) for oid in oids]
+    for item in items:
+        item._p_activate()
+    wait_for_start()
+    for _ in range(int(count)):
+        work.commit(random.sample(items, 40))
+    wait_for_start()
+
+
 def write_in_threads(work: Any, threads: str, count: str, new: str) -> None:
     """Let each thread commit `count` times with its own client: `new` new objects each time, or
     else a change of one object."""

@@ -85,11 +85,12 @@ def syncing_storages(peer: Any, scale: Scale) -> list[float]:
     return [mean(sum(not pids.isdisjoint(synced) for pids in storages) for synced in commits)]
 
 
-def commits_per_cpu_second(peer: Peer, daemons: list[Any], processes: int, threads: int,
-                           count: int, new: int) -> float:
-    """Return the commits per CPU second of the busiest of these daemons."""
+def commits_per_cpu_second(peer: Peer, daemons: list[Any], processes: int, commits: int,
+                           *work: Any) -> float:
+    """Return the commits per CPU second of the busiest of these daemons.  Each process does
+    `work`, which makes that many `commits`."""
     peer.ask('fill', 1)         # create the root, or all would try at once
-    workers = [peer.work('write_in_threads', threads, count, new) for _ in range(processes)]
+    workers = [peer.work(*work) for _ in range(processes)]
     for worker in workers:
         worker.hear()
     before = [worked(daemon) for daemon in daemons]
@@ -101,17 +102,28 @@ def commits_per_cpu_second(peer: Peer, daemons: list[Any], processes: int, threa
     for worker in workers:
         worker.say()
         worker.answer()
-    return processes * threads * count / used
+    return processes * commits / used
 
 
 def storage_capacity(peer: NEO, scale: Scale) -> list[float]:
     assert peer.cluster is not None
-    return [commits_per_cpu_second(peer, peer.cluster.storages, 2, 4, scale(2000), 10)]
+    threads, count = 4, scale(2000)
+    return [commits_per_cpu_second(peer, peer.cluster.storages, 2, threads * count,
+                                   'write_in_threads', threads, count, 10)]
+
+
+def scattered_capacity(peer: NEO, scale: Scale) -> list[float]:
+    assert peer.cluster is not None
+    count = scale(1000)
+    return [commits_per_cpu_second(peer, peer.cluster.storages, 1, count,
+                                   'edit_scattered', objects(peer, scale), count)]
 
 
 def primary_capacity(peer: NEO, scale: Scale) -> list[float]:
     assert peer.cluster is not None
     masters = peer.cluster.master_daemons
     peer.ask('fill', 1)
+    threads, count = 4, scale(125)
+    work = 'write_in_threads', threads, count, 0
     return [beside(peer, 2, ('keep_listening', 50),
-                   lambda: commits_per_cpu_second(peer, masters, 4, 4, scale(125), 0))[0]]
+                   lambda: commits_per_cpu_second(peer, masters, 4, threads * count, *work))[0]]

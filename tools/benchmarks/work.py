@@ -34,13 +34,14 @@ from persistent.list import PersistentList
 from persistent.mapping import PersistentMapping
 from transaction import TransactionManager
 from xxhash import xxh3_64
-from ZODB.blob import Blob
+from ZODB.blob import Blob, is_blob_record
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
 from ZODB.utils import p64, u64
 
 from benchmarks import maintenance_work, scaling_work, site_work
 from benchmarks.content.stopwatch import Stopwatch
+from benchmarks.content.texts import Texts
 
 SIZE = 1024             # of each object
 FOLDER = 100            # small objects, one that refers to the others included
@@ -72,6 +73,8 @@ def open_storage(peer, address, **options):
     if peer.startswith('NEO'):
         if 'not ahead' in peer:
             options['read_ahead'] = False
+        if 'compressing' in peer:
+            options['compress'] = True
         from neo.client.Storage import Storage
         if peer.startswith('NEO, TLS'):
             options.update(certificates())
@@ -444,6 +447,9 @@ class Work:
 
     copy_blobs = copy       # under this name, the peer gets a blob directory
 
+    def digest_with_blobs(self):
+        return digest_history(self.storage)
+
     def write_blobs(self, size, count):
         """Return the seconds and the CPU seconds of the commits."""
         self.open()
@@ -482,6 +488,18 @@ class Work:
             self.folder.cleanup()
 
 
+def digest_history(storage):
+    """Return a digest of all transactions, records and blobs."""
+    digest = xxh3_64()
+    for transaction in storage.iterator():
+        digest.update(transaction.tid + transaction.user + transaction.description)
+        for oid, data in sorted({record.oid: record.data for record in transaction}.items()):
+            digest.update(oid + (data or b''))
+            if is_blob_record(data):
+                digest.update(Path(storage.loadBlob(oid, transaction.tid)).read_bytes())
+    return digest.hexdigest()
+
+
 def make_file(path, size):
     """A FileStorage of about this size, as applications make them: transactions of ten objects."""
     manager = TransactionManager()
@@ -499,12 +517,16 @@ def make_file(path, size):
 
 
 def make_file_with_blobs(path, blob_dir, megabytes):
-    """Each transaction has a MB: 50 objects, and a blob that is as large as they are together."""
+    """Each transaction has a MB: 50 objects of text, and a blob that is as large as they are
+    together.  The blob is random, since pictures and documents are compressed already."""
+    texts = Texts('file')
+    lines = [texts.words(10) for _ in range(100_000)]
     db = ZODB.DB(FileStorage(path, blob_dir=blob_dir), cache_size=100)
     for _ in range(megabytes):
         with db.transaction() as connection:
             folder = Folder()
-            folder.items = [PersistentList([os.urandom(10_000)]) for _ in range(50)]
+            folder.items = [PersistentList([' '.join(texts.random.choices(lines, k=125))])
+                            for _ in range(50)]
             folder.file = Blob(os.urandom(500_000))
             connection.add(folder)
     db.close()

@@ -30,7 +30,7 @@ def together(peer: Peer, processes: int, *work: Any) -> float:
 
 def made_once(peer: Peer, work: str, *args: Any) -> str:
     """Run this work once per peer and arguments, and return the path of its result."""
-    path = os.path.join(peer.dir, '-'.join([work, *map(str, args)]))
+    path = os.path.join(peer.dir, '-'.join([work, *(os.path.basename(str(arg)) for arg in args)]))
     if not os.path.exists(path):
         answer = peer.ask(work, *args)
         with open(path, 'w') as file:

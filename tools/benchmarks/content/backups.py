@@ -1,0 +1,94 @@
+"""A full backup and a restore of a real Plone's history.  Sizes are those of Data.fs and blobs."""
+import os
+import resource
+import sys
+import tempfile
+from contextlib import closing
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from ZODB.FileStorage import FileStorage
+
+from ..backup import run
+from ..peers import BenchError, Peer
+from ..work import digest_history
+from ..workloads import Scale, Workload
+from .meter import Meter, transfer_titles
+from .plone import ZOPE
+
+Command = list[Any]
+
+
+class Repozo(Peer):
+    """It works on the files, and ignores blobs, so their directory is copied with cp."""
+
+    name = 'repozo'
+
+    def start(self) -> None:
+        pass
+
+
+class WithHistory(Peer):
+    """Servers of their own, since the history is imported into an empty database."""
+
+
+def size_of(directory: Path) -> int:
+    return sum(path.stat().st_size for path in directory.rglob('*') if path.is_file())
+
+
+@cache
+def history_size() -> int:
+    return (ZOPE.history() / 'Data.fs').stat().st_size + size_of(ZOPE.history() / 'blobs')
+
+
+@cache
+def digest_files(directory: Path) -> str:
+    with closing(FileStorage(str(directory / 'Data.fs'), blob_dir=str(directory / 'blobs'),
+                             read_only=True)) as storage:
+        return digest_history(storage)
+
+
+def transfer(peer: Peer, *commands: Command) -> list[float]:
+    def used() -> float:
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    before = used()
+    with Meter(peer) as meter:
+        seconds = sum(run(*command)[0] for command in commands)
+    return meter.transfer(history_size(), seconds, used() - before)
+
+
+def with_repozo(peer: Peer, source: Path, backup: Path) -> tuple[list[float], str]:
+    repozo = [sys.executable, '-m', 'ZODB.scripts.repozo', '-r', backup]
+    figures = transfer(peer, [*repozo, '-B', '-f', source / 'Data.fs'],
+                       ['cp', '-a', source / 'blobs', backup])
+    with tempfile.TemporaryDirectory(dir=peer.dir) as restored:
+        figures += transfer(peer, [*repozo, '-R', '-o', os.path.join(restored, 'Data.fs')],
+                            ['cp', '-a', backup / 'blobs', restored])
+        return figures, digest_files(Path(restored))
+
+
+def with_neobackup(peer: Any, source: Path, backup: Path) -> tuple[list[float], str]:
+    if next(peer.turns['backup']) == 0:
+        run(sys.executable, peer.root / 'neomigrate', '--no-check', '-s', source / 'Data.fs',
+            '-b', source / 'blobs', '-d', peer.address, '-c', 'bench')
+    neobackup = [sys.executable, peer.root / 'neobackup', backup, '-c', 'bench']
+    figures = transfer(peer, [*neobackup, '-m', peer.address])
+    with type(peer)() as restored:
+        figures += transfer(restored, [*neobackup, '-m', restored.address, '--restore'])
+        return figures, restored.ask('digest_with_blobs')
+
+
+def back_up_and_restore(peer: Peer, scale: Scale) -> list[float]:
+    source = ZOPE.history()
+    method = with_repozo if isinstance(peer, Repozo) else with_neobackup
+    with tempfile.TemporaryDirectory(dir=peer.dir) as backup:
+        figures, digest = method(peer, source, Path(backup))
+        if digest != digest_files(source):
+            raise BenchError('the restored history differs from %s' % source)
+        return [*figures, size_of(Path(backup)) / history_size()]
+
+
+BACKUP = Workload(back_up_and_restore, 1, *transfer_titles('backup of Plone data'),
+                  *transfer_titles('restore of Plone data'),
+                  ('size of that backup per byte', 'bytes'))

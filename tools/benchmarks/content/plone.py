@@ -1,0 +1,133 @@
+"""Workloads on a real Plone.  All peers get the same site and requests; see plone_work.py."""
+import atexit
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from statistics import median
+from typing import Any
+
+from ..peers import ROOT, InProcess, Peer, Worker, end_with_parent
+from ..workloads import Scale, Workload, made_once
+from .installation import PYTHON, VENV, install
+from .meter import Meter, Titles
+
+SITES = VENV / 'bench-sites-1'      # count up when sites.py generates something else
+FILE = 30_000_000                   # bytes
+Sample = dict[str, float]
+
+
+class Zope:
+    """The process of plone_work.py, which is started when it is needed, and after a failure."""
+
+    def __init__(self) -> None:
+        self._process: Any = None
+        self._is_warm = False
+
+    def _worker(self) -> Worker:
+        if self._process is None or self._process.poll() is not None:
+            self._start()
+        return Worker(self._process)
+
+    def _start(self) -> None:
+        install()
+        home = Path(tempfile.mkdtemp(prefix='bench-'))
+        atexit.register(shutil.rmtree, home, ignore_errors=True)
+        with open(home / 'zope.log', 'wb') as log:
+            self._process = subprocess.Popen(
+                [PYTHON, '-m', 'benchmarks.content.plone_work'], cwd=home, text=True,
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
+                env={**os.environ, 'PYTHONPATH': str(ROOT / 'tools')}, preexec_fn=end_with_parent)
+        atexit.register(self._process.kill)
+        self._process.errors = lambda: (home / 'zope.log').read_text(errors='replace')[-4000:]
+        self._is_warm = False
+
+    def _generated(self, name: str, *args: Path) -> Path:
+        path = SITES / name
+        if not path.exists():
+            worker = self._worker()
+            print('generating %s' % path, file=sys.stderr)
+            SITES.mkdir(exist_ok=True)
+            with tempfile.TemporaryDirectory(dir=SITES) as directory:
+                worker.begin(name, Path(directory, name), *args)
+                worker.answer()
+                Path(directory, name).rename(path)
+        return path
+
+    def site(self) -> Path:
+        return self._generated('site')
+
+    def history(self) -> Path:
+        return self._generated('history', self.site())
+
+    def warm_up(self) -> Worker:
+        worker = self._worker()
+        if not self._is_warm:
+            worker.begin('warm-up', self.site())
+            worker.answer()
+            self._is_warm = True
+        return worker
+
+    def measure(self, peer: Peer, work: str, *numbers: int) -> list[Sample]:
+        """Return the figures of each measured part of a work."""
+        site, worker = self.site(), self.warm_up()
+        if not isinstance(peer, InProcess):
+            made_once(peer, 'copy_blobs', site / 'Data.fs', site / 'blobs')
+        elif not os.path.exists(peer.address):
+            shutil.copytree(site, peer.dir, dirs_exist_ok=True)
+        seed, samples = '%s-%d' % (work, next(peer.turns[work])), []
+        peer.clients.append(worker.client)      # so that it is killed if it fails or is too slow
+        worker.begin(work, peer.root, peer.name, peer.address, seed, *numbers)
+        while worker.hear():
+            with Meter(peer) as meter:
+                worker.say()
+                sample = worker.hear()
+            worker.say()
+            samples.append({**sample, 'servers': meter.cpu})
+        peer.clients.remove(worker.client)
+        return samples
+
+
+ZOPE = Zope()
+
+
+class WithSite(Peer):
+    """Servers of their own, since the site is imported into an empty database."""
+
+
+def milliseconds(samples: list[Sample], *more: str) -> list[float]:
+    return [1e3 * median(sample[key] for sample in samples)
+            for key in ('seconds', 'client', 'servers', *more)]
+
+
+def titles(title: str) -> Titles:
+    return tuple(('Plone, ' + title + part, 'ms') for part in ('', ': Zope CPU', ': server CPU'))
+
+
+def pages(peer: Peer, scale: Scale) -> list[float]:
+    return milliseconds(ZOPE.measure(peer, 'pages', scale(25)))
+
+
+def edits(peer: Peer, scale: Scale) -> list[float]:
+    return milliseconds(ZOPE.measure(peer, 'edits', scale(35)), 'commit')
+
+
+def editors(peer: Peer, scale: Scale) -> list[float]:
+    count = 4 * scale(20)
+    sample, = ZOPE.measure(peer, 'editors', count)
+    return [total / count for total in (*milliseconds([sample]), count + sample['conflicts'])]
+
+
+def files(peer: Peer, scale: Scale) -> list[float]:
+    count = scale(15)
+    samples = ZOPE.measure(peer, 'files', count, FILE)
+    return milliseconds(samples[:count]) + milliseconds(samples[count:])
+
+
+PAGES = Workload(pages, 1, *titles('cold page'))
+EDITS = Workload(edits, 1, *titles('edit'), ('Plone, edit: its commit', 'ms'))
+EDITORS = Workload(editors, 1, *titles('four editors, per edit'),
+                   ('Plone, four editors, per edit', 'attempts'))
+FILES = Workload(files, 1, *titles('upload of 30 MB'), *titles('cold download of 30 MB'))

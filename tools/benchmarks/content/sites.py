@@ -1,0 +1,79 @@
+"""Generates Plone sites, each a directory with Data.fs and blobs.  Runs in Plone's environment."""
+import io
+import shutil
+from pathlib import Path
+from typing import Any
+
+import transaction
+import Zope2
+from AccessControl.SecurityManagement import newSecurityManager, noSecurityManager
+from OFS.Application import Application, initialize
+from PIL import Image
+from Testing.makerequest import makerequest
+from ZODB.FileStorage import FileStorage
+from zope.component.hooks import setSite
+from zope.globalrequest import clearRequest, setRequest
+
+from .publisher import SITE, USER, document, file_form, request, rest, serving, upload
+from .texts import Texts
+
+DOCUMENTS = 100
+HISTORY = 200_000_000       # bytes of its Data.fs
+PICTURE = 640, 480
+PROFILES = ('plone.app.contenttypes:default', 'plonetheme.barceloneta:default',
+            'plone.restapi:default')
+
+
+def open_site(directory: Path) -> Any:
+    return FileStorage(str(directory / 'Data.fs'), blob_dir=str(directory / 'blobs'))
+
+
+def add_plone(db: Any) -> None:
+    from Products.CMFPlone.factory import addPloneSite      # only once Zope is configured
+    with db.transaction() as connection:
+        connection.root()['Application'] = Application()
+    app = Zope2.app()
+    initialize(app)
+    app = makerequest(app)
+    setRequest(app.REQUEST)
+    users = app.acl_users
+    users.userFolderAddUser(USER, USER, ['Manager'], [])
+    newSecurityManager(None, users.getUser(USER).__of__(users))
+    addPloneSite(app, SITE, extension_ids=PROFILES)
+    transaction.commit()
+    app._p_jar.close()
+    noSecurityManager()
+    setSite(None)
+    clearRequest()
+
+
+def make_site(directory: Path) -> None:
+    """Create a packed site with the documents `docs/d0` and so on, and an empty folder `files`."""
+    texts = Texts('site')
+    directory.mkdir()
+    with serving(open_site(directory)) as db:
+        add_plone(db)
+        for name in 'docs', 'files':
+            rest('POST', '', {'@type': 'Folder', 'id': name, 'title': name})
+        for number in range(DOCUMENTS):
+            rest('POST', 'docs', {'@type': 'Document', 'id': 'd%d' % number, **document(texts)})
+        db.storage.pack_keep_old = False
+        db.pack()
+
+
+def make_history(directory: Path, site: Path) -> None:
+    """Copy a site and work on it: for six edits, add two documents, a picture and a file."""
+    texts = Texts('history')
+    random = texts.random
+    shutil.copytree(site, directory)
+    with serving(open_site(directory)) as db:
+        while (size := db.getSize()) < HISTORY:
+            for number in random.sample(range(DOCUMENTS), 6):
+                rest('PATCH', 'docs/d%d' % number, document(texts))
+            for _ in range(2):
+                rest('POST', 'docs', {'@type': 'Document', **document(texts)})
+            pixels, jpeg = random.randbytes(PICTURE[0] * PICTURE[1]), io.BytesIO()
+            Image.frombytes('L', PICTURE, pixels).save(jpeg, 'JPEG')
+            upload(file_form('%d.jpg' % size, jpeg.getvalue()))
+            request('files/%d.jpg/@@images/image/thumb' % size)
+            upload(file_form('%d.bin' % size, random.randbytes(random.randrange(1, 2_000_000))))
