@@ -25,7 +25,7 @@ ROOM = 256 * 1024               # bytes; who packs more keeps the memory that it
 
 # Room is made once, and not for each packet.  Finalizers and other threads may come in between
 # (msgpack iterates over named tuples, and that may start the garbage collector), and signal
-# handlers where it is not compiled: so these are functions that nobody is using.
+# handlers where it is not compiled: so these are packers that nobody is using.
 _packers = []
 
 
@@ -38,22 +38,26 @@ def encode(packet, request_id=0, version=PRESENT):
     else:
         frame = packet.code, request_id, *shorten(packet)
     try:
-        pack = _packers.pop()
+        packer = _packers.pop()
     except IndexError:
-        pack = msgpack.Packer().pack
+        packer = msgpack.Packer(autoreset=False)
     try:
-        body = pack(frame)
+        packer.pack(frame)
     except ValueError:          # above 4 GiB
         raise TooLarge('%s is above the limit of %d bytes'
                        % (type(packet).__name__, limits.MAX_FRAME))
+    # No copy in between: glibc would give the two back to the system, and fault them in again.
+    body = packer.getbuffer()
     size = len(body)
-    if size <= ROOM:
-        _packers.append(pack)
-    del pack                    # else the copy below goes to new pages, and takes twice as long
     if size > limits.MAX_FRAME:
         raise TooLarge('%s of %d bytes is above the limit of %d'
                        % (type(packet).__name__, size, limits.MAX_FRAME))
-    return _length.pack(size) + body
+    encoded = _length.pack(size) + body
+    body.release()
+    if size <= ROOM:
+        packer.reset()
+        _packers.append(packer)
+    return encoded
 
 
 def decode(body, known=True, version=PRESENT):
@@ -159,6 +163,14 @@ class Decoder:
     def unfinished(self):
         """Bytes that have come and are in no packet yet."""
         return len(self._buffer) - self._start
+
+    @property
+    def missing(self):
+        """Bytes that the next frame still lacks, as far as its header has come."""
+        if self.version is None or self.unfinished < HEADER_SIZE:
+            return 0
+        length, = _length.unpack_from(self._buffer, self._start)
+        return max(0, HEADER_SIZE + length - self.unfinished)
 
     def feed(self, data):
         if self._start:

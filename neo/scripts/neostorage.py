@@ -65,13 +65,12 @@ def _cluster_of(options, resetting):
 
 
 def keep_free_heap():
-    """Have glibc keep the memory of replicated pages from one commit to the next, rather than fault
-    it in again.  It keeps twice as much as the largest block that was freed so far."""
+    """Have glibc keep the memory of replicated pages and blob chunks, rather than fault it in
+    again.  It keeps twice as much as the largest block that was freed so far."""
     bytes(QUIET_PAGES)
 
 
 def make(options, address):
-    keep_free_heap()
     database = engine.open_engine(options.adapter, options.database, options.engine,
                                   options.wait, shared=options.readers > 0)
     try:
@@ -85,6 +84,7 @@ def make(options, address):
 
 
 def readers(options, secured):
+    keep_free_heap()                    # before the fork, so that it holds for all processes
     try:
         return Supervisor(options.readers, secured) if options.readers else None
     except OSError as error:            # such as a limit on the number of processes

@@ -170,7 +170,8 @@ def keep(node, peer, packet, txn, precedence):
     txn.heard = node.now
     if transactions.store(txn, packet.records, packet.checks):
         if any(client.peer not in (None, peer) for client in node.clients.values()):
-            node.durable()              # else the commit of another one would write much of it
+            # Else the commit of another one would write much of it.  Values in files do not count.
+            node.lazily(node.amounts.pending_in_memory // 2)
         else:
             node.lazily()
     return txn

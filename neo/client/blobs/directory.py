@@ -14,8 +14,9 @@ import tempfile
 import threading
 import time
 from contextlib import contextmanager, suppress
+from functools import partial
 
-from ZODB.blob import rename_or_copy_blob, set_not_writable
+from ZODB.blob import set_not_writable
 
 from ...protocol.limits import MiB
 from ...runtime.system.locks import Once
@@ -135,15 +136,16 @@ class BlobDir:
 
     def take(self, path):
         """Make the file `path` ours; returns its new path."""
-        source = os.stat(path)
-        if source.st_dev != os.stat(self.temporary()).st_dev:      # it has to be copied
+        source, temporary = os.stat(path), self.temporary()
+        if source.st_dev != os.stat(temporary).st_dev:      # it has to be copied
             self.make_room(source.st_size)
-        with self.new_file() as (_, taken):
-            if os.path.islink(path):            # the file that it leads to is not
-                shutil.copyfile(path, taken)
-                os.unlink(path)
-            else:
-                rename_or_copy_blob(path, taken, chmod=False)
+        # An unused name: ext4 writes a file to the disk at once if it replaces another one.
+        taken = os.path.join(temporary, 'neo-%s.blob' % os.urandom(16).hex())
+        try:
+            _move(path, taken)
+        except BaseException:
+            discard(taken)
+            raise
         return taken
 
     # -- blobs --------------------------------------------------------------------------------
@@ -248,6 +250,16 @@ def discard(path):
     """Remove a file if that is possible: what is left goes with the directory of its process."""
     with suppress(OSError):
         os.unlink(path)
+
+
+def _move(source, target):
+    """Rename a file, or copy it: from another file system, or from behind a link."""
+    if not os.path.islink(source):
+        with suppress(OSError):
+            return os.rename(source, target)
+    with open(source, 'rb') as old, open(target, 'xb', opener=partial(os.open, mode=0o600)) as new:
+        shutil.copyfileobj(old, new)
+    os.unlink(source)
 
 
 def _touch(place):

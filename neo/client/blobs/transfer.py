@@ -175,8 +175,9 @@ class Blobs:
 
     def _write(self, session, blob, tid, file):
         """From the beginning, also if another session was lost meanwhile."""
-        file.seek(0)
-        file.truncate()
+        if file.tell():                 # ext4 writes a truncated file to the disk when it is closed
+            file.seek(0)
+            file.truncate()
         for data in self._reads.chunks(session, blob_record.oids_of(blob), tid):
             file.write(data)
         if file.tell() != blob.size:

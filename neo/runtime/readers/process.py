@@ -131,6 +131,8 @@ class ReaderLoop(Loop):
 
     def _take_over(self, passed: socket.socket, greeting: bytes) -> Any:
         passed.setblocking(False)
+        if passed.family == socket.AF_UNIX:     # its buffer is below one chunk, and never grows
+            passed.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, limits.LARGEST_READ)
         connection = self.add(partial(self.connection, socket=passed))
         connection.per_turn = limits.READS_PER_TURN
         if greeting:

@@ -148,8 +148,10 @@ class BlockingConnection:
             if late > LATE_PIECES:
                 raise NoAnswer
             late += not self.wait(False)
+            # The rest of a long frame in one piece, and nothing that the decoder must move later.
+            size = min(max(PIECE, self._decoder.missing), limits.READ_SIZE)
             try:
-                self._decoder.feed(self._opened(self._socket.recv(PIECE, _socket.MSG_DONTWAIT))[0])
+                self._decoder.feed(self._opened(self._socket.recv(size, _socket.MSG_DONTWAIT))[0])
             except BlockingIOError:
                 if late:
                     raise NoAnswer from None
