@@ -133,6 +133,8 @@ CHUNK_ROWS = 2000
 # The same for a storage that copies rows from another one.
 FILL_CHUNK = MiB
 FILL_ROWS = 4000
+# Keys that a bulk load sorts at once, in memory and within one commit.
+BULK_RUN = 65536
 # Sources that a storage replicates from at once.  Each takes two pages of its memory.
 FILL_SOURCES = 4
 # The log of packed deletions: its segments, and the ranges of oids in each, at 16 bytes per range.
@@ -428,6 +430,7 @@ class Amounts(NamedTuple):
     chunk_rows: int = CHUNK_ROWS
     fill_chunk: int = FILL_CHUNK
     fill_rows: int = FILL_ROWS
+    bulk_run: int = BULK_RUN
     ttids_ahead: int = TTIDS_AHEAD
     oids_ahead: int = OIDS_AHEAD
     oids_reserved: int = OIDS_RESERVED

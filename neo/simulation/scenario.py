@@ -30,6 +30,7 @@ from .workers import Workers
 from .workloads import Keepsakes, LongUploads, Pages
 
 SLICE = 300                     # rows
+BULK_RUNS = 4, 16, 64           # keys
 # Shares of the seeds.
 PAGES = .4                      # of those that are not aimed have them
 PRUNES = .6                     # of those with packs remove transaction metadata
@@ -87,6 +88,8 @@ class Scenario:
         is_mixed = self._choose_versions(versions)
         if not (is_mixed or options.get('nodes')) and versions.random() < FINALIZED:
             sim.cluster_version = PRESENT
+        if self.real_disks and not options.get('nodes'):
+            sim.amounts = sim.amounts._replace(bulk_run=Random('bulk %s' % seed).choice(BULK_RUNS))
         sim.world.slice_rows = rnd.choice([1, 10, SLICE])
         sim.world.network.mean_delay = rnd.choice([.0002, .001, .005])
         faults = faults and (aimed or rnd.random() < .9)

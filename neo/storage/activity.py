@@ -14,10 +14,14 @@ NOTABLE = 0.005                 # seconds: less is not reported
 class Activity:
     """The counts since the primary last asked."""
 
-    __slots__ = 'objects', 'bytes'
+    __slots__ = 'objects', 'bytes', 'earlier'
 
-    def __init__(self) -> None:
+    def __init__(self, earlier: int = 0) -> None:
         self.objects = self.bytes = 0
+        self.earlier = earlier          # objects before that
+
+    def served(self) -> int:
+        return self.earlier + self.objects
 
     def add(self, data: bytes) -> None:
         self.objects += 1
@@ -37,7 +41,7 @@ class Measured(StorageBase):
 
 @handles(TellActivity, sender=NodeKind.MASTER)
 def report_activity(node: Measured, peer: Peer, packet: TellActivity, request_id: int) -> None:
-    done, node.activity = node.activity, Activity()
+    done, node.activity = node.activity, Activity(node.activity.served())
     objects, size = node.readers.activity()
     node.answer(peer, request_id, TellActivity.Answer(
         NONE, NONE, 0, 0, done.objects + objects, done.bytes + size, ()))

@@ -23,6 +23,7 @@ from .queries import Queried
 from .readers.publisher import Publisher
 from .replication import digests
 from .replication.blind_writes import BLIND, Blind
+from .replication.bulk_load import BULK, BulkLoad
 from .replication.cleanup import LEFTOVERS, Cleanup
 from .replication.damage import REPAIR, Damage
 from .replication.origins import Origins
@@ -89,19 +90,21 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self.repair = Repair(self, transactions, damage, conditions, cells, origins, self.links,
                              self.packing, on_change=lambda: self.filling.tell(self))
         self.blind = Blind(self, transactions, cells, self.silence)
+        self.bulk = BulkLoad(self, conditions, on_built=lambda: self.filling.packed(self),
+                             served=lambda: self.activity.served() + self.readers.served())
         self.filling = Filling(
             self, transactions, damage, conditions, cells, origins, self.tombstones, self.packing,
-            self.repair, self.blind, Sources(self, self.links, self.space))
+            self.repair, self.blind, Sources(self, self.links, self.space), self.bulk)
         self.cleanup = Cleanup(self, transactions, conditions)
         self.compared = digests.Compared(self)
         self.throttle, self.scans = Throttle(), Throttle(SCAN, background_share)
 
         self._timers = {
             SPACE: self.space.refresh, LEFTOVERS: self.cleanup.next_pass, REPAIR: self.repair.timer,
-            BLIND: self.blind.timer, UNCLAIMED: self.reservations.expire,
+            BLIND: self.blind.timer, UNCLAIMED: self.reservations.expire, BULK: self.bulk.timer,
             SILENCE: self.silence.check, digests.COMPARED: self.compared.timer}
         self._slices = {PREPARE: self.preparing.slice, LEFTOVERS: self.cleanup.slice,
-                        PACK: self.packing.slice, PRUNE: self.pruner.slice}
+                        PACK: self.packing.slice, PRUNE: self.pruner.slice, BULK: self.bulk.slice}
 
     def _release(self, client, ttids):
         serve_clients.end_transactions(self, client, ttids)
@@ -119,6 +122,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         if self.engine.changed:
             self.lazily()
         self.tidy()
+        self.bulk.finish()              # the load of an earlier process
         self.space.refresh()
         self.masters.connect(self)
 

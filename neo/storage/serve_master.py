@@ -410,6 +410,8 @@ def lock(node, peer, packet, request_id):
 def locked(node, peer, request_id, txn):
     """Nothing is left to be prepared for its lock."""
     node.transactions.lock(txn)
+    if txn.imposed:
+        node.bulk.imported(txn.tid)
     mark = max(without_chunks(txn.writes), default=-1) + 1
     if mark > node.state.oid_mark:
         node.state.put(oid_mark=mark)

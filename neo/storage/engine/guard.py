@@ -6,7 +6,8 @@ from .interface import METHODS
 READS = {'current', 'currents', 'earlier', 'find', 'free_space', 'get', 'history', 'last_oid',
          'last_tid', 'load', 'locked', 'measure', 'metadata_tids', 'missing', 'outlines',
          'possible_blobs', 'recorded', 'records', 'revisions', 'small', 'space', 'tid_of', 'told',
-         'transactions', 'unindexed', 'unused', 'index_block', 'index_keys', 'serials'}
+         'transactions', 'unindexed', 'unused', 'index_block', 'index_keys', 'serials',
+         'defer_index'}
 
 
 def guard(engine):

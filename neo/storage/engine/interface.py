@@ -36,6 +36,7 @@ COMMIT_ABOVE = 8 * MiB      # bytes that wait for a commit before it should not 
 LARGE_COMMIT = 2 * MiB      # bytes, at worst, of one that `checkpoint` is to be called after
 COPIED = -1     # in place of a ttid: what is copied from other storages
 INDEXED = -2    # likewise: a block of the reference index
+MERGED = -3     # likewise: a slice of the deferred oid index
 UNREADABLE_TTID = 0     # of metadata that are broken wherever they were copied from
 # The named value that marks the undo (oid, tid) as pointing to a deletion, which may be gone.  The
 # record itself stays as it is, because older releases would serve and compare a mark in it.
@@ -286,6 +287,26 @@ class Engine(ABC):
     def pack_collected(self, after, pack, placement, rows, amount):
         """Do the same for the objects that have a COLLECTED deletion, after `after`, an (oid,)."""
 
+    # -- bulk loading (docs/design/bulk-loading.md) -----------------------------------------
+    index_deferred = False      # as of the last commit
+    # Counts since the engine was opened; one that never defers the index need not keep them.
+    rewrites = 0                # about how many records did not go to the end of the oid index
+    lookups = 0                 # queries that were slower because the index was deferred
+
+    def defer_index(self, rewrites, run_size):
+        """Stop updating the oid index with the next commit, if that is possible, and worthwhile
+        after a burst of so many rewrites; return whether it is.  Keys are sorted `run_size` at a
+        time.  NEO 2.2 cannot use the database until the index is built.
+
+        All calls work as before, also after a crash.  But reads by oid are slower, a SnapshotReads
+        finds nothing, and `measure` may count too few objects."""
+        return False
+
+    def build_index(self, amount):
+        """Do the work for about `amount` keys.  Return True if more is left, False if the next
+        commit completes the index, and None if there is no space.  BrokenData: no progress."""
+        return False
+
     # -- pruning --------------------------------------------------------------------------
     @abstractmethod
     def metadata_tids(self, start, stop, limit):
@@ -427,4 +448,4 @@ class Engine(ABC):
 
 # The methods that use the engine's own connection to the database.
 METHODS = frozenset(name for name in Engine.__abstractmethods__ if callable(getattr(Engine, name))
-                    ) - {'snapshot_reads', 'hidden_from'}
+                    ) - {'snapshot_reads', 'hidden_from'} | {'defer_index', 'build_index'}

@@ -71,13 +71,16 @@ class Publisher:
         commit()
         self._follow_hidden()           # raises it
 
+    def served(self) -> int:
+        """Return how many objects the readers have ever sent."""
+        return 0 if self._words is None else sum(self._words[COUNTS::PER_READER])
+
     def activity(self) -> tuple[int, int]:
         """Return how many objects and bytes the readers have sent since the last call."""
         if self._words is None:
             return 0, 0
         objects, size = self._reported
-        self._reported = total = (sum(self._words[COUNTS::PER_READER]),
-                                  sum(self._words[COUNTS + 1::PER_READER]))
+        self._reported = total = self.served(), sum(self._words[COUNTS + 1::PER_READER])
         return total[0] - objects, total[1] - size
 
     def _replace(self, grant: Grant | None) -> None:

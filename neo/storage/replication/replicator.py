@@ -22,6 +22,7 @@ from ..conditions import Conditions
 from ..engine.interface import COMMIT_ABOVE, BrokenData
 from ..pack_slices import PACK, PackSlices
 from .blind_writes import Blind
+from .bulk_load import BULK, BulkLoad
 from .damage import Damage
 from .origins import Origins
 from .peers.sources import Sources
@@ -44,10 +45,11 @@ class Filling:
 
     def __init__(self, node: StorageBase, transactions: Transactions, damage: Damage,
                  conditions: Conditions, cells: Cells, origins: Origins, tombstones: Tombstones,
-                 packing: PackSlices, repair: Repair, blind: Blind, sources: Sources) -> None:
+                 packing: PackSlices, repair: Repair, blind: Blind, sources: Sources,
+                 bulk: BulkLoad) -> None:
         self._transactions, self._damage, self._conditions = transactions, damage, conditions
         self.cells, self.origins, self.tombstones, self.repair = cells, origins, tombstones, repair
-        self._packing, self._blind, self._sources = packing, blind, sources
+        self._packing, self._blind, self._sources, self._bulk = packing, blind, sources, bulk
         self._progress, self._stall = Progress(node), Stall(node, conditions, sources)
         self._gone: frozenset[int] = frozenset()    # partitions that left during this term
         self._early: list[Fill] = []        # requests whose table is not known here yet
@@ -164,7 +166,7 @@ class Filling:
             self.advance(node)
 
     def packed(self, node: StorageBase) -> None:
-        """Continue with the partitions that have waited for the local pack."""
+        """Continue with the partitions that have waited for the local pack, or the oid index."""
         self.tell(node)
         if self.cells.orders:
             self.go_on(node)
@@ -227,7 +229,9 @@ class Filling:
         ready = [job for job in self.jobs if job.pages]
         if not ready or self._written_at is not None:
             return
-        if node.engine.needs_cleaning:
+        if self._bulk.is_building:
+            self._report_packing(node)
+        elif node.engine.needs_cleaning:
             node.tidy()         # in slices; to make room for a page, it would have to go at once
         elif asked or self._until > node.now:
             node.set_timer(FILL, max(node.now, self._until))    # requests leave when the turn ends
@@ -264,8 +268,12 @@ class Filling:
         if job.ended:
             self._end(node, job)
             self._start(node)
+            if not any([type(other) is Transfer for other in self.jobs]):
+                self._bulk.finish()
+                self._report_packing(node)
         else:
             self.jobs.append(job)
+            self._bulk.wrote()
             self._report_progress()
         for job in self.jobs:
             job.ask(node)
@@ -302,8 +310,11 @@ class Filling:
                 job.share_done() * len(job.rows) for job in self.jobs if type(job) is Transfer))
 
     def _report_packing(self, node: StorageBase) -> None:
-        """Keep the next pack from starting while replicated partitions wait for this one."""
-        if PACK in node.background and self.cells.orders.keys() & self.cells.copied.keys():
+        """Keep the next pack from starting while replicated partitions wait for this one, or for
+        the oid index."""
+        orders = self.cells.orders
+        is_packing = PACK in node.background and orders.keys() & self.cells.copied.keys()
+        if is_packing or BULK in node.background and orders:
             self._report_progress()
             node.set_timer(PACKING, node.now + limits.PROGRESS_INTERVAL, self._report_packing)
 
@@ -330,7 +341,7 @@ class Filling:
 
     def tell(self, node: StorageBase) -> None:
         """Report the partitions that are equal to the other copies, and have no unchecked write."""
-        if self.cells.orders and self.cells.copied:
+        if self.cells.orders and self.cells.copied and not node.engine.index_deferred:
             blind = self._transactions.written_blindly()
             if not blind.isdisjoint(self.cells.current()):
                 self._blind.schedule()

@@ -1,9 +1,14 @@
+from contextlib import closing
+
 import pytest
 
+from neo.protocol.types import CHUNKS
 from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.mysql.mysql import MysqlEngine
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.tests.servers.mariadb import ROCKSDB
+
+from .samples import build_index
 
 
 class Database:
@@ -37,6 +42,36 @@ def sqlite_database(folder, server):
     return Database(lambda: SqliteEngine(path), reopen)
 
 
+class Loading(SqliteEngine):
+    """Tests compare exact counts, and a load has only an estimate until it ends."""
+
+    def measure(self):
+        objects, size = super().measure()
+        if self.index_deferred:
+            objects, = self._execute('SELECT COUNT(DISTINCT oid) - (%s) FROM obj WHERE oid < ?'
+                                     % self._sql.collected, (CHUNKS,)).fetchone()
+        return objects, size
+
+
+def loading_database(folder, server):
+    """SQLite in the middle of a bulk load, which is finished and verified after the test."""
+    path = 'file:%s?synchronous=OFF' % (folder / 'engine.sqlite')
+
+    def reopen(engine):
+        engine.close()
+        return Loading(path)
+
+    def verify():
+        with closing(Loading(path)) as engine:
+            objects, _ = engine.measure()
+            build_index(engine)
+            assert engine.measure()[0] == objects
+    database = Database(lambda: Loading(path), reopen, verify)
+    assert database.engine.defer_index(1, 5)
+    database.engine.commit()
+    return database
+
+
 def mysql_database(folder, server, engine=None, options=()):
     mariadb = server(*options)
     database = mariadb.database()
@@ -52,11 +87,11 @@ def rocksdb_database(folder, server):
 
 
 MAKERS = dict(memory=memory_database, sqlite=sqlite_database, mysql=mysql_database,
-              rocksdb=rocksdb_database)
+              rocksdb=rocksdb_database, loading=loading_database)
 ALL = 'memory', 'mysql', 'sqlite'       # where everything is tried; of RocksDB, see test_random.py
 
 
-@pytest.fixture(params=ALL)
+@pytest.fixture(params=[*ALL, 'loading'])
 def database(request, tmp_path, mariadb):
     database = MAKERS[request.param](tmp_path, mariadb)
     yield database
@@ -68,7 +103,7 @@ def engine(database):
     return database.engine
 
 
-@pytest.fixture(params=ALL)
+@pytest.fixture(params=[*ALL, 'loading'])
 def databases(request, tmp_path, mariadb):
     """A function that gives another engine of the same kind each time."""
     made = []

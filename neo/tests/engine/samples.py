@@ -36,6 +36,15 @@ def clean(engine, amount=1000):
     return slices
 
 
+def build_index(engine, amount=100):
+    """End a bulk load of SQLite, and verify the index."""
+    while engine.build_index(amount):
+        pass
+    engine.commit()
+    assert not engine.index_deferred
+    assert engine._execute('PRAGMA integrity_check').fetchall() == [(b'ok',)]
+
+
 def pack_all(engine, pack, placement=UNPARTITIONED, rows=(0,), amount=1000):
     """To the end; how many revisions were removed."""
     after, total = (0, 0), 0

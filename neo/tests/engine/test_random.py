@@ -161,6 +161,14 @@ class Player:
                    for database in self.databases}
         assert len(removed) == 1
 
+    def bulk_load(self):
+        """Begin one, or advance its end."""
+        if self.rnd.random() < .3:
+            self.call('defer_index', 1000, self.rnd.choice((1, 4, 16)))
+            self.commit()
+        elif self.state[1] // 40 % 2:
+            self.call('build_index', self.rnd.choice((1, 5, 30)))
+
     def commit(self):
         self.call('commit')
         self.committed = dict(self.state[0]), self.state[1]
@@ -192,6 +200,8 @@ class Player:
 
 @pytest.mark.parametrize('name, seed', [
     *[('sqlite', seed) for seed in range(4)], ('mysql', 13), ('rocksdb', 17),
+    *[('loading', seed) for seed in range(2)],
+    *[pytest.param('loading', seed, marks=pytest.mark.long) for seed in range(2, 12)],
     *[pytest.param('sqlite', seed, marks=pytest.mark.long) for seed in range(4, 12)],
     *[pytest.param(*it, marks=pytest.mark.long)
       for it in [('mysql', 12), ('mysql', 14), ('mysql', 15), ('rocksdb', 16)]]])
@@ -202,6 +212,8 @@ def test_engines_answer_alike(tmp_path, mariadb, name, seed):
         for _ in range(30):
             for _ in range(8):
                 player.step()
+                if name == 'loading':
+                    player.bulk_load()
                 if name == 'rocksdb':
                     player.commit()     # see TODO: it can't read all that one commit has
             expected, found = map(player.answers, databases)

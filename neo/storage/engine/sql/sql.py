@@ -28,6 +28,7 @@ class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
 
     _changed = False
     _failed = None      # why this engine must not be used any more
+    _run_size = 0       # of the bulk load that the next commit begins
     _cleanable = True   # false once that has met something broken
 
     def __init__(self):
@@ -112,6 +113,8 @@ class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
         if self._failed:
             raise EngineError(self._failed)
         if self._changed:
+            if self.index_deferred or self._run_size:
+                self._commit_load()
             if self._locks.changes or self._objects != self._journaled:
                 self._write_journal()
             self._space.make_room()

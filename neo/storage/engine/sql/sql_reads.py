@@ -391,7 +391,7 @@ class SqlReads(Engine):
 
     def measure(self):
         collected, = self._execute(self._sql.collected).fetchone()
-        return self._objects - collected, self._size()
+        return max(0, self._objects - collected), self._size()
 
 
 def lost_target(path, position):

@@ -53,6 +53,8 @@ class SqlWrites(Engine):
         self._write_many(sql.pend, [(number, *key, *row) for key, row in others.items()])
         pending.top = max(pending.top, *[oid for oid, tid in keys])
         pending.moved = NOTHING
+        if records[0].tid is not None:
+            self.rewrites += len([oid for oid, _ in keys if oid <= self._top_oid])
 
     def _replaced(self, pending, keys):
         """The keys of the large data of what is pended again."""
@@ -185,7 +187,9 @@ class SqlWrites(Engine):
         known = [oid for oid in oids if oid <= top]
         self._objects += len(oids) - len(known)
         if known:
-            self._objects += self._missing(known)
+            self.rewrites += len(known)
+            if not self.index_deferred:         # else they are counted when it is built
+                self._objects += self._missing(known)
         self._top_oid = max(top, *oids) if oids else top
 
     def unlock(self, ttid):

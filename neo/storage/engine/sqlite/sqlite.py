@@ -19,8 +19,8 @@ from ..guard import guard
 from ..interface import LARGE_COMMIT, EngineError
 from ..reserved_space import Reserve
 from ..sql import schema
-from .sqlite_compaction import SqliteCompaction
 from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
+from .sqlite_loading import SqliteLoading
 from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_ids, create_file, ids_of,
                              is_busy, is_full, renew_log, uri_of, version_of)
 from .sqlite_sharing import Gate, SharedLog
@@ -116,7 +116,7 @@ def _explain(path, error):
 
 
 @guard
-class SqliteEngine(SqliteCompaction):
+class SqliteEngine(SqliteLoading):
     """`database` is a path or a `file:` URI; a file is made if there is none, its folder is not.
     If it is `shared`, readers can open it too, provided that it has a write-ahead log."""
 
@@ -144,6 +144,7 @@ class SqliteEngine(SqliteCompaction):
             self._together = {one: _together(one) for one in (
                 sql.add_inline, sql.pend_inline, sql.add_metadata)}
             self._space = Reserve(self.path, self._unused, reserve)
+            self._resume_load()
             self._read_state()
             self._indexes_blobs = bool(self._execute(sql.indexes_blobs).fetchall())
             self._files = Files(self.path, settings['journal_mode'] == 'WAL',

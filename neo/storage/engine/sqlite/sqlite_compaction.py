@@ -30,6 +30,8 @@ class SqliteCompaction(SqlEngine):
 
     def pack_written(self, *args: Any) -> Packed:
         packed: Packed = super().pack_written(*args)
+        if self.index_deferred:         # its keys would keep the old rowids
+            return packed
         self._credit += packed.removed * PACE // (1 if self._is_moving else SAMPLE)
         if self._is_intact and self._credit >= RANGE:
             try:

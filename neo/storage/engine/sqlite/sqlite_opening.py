@@ -17,6 +17,7 @@ from .sqlite_files import left_behind, lock_log
 
 APPLICATION_ID = 0x4E454F53         # "NEOS": tells our files from those of other applications
 PAGE_SIZE = 8 * KiB
+OID_INDEX = 'sqlite_autoindex_obj_1'
 
 
 class SqliteDialect(schema.Dialect):
@@ -40,7 +41,7 @@ class SqliteDialect(schema.Dialect):
         move_row='UPDATE obj SET rowid = ? WHERE rowid = ?',
         unindexed='SELECT tid, oid FROM obj AS found INDEXED BY obj_tid_oid'
                   f' WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?) AND {schema.OID_WANTED}'
-                  ' AND NOT EXISTS (SELECT 1 FROM obj INDEXED BY sqlite_autoindex_obj_1'
+                  f' AND NOT EXISTS (SELECT 1 FROM obj INDEXED BY {OID_INDEX}'
                   ' WHERE oid = found.oid AND tid = found.tid AND +rowid = found.rowid) LIMIT 1')
 
     def create(self) -> Iterator[str]:

@@ -9,6 +9,7 @@ from ....protocol.limits import LARGEST_READ
 from ....protocol.types import Encoding
 from ..interface import EngineError
 from ..snapshot_reads import End, Row, SnapshotReads
+from .sqlite_opening import OID_INDEX
 from .sqlite_sharing import admitted
 
 SUFFIXES = '', '-wal', '-shm'
@@ -18,8 +19,9 @@ ATTEMPTS = 5
 
 # The inner query descends the index once, however long the history is.  The outer one does so
 # again, and takes the key from there: the row's copy has no checksum, and no check reads it.
-_LAST = ('oid = {0} AND tid = (SELECT tid FROM obj WHERE oid = {0} AND tid < ?2'
-         ' ORDER BY tid DESC LIMIT 1)')
+# While a bulk load defers the index, INDEXED BY fails instead of scanning the table.
+_LAST = ('oid = {0} AND tid = (SELECT tid FROM obj INDEXED BY %s WHERE oid = {0} AND tid < ?2'
+         ' ORDER BY tid DESC LIMIT 1)' % OID_INDEX)
 # TYPEOF and LENGTH do not read the data.
 _VALID = ("data_tid IS NULL AND TYPEOF(oid) = 'integer' AND TYPEOF(tid) = 'integer' AND tid >= 0"
           " AND TYPEOF(encoding) = 'integer' AND encoding BETWEEN 0 AND %d"
@@ -30,8 +32,8 @@ ONE = ('SELECT oid, tid, encoding, checksum, COALESCE(obj.data, large.data) FROM
        f' AND LENGTH(large.data) <= {LARGEST_READ})')
 SMALL = ('SELECT oid, tid, encoding, checksum, data FROM JSON_EACH(?1) AS wanted CROSS JOIN obj'
          f" ON {_LAST.format('wanted.value')} WHERE {_VALID} AND TYPEOF(data) = 'blob'")
-ENDS = ('SELECT value, (SELECT tid FROM obj WHERE oid = wanted.value AND tid >= ?2 AND tid < ?3'
-        ' ORDER BY tid LIMIT 1) FROM JSON_EACH(?1) AS wanted')
+ENDS = (f'SELECT value, (SELECT tid FROM obj INDEXED BY {OID_INDEX} WHERE oid = wanted.value'
+        ' AND tid >= ?2 AND tid < ?3 ORDER BY tid LIMIT 1) FROM JSON_EACH(?1) AS wanted')
 
 
 class SqliteSnapshots(SnapshotReads):
@@ -69,6 +71,8 @@ class SqliteSnapshots(SnapshotReads):
             try:
                 return self._execute(statement, values).fetchall()
             except sqlite3.Error as error:
+                if str(error) == 'no such index: ' + OID_INDEX:
+                    return []
                 attempts -= 1
                 if not attempts or getattr(error, 'sqlite_errorcode', None) not in RACES:
                     raise EngineError('%s: %s' % (self._path, error)) from error

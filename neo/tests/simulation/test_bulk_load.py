@@ -1,0 +1,102 @@
+"""Rebuilds and imports that defer the oid index, on real SQLite files."""
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from neo.protocol.limits import AMOUNTS
+from neo.protocol.versions import OLDEST, PRESENT
+from neo.simulation.disk import SqliteDisk
+from neo.simulation.simulation import Simulation
+
+from .clusters import Neoctl, disk, letters
+
+OBJECTS = 12
+
+
+@pytest.fixture
+def sim(tmp_path: Path) -> Iterator[Any]:
+    sim = Simulation(storages=3, replicas=1, partitions=6,
+                     amounts=AMOUNTS._replace(fill_rows=5, bulk_run=16),
+                     disk=lambda rnd, name: SqliteDisk(rnd, str(tmp_path / name)))
+    sim.cluster_version, sim.world.slice_rows = PRESENT, 5
+    yield sim.use_readers(sim.storage_names)
+    for name in sim.storage_names:
+        disk(sim, name).close()
+
+
+def commit(sim: Any) -> Any:
+    return sim.commit('C1', **{'o%d' % oid: 1 for oid in range(OBJECTS)})
+
+
+def rebuild(sim: Any) -> None:
+    """S3 is empty, and begins to replicate from both other storages."""
+    sim.start().kill('S3')
+    for _ in range(12):
+        sim.wait(commit(sim))
+    sim.run_for(2)
+    sim.restart('S3')
+
+
+def is_deferred(sim: Any) -> bool:
+    return bool(disk(sim, 'S3').engine.index_deferred)
+
+
+def ends_well(sim: Any) -> None:
+    assert sim.run_for(60, lambda: sim.running() and letters(sim) <= set('U.'))
+    sim.run_for(5)
+    assert not is_deferred(sim) and not sim.judge()
+    assert disk(sim, 'S3').engine._execute('PRAGMA integrity_check').fetchall() == [(b'ok',)]
+
+
+def test_commits_continue_and_no_copy_is_reported_before_its_index(sim: Any) -> None:
+    rebuild(sim)
+    assert sim.run_for(10, lambda: is_deferred(sim))
+    commits = [commit(sim)]
+    assert sim.run_for(10, lambda: sim.world.node('S3').bulk.is_building)
+    commits.append(sim.commit('C1', o20=1, o21=1, o22=1))
+    assert sim.run_for(10, lambda: not is_deferred(sim))
+    assert not sim.world.counts['Filled']
+    ends_well(sim)
+    assert all(done.tid for done in commits)
+
+
+@pytest.mark.parametrize('kind', ['commit', 'committed'])
+@pytest.mark.parametrize('number', [1, 2, 3, 4])
+def test_the_storage_dies(sim: Any, kind: str, number: int) -> None:
+    rebuild(sim)
+    assert sim.run_for(10, lambda: is_deferred(sim))
+    sim.world.machines['S3'].process.doom = kind, number
+    while sim.world.node('S3') is not None:
+        sim.wait(commit(sim))
+    sim.restart('S3')
+    ends_well(sim)
+
+
+def test_a_full_disk_delays_the_index(sim: Any) -> None:
+    rebuild(sim)
+    neoctl = Neoctl(sim)
+    assert sim.run_for(10, lambda: sim.world.node('S3').bulk.is_building)
+    disk(sim, 'S3').full = True
+    sim.run_for(10)
+    assert is_deferred(sim) and 'the oid index cannot be built' in neoctl.conditions()['S3']
+    disk(sim, 'S3').full = False
+    ends_well(sim)
+    assert not neoctl.conditions()
+
+
+def test_a_load_whose_sources_are_gone_builds_its_index(sim: Any) -> None:
+    rebuild(sim)
+    assert sim.run_for(10, lambda: is_deferred(sim))
+    sim.kill('S1', 'S2')
+    assert sim.run_for(10, lambda: not is_deferred(sim))
+    sim.restart()
+    ends_well(sim)
+
+
+def test_nothing_is_deferred_before_the_cluster_is_finalized(sim: Any) -> None:
+    sim.cluster_version = OLDEST
+    rebuild(sim)
+    assert not sim.run_for(10, lambda: is_deferred(sim))
+    ends_well(sim)
