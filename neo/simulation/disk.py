@@ -1,11 +1,13 @@
 """A disk: what of an engine outlives the process that used it."""
 import os
+import shutil
 from contextlib import contextmanager, suppress
 from copy import deepcopy
 from functools import wraps
 
 from ..cluster.placement import UNPARTITIONED
 from ..storage.engine.interface import COPIED, METHODS, BrokenData, EngineError, Space
+from ..storage.engine.sqlite.large_files import SUFFIX
 from ..storage.engine.sqlite.sqlite import SqliteEngine
 from .engine.memory import MemoryEngine
 
@@ -278,8 +280,16 @@ class SqliteDisk(RealDisk):
             os.remove(self.copy)
         self.engine._undo()         # the empty transaction that follows each commit
         self.engine._execute('VACUUM INTO ?', (self.copy,))
+        _copy_large(self.path, self.copy)
 
     def _take_copy(self):
         self.engine.close()
         os.replace(self.copy, self.path)
+        _copy_large(self.copy, self.path)
         self._begin()
+
+
+def _copy_large(database, other):
+    shutil.rmtree(other + SUFFIX, ignore_errors=True)
+    if os.path.exists(database + SUFFIX):
+        shutil.copytree(database + SUFFIX, other + SUFFIX)

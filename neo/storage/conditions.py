@@ -9,6 +9,7 @@ from ..protocol.types import DiskShortage, ErrorCode, Protection
 PLACES = 1000                   # so many broken places are told apart
 BROKEN = 'corrupt data'         # condition
 INDEX = 'damaged index'         # condition
+FILES = 'lost files'            # condition
 
 
 class Conditions:
@@ -62,6 +63,14 @@ class Conditions:
         elif not is_named:
             self.tell()
         return Refused(ErrorCode.BROKEN_DATA, message)
+
+    def lost_files(self, paths):
+        """Report the files of large values that are lost, before any read has met them."""
+        text = '' if not paths else (
+            'files of large values are missing, unreadable or too short (%d, such as %s). Put them'
+            ' back, or repair them from other copies: `neoctl check :`' % (len(paths), paths[0]))
+        if text != self._texts.get(FILES, ''):
+            self.change(FILES, text, FILES not in self._texts)
 
     def damaged_index(self, tid, oid):
         """Report a record that one of the indexes lacks.  No repair in place is possible."""

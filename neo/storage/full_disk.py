@@ -133,6 +133,7 @@ class Space:
         node = self._node
         space = self.seen = node.engine.space()
         self.reports.measured(space)
+        self._conditions.lost_files(node.engine.lost_files())
         if self.full and self.may_replicate():
             if self._cells.complete:
                 self._on_room()

@@ -36,6 +36,7 @@ from .replication.tombstones import Tombstones
 from .replication.watermarks import Cells
 
 CHECKPOINT = 'checkpoint'       # timer
+RELEASE = 'release'             # background work: return the space of large values
 RETIREMENT = 'retirement'       # timer
 
 
@@ -123,6 +124,8 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
             self.lazily()
         self.tidy()
         self.bulk.finish()              # the load of an earlier process
+        if self.engine.has_dropped:
+            self.want_slices(RELEASE)
         self.space.refresh()
         self.masters.connect(self)
 
@@ -244,6 +247,8 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
             serve_master.end_draining(self)
         if self.batch.commit and self.engine.uncommitted > LARGE_COMMIT:
             self.set_timer(CHECKPOINT, self.now)        # after the answers of this turn
+        if self.batch.commit and self.engine.has_dropped:
+            self.want_slices(RELEASE)
         return super().ready()
 
     def stop(self):
@@ -279,6 +284,10 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
                 serve_clients.tell(self)
         elif name == shrinking.SHRINK:
             shrinking.slice(self, amount)
+        elif name == RELEASE:
+            if not self.engine.release(amount):
+                self.no_slices(RELEASE)
+            self.lazily()
         elif name == CLEAN:
             try:
                 more = self.engine.clean(amount)

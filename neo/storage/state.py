@@ -3,6 +3,7 @@ recovery")."""
 from typing import Any
 
 from ..cluster.placement import Placement
+from ..cluster.table.cluster_version import is_finalized
 from ..cluster.table.stored import of_first_format, of_stored, of_stored_members, stored, version_of
 from ..protocol.types import NO_PACK, TableKey
 from ..protocol.versions import NEO_2_2, NEO_2_3
@@ -102,6 +103,10 @@ class State:
             self.cluster, self.identity = cluster, identity
         elif self.format != self._format():
             self._convert()
+        self._allow_formats()
+
+    def _allow_formats(self):
+        self._engine.may_use_files = self.in_force is not None and is_finalized(self.in_force)
 
     def _convert(self):
         """Convert the values to the format of the cluster version."""
@@ -119,6 +124,8 @@ class State:
         self._write(**values)
         if self.format != self._format():
             self._write(format=self._format())
+        if 'in_force' in values:
+            self._allow_formats()
 
     def _write(self, **values):
         for name, value in values.items():

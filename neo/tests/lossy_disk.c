@@ -4,13 +4,16 @@
  * stands for what the kernel has in memory.  In the folder LOSSY_DISK is what the disk has.  Which
  * bytes the disk lacks is in FILE.dirty beside it, for the next process too.  fsync copies them; when
  * it fails, as it does while LOSSY_DISK/fails is there, they count as clean, as they do for Linux.
- * With LOSSY_STOP=N the process ends before its N-th such call.
+ * With LOSSY_STOP=N the process ends before its N-th such call; with LOSSY_FAIL=N its N-th sync fails.
+ * The names of large values' files and directories have a NAME.unnamed until their parent is synced.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <limits.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,7 +21,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static long calls;
+static long calls, syncs;
 
 struct range { long long start, size; };
 
@@ -34,8 +37,8 @@ static int watched(int fd, char *path, const char *suffix)
         return 0;
     found[size] = 0;
     size_t length = strlen(files);
-    if (strncmp(found, files, length) || found[length] != '/' || strstr(found, "-reserve")
-            || strstr(found, "-shm"))
+    if (strncmp(found, files, length) || (found[length] && found[length] != '/')
+            || strstr(found, "-reserve") || strstr(found, "-shm"))
         return 0;
     if (stop && ++calls == atol(stop))
         _exit(9);
@@ -76,20 +79,76 @@ ssize_t write(int fd, const void *data, size_t size)
     return real(fd, data, size);
 }
 
+int fallocate64(int fd, int mode, off64_t start, off64_t size)
+{
+    REAL(fallocate64);
+    note(fd, start, size);
+    return real(fd, mode, start, size);
+}
+
+static void created(const char *path, int is_directory)
+{
+    const char *files = getenv("LOSSY_FILES");
+    char there[PATH_MAX];
+    if (files && !strncmp(path, files, strlen(files)) && strstr(path + strlen(files), "-large")) {
+        snprintf(there, sizeof there, "%s%s", getenv("LOSSY_DISK"), path + strlen(files));
+        if (is_directory)
+            syscall(SYS_mkdirat, AT_FDCWD, there, 0700);
+        else
+            close(creat(there, 0600));
+        close(creat(strcat(there, ".unnamed"), 0600));
+    }
+}
+
+int mkdir(const char *path, mode_t mode)
+{
+    REAL(mkdir);
+    int result = real(path, mode);
+    if (!result)
+        created(path, 1);
+    return result;
+}
+
+int open64(const char *path, int flags, ...)
+{
+    REAL(open64);
+    va_list rest;
+    va_start(rest, flags);
+    int fd = real(path, flags, va_arg(rest, int));
+    va_end(rest);
+    if (fd >= 0 && flags & O_EXCL)
+        created(path, 0);
+    return fd;
+}
+
+static int sync_names(char *directory)
+{
+    glob_t found;
+    if (!glob(strcat(directory, "/*.unnamed"), 0, NULL, &found)) {
+        for (size_t i = 0; i < found.gl_pathc; i++)
+            unlink(found.gl_pathv[i]);
+        globfree(&found);
+    }
+    return 0;
+}
+
 static int sync_file(int fd)
 {
     char dirty[PATH_MAX], path[PATH_MAX], fails[PATH_MAX];
     struct range range;
     struct stat there;
-    if (!watched(fd, dirty, ".dirty") || fstat(fd, &there) || !S_ISREG(there.st_mode))
+    if (!watched(fd, dirty, ".dirty") || fstat(fd, &there))
         return 0;
     snprintf(path, sizeof path, "%.*s", (int)(strlen(dirty) - 6), dirty);
     snprintf(fails, sizeof fails, "%s/fails", getenv("LOSSY_DISK"));
-    if (!access(fails, F_OK)) {
+    const char *fail = getenv("LOSSY_FAIL");
+    if (!access(fails, F_OK) || (fail && ++syncs == atol(fail))) {
         unlink(dirty);
         errno = EIO;
         return -1;
     }
+    if (S_ISDIR(there.st_mode))
+        return sync_names(path);
     int ranges = open(dirty, O_RDONLY), disk = open(path, O_WRONLY | O_CREAT, 0600);
     while (ranges >= 0 && read(ranges, &range, sizeof range) == sizeof range) {
         char *data = malloc(range.size);

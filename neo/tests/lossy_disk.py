@@ -14,6 +14,8 @@ from tempfile import gettempdir
 
 import pytest
 
+from .database_files import remove
+
 PAGE = 4096
 SOURCE = Path(__file__).with_suffix('.c')
 
@@ -63,8 +65,8 @@ class LossyDisk:
 
     def cut_power(self, rnd: Random) -> None:
         """Files are what the disk has of them, and some pages that were written just now."""
-        for dirty in self.disk.glob('*.dirty'):
-            name = dirty.stem
+        for dirty in self.disk.rglob('*.dirty'):
+            name = dirty.relative_to(self.disk).with_suffix('')
             with open(self.files / name, 'rb') as cached, open(self.disk / name, 'ab'):
                 with open(self.disk / name, 'r+b') as file:
                     for start, size in struct.iter_unpack('qq', dirty.read_bytes()):
@@ -74,5 +76,9 @@ class LossyDisk:
                                 file.seek(page * PAGE)
                                 file.write(cached.read(PAGE))
             dirty.unlink()
+        for mark in sorted(self.disk.rglob('*.unnamed'), key=lambda path: -len(path.parts)):
+            mark.unlink()
+            if mark.with_suffix('').exists() and rnd.random() < .5:
+                remove(mark.with_suffix(''))
         shutil.rmtree(self.files)
         shutil.copytree(self.disk, self.files)

@@ -71,6 +71,8 @@ class Engine(ABC):
     stop_readers = staticmethod(lambda: None)
     # The last Pack under which NEO 2.1 or 2.0 served this database.  They do not write TO_DELETION.
     unmarked_pack = NO_PACK
+    may_use_files = False   # for large values, which NEO 2.2 would not find; the storage sets it
+    has_dropped = False     # `release` has work, at the latest after the next commit
 
     def _points_to_deletion(self, oid, tid, data_tid):
         """Return whether the missing target of this undo was a deletion, rather than lost data."""
@@ -156,6 +158,16 @@ class Engine(ABC):
         """Give about `amount` pages that hold nothing back to the file system.  Returns whether to
         call it again, after a commit: not so once there are none, or if what was promised needs
         them."""
+
+    def release(self, amount):
+        """Return the space of large values that earlier commits have dropped to the file system,
+        with about `amount` rows of work.  Return whether there is more to do before a commit."""
+        return False
+
+    def lost_files(self):
+        """Look for a few more of the files with large values; return the paths of all that are
+        known to be missing, unreadable or too short."""
+        return []
 
     # -- named values ---------------------------------------------------------------------
     @abstractmethod

@@ -65,6 +65,10 @@ class Reserve:
         reserve does not count: it can only get what the database releases."""
         return self._covers(self.turn + self._log + self._file)
 
+    def is_ample(self) -> bool:
+        """Return whether the reserve holds too, so that data may go beside the database."""
+        return self._covers(self.kept + self.turn + self._log + self._file)
+
     def pended(self, ttid: int, size: int, inline: int, count: int) -> None:
         """Note that this much of a promise is being written; `inline` bytes are moved later."""
         log, file = self._promises.get(ttid, (0, 0))
@@ -97,6 +101,10 @@ class Reserve:
         if self.turn - self._checked > MARGIN:
             # The log grows before the commit if it does not fit into the cache of pages.
             self.make_room()
+
+    def wrote_beside(self, size: int) -> None:
+        """Note that a value which was counted for the log and the file is on the disk already."""
+        self.turn = self._checked = max(0, self.turn - 2 * size)
 
     def removed(self, count: int) -> None:
         """Account for the deletion of `count` SQL rows."""

@@ -27,6 +27,7 @@ from neo.setup.install.uninstall import removal_advice
 
 from ..backup.sites import Site
 from ..daemons import Cluster, wait_for
+from ..database_files import remove
 from ..scripts.test_deploy import choose, parse_setup
 from ..scripts.test_setup import HOSTS, OUT, bundle
 from . import advised
@@ -147,7 +148,7 @@ def test_a_machine_with_a_new_disk(tmp_path: Path, machines: int) -> None:
         cluster.kill(cluster.storages[0])
         database = Path(cluster.database(1))
         for path in database.parent.glob(database.name + '*'):
-            path.unlink()
+            remove(path)
         cluster.start()
         wait_for(lambda: storages('PENDING') and storages('DOWN'), 'the new storage waits')
         new, = storages('PENDING')

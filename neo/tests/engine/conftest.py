@@ -5,6 +5,7 @@ import pytest
 from neo.protocol.types import CHUNKS
 from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.mysql.mysql import MysqlEngine
+from neo.storage.engine.sqlite import large_files, sqlite_large
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.tests.servers.mariadb import ROCKSDB
 
@@ -72,6 +73,26 @@ def loading_database(folder, server):
     return database
 
 
+def files_database(folder, server):
+    """SQLite in a finalized cluster."""
+    def reopen(engine=None):
+        if engine is not None:
+            engine.close()
+        engine = SqliteEngine(str(folder / 'engine.sqlite'))
+        engine.may_use_files = True
+        return engine
+    return Database(reopen, reopen)
+
+
+@pytest.fixture(autouse=True)
+def small_files(monkeypatch):
+    """Where files are allowed, all values that are not inline go there, a few into each."""
+    monkeypatch.setattr(sqlite_large, 'SMALLEST', 0)
+    monkeypatch.setattr(sqlite_large, 'WORTH_A_SYNC', 0)
+    monkeypatch.setattr(large_files, 'FILE_SIZE', 30_000)
+    monkeypatch.setattr(large_files, 'PER_DIRECTORY', 3)
+
+
 def mysql_database(folder, server, engine=None, options=()):
     mariadb = server(*options)
     database = mariadb.database()
@@ -87,8 +108,9 @@ def rocksdb_database(folder, server):
 
 
 MAKERS = dict(memory=memory_database, sqlite=sqlite_database, mysql=mysql_database,
-              rocksdb=rocksdb_database, loading=loading_database)
-ALL = 'memory', 'mysql', 'sqlite'       # where everything is tried; of RocksDB, see test_random.py
+              rocksdb=rocksdb_database, loading=loading_database, files=files_database)
+# Where everything is tried; of RocksDB, see test_random.py.
+ALL = 'memory', 'mysql', 'sqlite', 'files'
 
 
 @pytest.fixture(params=[*ALL, 'loading'])

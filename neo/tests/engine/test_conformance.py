@@ -489,7 +489,7 @@ def test_uncommitted(engine):
     assert engine.uncommitted < COMMIT_ABOVE
     engine.pend(1, [record(1, bytes(6 << 20))])
     engine.pend(1, [record(2, bytes(6 << 20))])
-    assert engine.uncommitted > COMMIT_ABOVE
+    assert (engine.uncommitted > COMMIT_ABOVE) != engine.may_use_files      # written at once
     engine.commit()
     assert engine.uncommitted < COMMIT_ABOVE
 

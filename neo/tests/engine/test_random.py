@@ -199,10 +199,11 @@ class Player:
 
 
 @pytest.mark.parametrize('name, seed', [
-    *[('sqlite', seed) for seed in range(4)], ('mysql', 13), ('rocksdb', 17),
     *[('loading', seed) for seed in range(2)],
     *[pytest.param('loading', seed, marks=pytest.mark.long) for seed in range(2, 12)],
-    *[pytest.param('sqlite', seed, marks=pytest.mark.long) for seed in range(4, 12)],
+    ('sqlite', 0), ('sqlite', 1), ('files', 2), ('files', 3), ('mysql', 13), ('rocksdb', 17),
+    *[pytest.param(name, seed, marks=pytest.mark.long)
+      for name in ('sqlite', 'files') for seed in range(4, 12)],
     *[pytest.param(*it, marks=pytest.mark.long)
       for it in [('mysql', 12), ('mysql', 14), ('mysql', 15), ('rocksdb', 16)]]])
 def test_engines_answer_alike(tmp_path, mariadb, name, seed):
@@ -214,6 +215,7 @@ def test_engines_answer_alike(tmp_path, mariadb, name, seed):
                 player.step()
                 if name == 'loading':
                     player.bulk_load()
+                databases[1].engine.release(30)
                 if name == 'rocksdb':
                     player.commit()     # see TODO: it can't read all that one commit has
             expected, found = map(player.answers, databases)

@@ -30,6 +30,7 @@ def engine(request: Any, tmp_path: Path, mariadb: Any) -> Iterator[Any]:
     is_mysql = request.param == 'mysql'
     database = mariadb().database() if is_mysql else str(tmp_path / 'data.sqlite')
     with closing(open_engine('MySQL' if is_mysql else 'SQLite', database, shared=True)) as engine:
+        engine.may_use_files = request.param == 'files'
         yield engine
     if is_mysql:
         mariadb().empty(database)
@@ -135,7 +136,7 @@ def test_removed_tids_are_hidden_until_their_cleaning_is_committed(
     assert engine.hidden_from() is None and reads.one(1, MAX_ID) == [row(1, 1)]
 
 
-@pytest.mark.parametrize('engine', ['mysql', 'sqlite'], indirect=True)
+@pytest.mark.parametrize('engine', ['mysql', 'sqlite', 'files'], indirect=True)
 def test_another_process(engine: Any) -> None:
     with reader(engine) as other:
         for tid in 1, 2:

@@ -15,6 +15,7 @@ from ...protocol.types import NodeKind
 from ...runtime.ask import NoAnswer
 from ...runtime.system import clock
 from ..daemons import Cluster
+from ..database_files import remove
 from ..process.copies import wait_complete
 from . import copier
 from .clocks import Clock
@@ -70,7 +71,7 @@ class Site:
         self.cluster.kill()
         for pattern in '*.sqlite*', '*.state*':
             for path in self.cluster.directory.glob(pattern):
-                path.unlink()
+                remove(path)
         self.head, self.oids = EMPTY, set()
         self.generation += 1
         self.start()

@@ -10,6 +10,7 @@ import sys
 from ...configuration.options import STORAGE
 from ...scripts import neostorage
 from ...scripts.daemon.lifecycle import run_daemon
+from ...storage.engine.sqlite import sqlite_large
 from ...storage.engine.sqlite.sqlite import SqliteEngine
 from ...storage.node import Storage
 
@@ -23,6 +24,7 @@ class SmallDisk(SqliteEngine):
 
 def main():
     pages, *arguments = sys.argv[1:]
+    sqlite_large.SMALLEST = sys.maxsize         # all values need pages
 
     def make(options, address):
         engine = SmallDisk(options.database, int(pages))

@@ -12,6 +12,7 @@ from ZODB.blob import Blob
 from ...client.Storage import Storage
 from ...protocol.limits import MiB
 from ..daemons import Cluster, wait_for
+from ..database_files import large_bytes
 from .copies import check_copies, stop, wait_complete
 
 PARTS = 30
@@ -50,7 +51,7 @@ def main():
 def size(cluster):
     """Bytes that the first storage has on its disk."""
     path = str(cluster.databases[0])
-    return os.path.getsize(path) + os.path.getsize(path + '-wal')
+    return os.path.getsize(path) + os.path.getsize(path + '-wal') + large_bytes(path)
 
 
 def wait_for_half(cluster, before):
@@ -81,7 +82,7 @@ def test_a_client_is_killed():
             connection.close()
             cluster.start()
             cluster.client().getSize()          # it runs
-            return left == [0, 0]
+            return left == [0, 0] and not large_bytes(cluster.databases[0])
         wait_for(nothing_is_left, 'all of it is removed')
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import ZODB
 
 from ..daemons import Cluster, wait_for
+from ..database_files import remove
 
 DOCS = Path(__file__).parents[3] / 'docs'
 PAGE = DOCS / 'operations.md'
@@ -57,7 +58,7 @@ class Operator:
         """On the next of the machines with a new disk: it starts the storage."""
         name = next(self.machines)
         for file in self.cluster.directory.glob(name + '.sqlite*'):
-            file.unlink()
+            remove(file)
         self.storages[name] = machine(self.cluster, name[-1])
         self.storages[name].start()
         wait_for(lambda: 'PENDING' in self.cluster.ctl('print', 'node')[0], name + ' is there')

@@ -6,6 +6,7 @@ from typing import Any
 import ZODB
 
 from ..daemons import Cluster, wait_for
+from ..database_files import remove
 from .test_drop import copies, fill
 from .test_operations import machines, start_in_turn
 
@@ -36,7 +37,7 @@ def test_a_lost_disk_is_rebuilt_and_replaced() -> None:
         assert not summary()['maintenance']
 
         for file in cluster.directory.glob('storage2.sqlite*'):
-            file.unlink()
+            remove(file)
         second.start()
         wait_for(lambda: sorted(cluster.ctl('print', 'pt')[0].replace('S4', 'S2').split()[5:])
                  == sorted(placement), 'S4 has the place of S2', interval=.1)

@@ -25,6 +25,7 @@ from ...protocol.types import CHUNKS, NodeKind, NodeState
 from ...runtime.ask import NoAnswer
 from .. import hasty
 from ..daemons import Cluster
+from ..database_files import remove
 from . import archive, bank
 from .clients import Bank
 from .copies import check_copies
@@ -178,7 +179,7 @@ class UnattendedStress:
 
     def _erase(self, machine: int) -> None:
         for path in self._files(machine):
-            path.unlink()
+            remove(path)
 
     def lost_disk(self, machine: int) -> None:
         id = self._kill(machine)

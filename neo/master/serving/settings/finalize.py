@@ -19,9 +19,12 @@ from ..parts import MasterWithServing
 
 RECONNECTING = 1.5 * RECONNECT_DELAY_MAX    # seconds in which clients return to a new primary
 NAMED = 3                                   # obstacles of each kind in a refusal
-PLAN = ('finalizing enables %s. After that, the cluster refuses NEO %s, and cannot be downgraded'
-        % (ENABLES, PREVIOUS))
-DONE = 'the cluster is finalized, and has %s. It refuses NEO %s' % (ENABLES, PREVIOUS)
+COLD_BACKUPS = ('A copy of an SQLite file alone is no backup any more: also copy the directory'
+                ' FILE-large beside it')
+PLAN = ('finalizing enables %s. After that, the cluster refuses NEO %s, and cannot be downgraded. %s'
+        % (ENABLES, PREVIOUS, COLD_BACKUPS))
+DONE = ('the cluster is finalized, and has %s. It refuses NEO %s. %s'
+        % (ENABLES, PREVIOUS, COLD_BACKUPS))
 
 
 @handles(Finalize, sender=NodeKind.ADMIN)

@@ -113,7 +113,7 @@ class SqlCopies(Engine):
         sql = self._sql
         found = {(oid, tid): row for oid, tid in keys
                  if (row := self._execute(sql.large_of, (oid, tid)).fetchone())}
-        self._write_many(sql.drop_large, [row for row in found.values() if row[0] is not None])
+        self._drop_large([row for row in found.values() if row[0] is not None])
         self._drop_records(list(found))
         self._uncount({oid for oid, _ in found})
         self._space.removed(len(found))

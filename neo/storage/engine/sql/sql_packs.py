@@ -161,7 +161,7 @@ class SqlPacks(Engine):
 
     def _remove_packed(self, gone, special, amount):
         """As many of these as cost about `amount`.  Returns them, and what is left of that."""
-        sql, removed, larges = self._sql, [], []
+        removed, larges = [], []
         for key in gone:
             if amount <= 0:
                 break
@@ -173,10 +173,14 @@ class SqlPacks(Engine):
                 larges.append((large,))
         for key, data_tid in special.left_by(removed):
             self._take_data(*key, data_tid)
-        self._write_many(sql.drop_large, larges)
+        self._drop_large(larges)
         self._drop_records(removed)
         self._space.removed(len(removed))
         return removed, amount
+
+    def _large_to_keep(self, key):
+        """Read a large value whose original is about to be removed."""
+        return self._large(key)
 
     def _take_data(self, oid, tid, data_tid):
         """From the revision to which this one points."""
@@ -191,7 +195,7 @@ class SqlPacks(Engine):
                 return
             _, encoding, sum, data, large = found
             if large is not None:
-                large, data = None, self._large(large)
+                large, data = None, self._large_to_keep(large)
             self._space.wrote(2 * len(data))    # to the log and to the file
             if len(data) > INLINE:
                 large, data = self._add_large(data), None

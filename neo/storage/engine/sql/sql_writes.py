@@ -48,7 +48,7 @@ class SqlWrites(Engine):
         number, sql = pending.number, self._sql
         inline, others = self._revisions(NOT_IMPOSED, records)
         keys = [*inline, *others]
-        self._write_many(sql.drop_large, self._replaced(pending, keys))
+        self._drop_large(self._replaced(pending, keys))
         self._write_many(sql.pend_inline, [(number, *key, *row) for key, row in inline.items()])
         self._write_many(sql.pend, [(number, *key, *row) for key, row in others.items()])
         pending.top = max(pending.top, *[oid for oid, tid in keys])
@@ -90,6 +90,10 @@ class SqlWrites(Engine):
         self._last_large += 1
         self._write(self._sql.add_large, (self._last_large, data))
         return self._last_large
+
+    def _drop_large(self, keys):
+        """Remove large values; each key is in a tuple."""
+        self._write_many(self._sql.drop_large, keys)
 
     def forget(self, ttid):
         self._space.release(ttid)
@@ -332,12 +336,12 @@ class SqlWrites(Engine):
 
     def _some(self, statement, where, amount):
         """The keys of about `amount` rows, and how much that is; their large data are removed."""
-        keys, sql, wanted = [], self._sql, amount
+        keys, wanted = [], amount
         for *key, large in self._execute(statement, (*where, amount)).fetchall():
             keys.append(key)
             if large is not None:
                 amount -= (self._large_size(large) or 0) // ROW_OF_DATA
-                self._write(sql.drop_large, (large,))
+                self._drop_large([(large,)])
             if len(keys) >= amount:
                 break
         self._space.removed(len(keys))
@@ -346,7 +350,7 @@ class SqlWrites(Engine):
     def _drop_record(self, oid, tid):
         row = self._execute(self._sql.revision, (oid, tid)).fetchone()
         if row is not None:
-            self._write(self._sql.drop_large, row[-1:])
+            self._drop_large([row[-1:]])
             self._drop_records([(oid, tid)])
             self._uncount({oid})
 

@@ -19,7 +19,9 @@ from ..guard import guard
 from ..interface import LARGE_COMMIT, EngineError
 from ..reserved_space import Reserve
 from ..sql import schema
+from .large_files import LargeDirectory
 from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
+from .sqlite_large import SqliteLarge
 from .sqlite_loading import SqliteLoading
 from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_ids, create_file, ids_of,
                              is_busy, is_full, renew_log, uri_of, version_of)
@@ -116,15 +118,15 @@ def _explain(path, error):
 
 
 @guard
-class SqliteEngine(SqliteLoading):
+class SqliteEngine(SqliteLarge, SqliteLoading):
     """`database` is a path or a `file:` URI; a file is made if there is none, its folder is not.
     If it is `shared`, readers can open it too, provided that it has a write-ahead log."""
 
     Error = sqlite3.Error
 
     def __init__(self, database, reserve=FREE_SPACE_RESERVE, shared=False):
-        super().__init__()
-        self.path, settings = parse(database)
+        path, settings = parse(database)
+        super().__init__(path, settings['synchronous'])
         self._connection = self._space = self._files = self._gate = self._log = None
         self._cache_size = int(settings['cache_size'])
         self._own_readers = []
@@ -146,6 +148,7 @@ class SqliteEngine(SqliteLoading):
             self._space = Reserve(self.path, self._unused, reserve)
             self._resume_load()
             self._read_state()
+            self._open_large()
             self._indexes_blobs = bool(self._execute(sql.indexes_blobs).fetchall())
             self._files = Files(self.path, settings['journal_mode'] == 'WAL',
                                 partial(version_of, self.path))
@@ -228,6 +231,7 @@ class SqliteEngine(SqliteLoading):
             # First, so that it is not that of another process, and there is room for the log.
             self._space.close()
             self._space = None
+        self._large_files.close()
         if self._log is not None and is_intact:
             self._remove_log()
         for opened in filter(None, (self._connection, self._log, self._gate)):
@@ -256,6 +260,9 @@ class SqliteEngine(SqliteLoading):
         try:
             self._space.release_all()
             self._failed = files.save(self._move_log, self.gets_on)
+            if self._in_files:
+                self._failed += ('. Its large values are only in the directory %s'
+                                 % self._large_files.path)
         except (sqlite3.Error, OSError) as error:
             self._failed = ('%s or its write-ahead log was removed or replaced while in use, and'
                             ' could not be saved: %s' % (self.path, error))
@@ -357,10 +364,14 @@ class SqliteEngine(SqliteLoading):
             self._log.begin()
 
     def _end(self):
+        if self._touches_large:
+            self._before_commit()
         if self._log is None:
             self._write_files('COMMIT')
         else:
             self._write_shared(self._log.commit)
+        if self._touches_large:
+            self._after_commit()
         if self._space.turn > LARGE_COMMIT:
             self._large_log += self._space.turn
             if self._large_log > LARGE_LOG_MOST:
@@ -408,7 +419,7 @@ class SqliteEngine(SqliteLoading):
 
     def _size(self):
         return (self._execute('PRAGMA page_count').fetchone()[0]
-                * self._execute('PRAGMA page_size').fetchone()[0])
+                * self._execute('PRAGMA page_size').fetchone()[0]) + self._in_files
 
 
 def _wait_for_readers(path):
@@ -500,9 +511,14 @@ def _cluster_of(path):
 def reset(database):
     """Whatever its state; a file that is not there or is empty is no error."""
     path, _ = parse(database)
+    large = LargeDirectory(path)
     try:
+        for aside in left_behind(path) if large.numbers() else ():
+            raise EngineError('nothing was deleted, because %s needs the large values in %s. Delete'
+                              ' that file first, or move both away' % (aside, large.path))
         if os.path.exists(path) and os.path.getsize(path):
             _delete(path)
+        large.delete()
         for suffix in ('', '-wal', '-journal', '-shm', '-reserve'):
             if os.path.exists(path + suffix):
                 os.unlink(path + suffix)

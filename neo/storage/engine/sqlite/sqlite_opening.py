@@ -13,6 +13,7 @@ from ....disk import fsync_path
 from ....protocol.limits import KiB, MiB
 from ..interface import EngineError
 from ..sql import schema
+from .large_files import LargeDirectory
 from .sqlite_files import left_behind, lock_log
 
 APPLICATION_ID = 0x4E454F53         # "NEOS": tells our files from those of other applications
@@ -177,6 +178,11 @@ def create_file(path: str) -> None:
         raise EngineError('%s was removed or overwritten while in use, and %s is what was left. Put'
                           ' a database there, or delete that file to start with an empty one'
                           % (path, aside))
+    large = LargeDirectory(path)
+    if large.numbers():
+        raise EngineError('%s exists without its database: restore the database file, or delete'
+                          ' that directory to start with an empty one' % large.path)
+    large.delete()
     descriptor, new = tempfile.mkstemp('.new', name + '.', folder)     # its mode is 0600
     os.close(descriptor)
     try:

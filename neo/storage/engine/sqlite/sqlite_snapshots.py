@@ -9,6 +9,8 @@ from ....protocol.limits import LARGEST_READ
 from ....protocol.types import Encoding
 from ..interface import EngineError
 from ..snapshot_reads import End, Row, SnapshotReads
+from .large_files import FIRST_KEY, LargeDirectory
+from .sqlite_large import EXTENT, size_in
 from .sqlite_opening import OID_INDEX
 from .sqlite_sharing import admitted
 
@@ -26,10 +28,12 @@ _LAST = ('oid = {0} AND tid = (SELECT tid FROM obj INDEXED BY %s WHERE oid = {0}
 _VALID = ("data_tid IS NULL AND TYPEOF(oid) = 'integer' AND TYPEOF(tid) = 'integer' AND tid >= 0"
           " AND TYPEOF(encoding) = 'integer' AND encoding BETWEEN 0 AND %d"
           " AND TYPEOF(checksum) = 'blob' AND LENGTH(checksum) = 16" % max(Encoding))
-ONE = ('SELECT oid, tid, encoding, checksum, COALESCE(obj.data, large.data) FROM obj'
+# For a value in a file, its key takes the place of the data.
+ONE = ('SELECT oid, tid, encoding, checksum, COALESCE(obj.data, large.data, large) FROM obj'
        f" LEFT JOIN large ON id = large WHERE {_LAST.format('?1')} AND {_VALID}"
        " AND (TYPEOF(obj.data) = 'blob' OR obj.data IS NULL AND TYPEOF(large.data) = 'blob'"
-       f' AND LENGTH(large.data) <= {LARGEST_READ})')
+       f' AND LENGTH(large.data) <= {LARGEST_READ} OR obj.data IS NULL AND large.data IS NULL'
+       f" AND TYPEOF(large) = 'integer' AND large >= {FIRST_KEY})")
 SMALL = ('SELECT oid, tid, encoding, checksum, data FROM JSON_EACH(?1) AS wanted CROSS JOIN obj'
          f" ON {_LAST.format('wanted.value')} WHERE {_VALID} AND TYPEOF(data) = 'blob'")
 ENDS = (f'SELECT value, (SELECT tid FROM obj INDEXED BY {OID_INDEX} WHERE oid = wanted.value'
@@ -41,7 +45,7 @@ class SqliteSnapshots(SnapshotReads):
     write, checkpoint nor recover."""
 
     def __init__(self, path: str, cache_size: int) -> None:
-        self._path = path
+        self._path, self._large = path, LargeDirectory(path)
         self._connection = sqlite3.connect(
             'file:%s?mode=ro&readonly_shm=1' % quote(path), uri=True, timeout=0,
             isolation_level=None, check_same_thread=False)
@@ -55,9 +59,24 @@ class SqliteSnapshots(SnapshotReads):
 
     def one(self, oid: int, before: int) -> list[Row]:
         try:
-            return self._execute(ONE, (oid, before)).fetchall()
+            rows: list[Any] = self._execute(ONE, (oid, before)).fetchall()
         except sqlite3.Error:
-            return self._retry(ONE, (oid, before))
+            rows = self._retry(ONE, (oid, before))
+        if rows and type(rows[0][4]) is int:
+            return self._from_file(*rows[0])
+        return rows
+
+    def _from_file(self, oid: int, tid: int, encoding: int, checksum: bytes, key: int) -> list[Row]:
+        extent = self._retry(EXTENT, (key,))
+        size = size_in(extent[0]) if extent else None
+        if size is None or size > LARGEST_READ:
+            return []
+        try:
+            data = self._large.read(key, size)
+        except OSError:
+            return []                   # the storage is asked next, and reports any damage
+        # Space is released only after the row is gone: if it is still there, so was the value.
+        return [(oid, tid, encoding, checksum, data)] if self._retry(EXTENT, (key,)) else []
 
     def small(self, oids: Sequence[int], before: int) -> list[Row]:
         return self._retry(SMALL, (str(list(oids)), before))

@@ -6,6 +6,7 @@ from pathlib import Path
 from ....cluster.table.partition_table import PartitionTable
 from ....local.process import poll
 from ...daemons import wait_for
+from ...database_files import remove
 from ..clocks import DAY
 from ..life import Life, operation
 from ..model import Violation
@@ -164,7 +165,7 @@ def replace_disk(life: Life) -> None:
     site.must('maintenance', storage.name)
     storage.kill()
     for path in database.parent.glob(database.name + '*'):
-        path.unlink()
+        remove(path)
     life.one_of(['commit', 'blob', 'delete'])
     cluster.start([storage])
     site.must('maintenance', old, '--end')

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from ....cluster.monitoring.summary import pack as pack_state
 from ...daemons import wait_for
+from ...database_files import remove
 from ..life import Life, operation
 from ..sites import DEADLINE, Site
 from .history import outlive, pack_site, record_worker
@@ -19,7 +20,7 @@ def _lose_disk(life: Life) -> None:
     old = site.node_id(storage)
     storage.kill()
     for path in database.parent.glob(database.name + '*'):
-        path.unlink()
+        remove(path)
     cluster.start()
     wait_for(lambda: old not in [node.id for node in cluster.describe().nodes],
              old + ' is replaced', DEADLINE, .05)

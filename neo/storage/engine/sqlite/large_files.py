@@ -1,0 +1,306 @@
+"""The directory beside an SQLite database that holds its large values (docs/design/databases.md).
+
+    storage.sqlite-large/stamp          which database these files belong to, and to which commit
+    storage.sqlite-large/0000/0000001   values, one after the other, each on blocks of its own
+
+The key of a value is its address: the number of its file, and its offset there.
+"""
+import ctypes
+import errno
+import fcntl
+import glob
+import os
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from typing import NamedTuple
+
+from ....disk import fsync_path
+from ....protocol.limits import KiB, MiB
+from ..interface import EngineError
+from .sqlite_files import lock_log
+
+SUFFIX = '-large'
+FIRST_KEY = 1 << 62         # lower keys are rows of the table `large`
+OFFSETS = 1 << 30           # keys per file
+BLOCK = 4 * KiB
+FILE_SIZE = 64 * MiB        # a file of this size gets no more values
+PER_DIRECTORY = 1000
+UNSYNCED = 16 * MiB         # bounds the time of one fsync
+WRITE_BACK = 128 * KiB      # bytes that are worth sending to the disk before the fsync
+STAMP_SIZE = 64
+
+PUNCH_HOLE = 3              # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
+START_WRITING = 2           # SYNC_FILE_RANGE_WRITE, which leaves errors for the fsync to report
+NO_HOLES = errno.EOPNOTSUPP, errno.ENOSYS
+_libc = ctypes.CDLL(None, use_errno=True)
+_fallocate = getattr(_libc, 'fallocate64', None) or _libc.fallocate
+_fallocate.argtypes = ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64
+_libc.sync_file_range.argtypes = ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint
+
+
+class NotDone(Exception):
+    """The file system has refused a change, and no value is harmed.  In contrast, an OSError from
+    a change means that nothing may be committed any more."""
+
+
+class Stamp(NamedTuple):
+    identity: str           # of the database: 32 random hexadecimal digits
+    generation: int         # how many of its commits have added or dropped values
+
+    def packed(self) -> bytes:
+        text = b'%s %021d' % (self.identity.encode(), self.generation)
+        return b'%s %08x\n' % (text, zlib.crc32(text))
+
+
+def key_of(number: int, offset: int = 0) -> int:
+    return FIRST_KEY + number * OFFSETS + offset
+
+
+def address_of(key: int) -> tuple[int, int]:
+    """Return the number of the file, and the offset."""
+    return divmod(key - FIRST_KEY, OFFSETS)
+
+
+def padded(size: int) -> int:
+    return -(-size // BLOCK) * BLOCK
+
+
+def _punch(descriptor: int, offset: int, size: int) -> None:
+    while _fallocate(descriptor, PUNCH_HOLE, offset, size):
+        code = ctypes.get_errno()
+        if code != errno.EINTR:
+            raise OSError(code, os.strerror(code))
+
+
+def _is_at(descriptor: int, path: str) -> bool:
+    try:
+        return os.path.samestat(os.fstat(descriptor), os.stat(path))
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+
+
+@contextmanager
+def _harmless() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise NotDone(error.strerror) from error
+
+
+class LargeDirectory:
+    """What any process can do with the directory.  It keeps no file open."""
+
+    def __init__(self, database: str) -> None:
+        self.path = database + SUFFIX
+        self.stamp_path = self.path + '/stamp'
+
+    def path_of(self, number: int) -> str:
+        return '%s/%04d/%07d' % (self.path, number // PER_DIRECTORY, number)
+
+    def read(self, key: int, size: int) -> bytes:
+        number, offset = address_of(key)
+        descriptor = os.open(self.path_of(number), os.O_RDONLY)
+        try:
+            data = os.pread(descriptor, size, offset)
+        finally:
+            os.close(descriptor)
+        if len(data) < size:
+            raise OSError(errno.EIO, 'the file is too short')
+        return data
+
+    def _groups(self) -> list[str]:
+        return [name for name in glob.glob('*', root_dir=self.path) if name.isdecimal()]
+
+    def numbers(self, above: int = 0) -> list[int]:
+        """List the files."""
+        return [int(name) for group in self._groups() if int(group) >= above // PER_DIRECTORY
+                for name in os.listdir(os.path.join(self.path, group))
+                if name.isdecimal() and int(name) > above]
+
+    def delete(self) -> None:
+        """Remove the directory, except for what others have put there."""
+        with suppress(FileNotFoundError), open(self.stamp_path, 'r+b') as stamp:
+            lock_log(stamp.fileno(), fcntl.LOCK_EX)
+        for path in [*map(self.path_of, self.numbers()), self.stamp_path]:
+            with suppress(FileNotFoundError):
+                os.unlink(path)
+        for group in [*self._groups(), '']:
+            with suppress(OSError):
+                os.rmdir(os.path.join(self.path, group))
+
+
+class LargeFiles(LargeDirectory):
+    """The directory as its storage writes it.  A process appends only to files that it has
+    created, so it never builds on what a failed fsync has left in memory."""
+
+    def __init__(self, database: str, syncs: bool) -> None:
+        super().__init__(database)
+        self.last = 0                       # the highest number that a file has had
+        self._syncs = syncs
+        self._stamp: int | None = None      # descriptor
+        self._stamped = b''                 # its contents
+        self._spare: int | None = None      # descriptor that `read` can give up
+        self._durable_group = ''            # the subdirectory whose name was synced last
+        self._file: int | None = None       # descriptor of the last file, while it gets values
+        self._end = self._sent = self._synced = 0       # offsets in it
+
+    def close(self) -> None:
+        self._close_file()
+        for descriptor in self._stamp, self._spare:
+            if descriptor is not None:
+                os.close(descriptor)
+        self._stamp = self._spare = None
+
+    def read(self, key: int, size: int) -> bytes:
+        """A value must not count as corrupt because connections have taken all descriptors."""
+        try:
+            return super().read(key, size)
+        except OSError as error:
+            if error.errno != errno.EMFILE or self._spare is None or self._stamp is None:
+                raise
+        os.close(self._spare)
+        self._spare = None
+        try:
+            return super().read(key, size)
+        finally:
+            self._spare = os.dup(self._stamp)
+
+    def _close_file(self) -> None:
+        file, self._file = self._file, None
+        self._end = self._sent = self._synced = 0
+        if file is not None:
+            os.close(file)
+
+    def _fsync(self, descriptor: int) -> None:
+        if self._syncs:
+            os.fdatasync(descriptor)
+
+    def _fsync_name(self, path: str) -> None:
+        if self._syncs:
+            fsync_path(os.path.dirname(path))
+
+    # -- the stamp --------------------------------------------------------------------------
+    def open_stamp(self, flags: int = 0) -> Stamp | None:
+        """Lock the directory; return its stamp, or None if that is empty or corrupt."""
+        self._stamp = os.open(self.stamp_path, os.O_RDWR | flags, 0o600)
+        lock_log(self._stamp, fcntl.LOCK_EX)
+        self._spare = os.dup(self._stamp)
+        self._stamped = os.pread(self._stamp, STAMP_SIZE, 0)
+        try:
+            identity, generation, _ = self._stamped.decode().split()
+            stamp = Stamp(identity, int(generation))
+        except ValueError:
+            return None
+        return stamp if stamp.packed() == self._stamped else None
+
+    def write_stamp(self, stamp: Stamp, durably: bool) -> None:
+        if self._stamp is not None:
+            os.pwrite(self._stamp, stamp.packed(), 0)
+            self._stamped = stamp.packed()
+            if durably:
+                self._fsync(self._stamp)
+
+    def check_stamp(self) -> None:
+        """Raise EngineError if the path leads to another directory by now."""
+        if self._stamp is not None and not (
+                _is_at(self._stamp, self.stamp_path)
+                and os.pread(self._stamp, STAMP_SIZE, 0) == self._stamped):
+            raise EngineError('%s was removed or replaced while in use. That directory is part of'
+                              ' the database: put it back' % self.stamp_path)
+
+    # -- writing ----------------------------------------------------------------------------
+    def append(self, data: bytes, stamp: Stamp) -> int:
+        """Write a value, which is durable after `sync`, and return its key."""
+        if self._file is not None:
+            is_full = self._end >= FILE_SIZE
+            if is_full or self._end - self._synced >= UNSYNCED:
+                self.sync()
+            if is_full or self._end == self._synced and not self._is_in_place(self._file):
+                self._close_file()
+        if self._file is None:
+            self.check_stamp()
+            with _harmless():
+                self._file = self._create(stamp)
+        offset, written = padded(self._end), 0
+        while written < len(data):
+            written += os.pwrite(self._file, memoryview(data)[written:], offset + written)
+        self._end = offset + written
+        if self._syncs and self._end - self._sent >= WRITE_BACK:
+            _libc.sync_file_range(self._file, self._sent, 0, START_WRITING)
+            self._sent = padded(self._end)
+        return key_of(self.last, offset)
+
+    def _create(self, stamp: Stamp) -> int:
+        """Create the next file.  Its name is durable before it gets a value."""
+        if self._stamp is None:
+            os.makedirs(self.path, 0o700, exist_ok=True)
+            self.open_stamp(os.O_CREAT | os.O_EXCL)
+        assert self._stamp is not None
+        if os.stat(self.path).st_dev != os.stat(os.path.dirname(self.path)).st_dev:
+            raise NotDone('it is on another file system, where no space is reserved')
+        _punch(self._stamp, BLOCK, BLOCK)   # raises if the space of values could not be released
+        path = self.path_of(self.last + 1)
+        group = os.path.dirname(path)
+        if group != self._durable_group or not os.path.isdir(group):
+            self.write_stamp(stamp, durably=True)
+            os.makedirs(group, 0o700, exist_ok=True)
+            self._fsync_name(group)
+            self._fsync_name(self.path)
+            self._durable_group = group
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+        try:
+            self._fsync_name(path)
+        except OSError:
+            os.close(descriptor)
+            os.unlink(path)
+            raise
+        self.last += 1
+        return descriptor
+
+    def _is_in_place(self, file: int) -> bool:
+        return _is_at(file, self.path_of(self.last)) and os.fstat(file).st_size == self._end
+
+    def sync(self) -> None:
+        if self._file is not None and self._synced < self._end:
+            self._fsync(self._file)
+            if not self._is_in_place(self._file):
+                raise OSError(errno.ESTALE, '%s was removed or replaced while it was being written'
+                              % self.path_of(self.last))
+            self._synced = self._end
+
+    # -- releasing space: each step is durable, and can be repeated ---------------------------
+    def punch(self, number: int, extents: Iterable[tuple[int, int]]) -> None:
+        """Release the blocks of these values, given as `(key, size)`."""
+        if number == self.last:
+            self.sync()                     # an error of new values must not pass as harmless
+        with _harmless(), suppress(FileNotFoundError), open(self.path_of(number), 'r+b', 0) as file:
+            try:
+                for key, size in extents:
+                    _punch(file.fileno(), address_of(key)[1], padded(size))
+            except OSError as error:
+                if error.errno not in NO_HOLES:     # else the space returns with the whole file
+                    raise
+            self._fsync(file.fileno())
+
+    def remove(self, number: int) -> None:
+        if number == self.last:
+            self._close_file()
+        path = self.path_of(number)
+        with _harmless(), suppress(FileNotFoundError):
+            with suppress(FileNotFoundError):
+                os.unlink(path)
+            self._fsync_name(path)
+        if number // PER_DIRECTORY < self.last // PER_DIRECTORY:
+            with suppress(OSError):
+                os.rmdir(os.path.dirname(path))
+
+    def trim(self, end: int) -> None:
+        """Remove all that follows this offset of the last file."""
+        for number in self.numbers(above=self.last if end else self.last - 1):
+            self.remove(number)
+        with _harmless(), suppress(FileNotFoundError), open(
+                self.path_of(self.last), 'r+b', 0) as file:
+            if file.seek(0, os.SEEK_END) > end:
+                file.truncate(end)
+            self._fsync(file.fileno())

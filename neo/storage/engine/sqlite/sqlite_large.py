@@ -1,0 +1,371 @@
+"""Large values beside SQLite: the rows that name them, and the order of writes
+(docs/design/databases.md).
+
+1. A value is synced before the commit that puts it into the history.
+2. It is never moved or overwritten, and a committed key is never used again.
+3. The commit that drops it moves its row from `extent` to `dropped_extent`.  Its space is released
+   once that commit is durable, and the row is deleted once the release is durable.
+4. Whatever follows the last committed value was left by a crash, and is removed at the start.
+"""
+import logging
+import os
+import secrets
+import sqlite3
+import zlib
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any
+
+from ....disk import fsync_path
+from ....protocol.limits import KiB
+from .. import rows
+from ..interface import BrokenData, EngineError
+from ..sql.sql import SqlEngine
+from ..sql.sql_writes import ROW_OF_DATA
+from .large_files import FIRST_KEY, LargeFiles, NotDone, Stamp, address_of, key_of, padded
+
+LOGGER = logging.getLogger(__name__)
+SMALLEST = 32 * KiB         # of a value in a file: smaller ones would waste much of a block
+WORTH_A_SYNC = 128 * KiB    # of such values in one commit
+FILE_COST = 20              # rows that take as long as releasing anything in one more file
+URGENT = 2000               # rows of releasing that a write waits for on a full disk
+PATROL = 100                # files that one call of `lost_files` looks for
+STATE = 'large files'       # the named value: identity, generation, last file, bytes
+HELP = 'See "Large values" in docs/troubleshooting.md'
+
+_COLUMNS = 'size INTEGER NOT NULL, checksum INTEGER NOT NULL'
+CREATE = (f'CREATE TABLE IF NOT EXISTS extent (id INTEGER PRIMARY KEY, {_COLUMNS})',
+          'CREATE TABLE IF NOT EXISTS dropped_extent'
+          f' (number INTEGER PRIMARY KEY, id INTEGER NOT NULL, {_COLUMNS})')
+HAS_TABLES = "SELECT 1 FROM sqlite_master WHERE name = 'extent'"
+ADD = 'INSERT INTO extent VALUES (?, ?, ?)'
+EXTENT = 'SELECT id, size, checksum FROM extent WHERE id = ?'
+BELOW = 'SELECT id, size, checksum FROM extent WHERE id < ? ORDER BY id DESC LIMIT 1'
+DROP = 'DELETE FROM extent WHERE id = ?'
+ADD_DROPPED = 'INSERT INTO dropped_extent VALUES (?, ?, ?, ?)'
+LAST_DROPPED = 'SELECT MAX(number) FROM dropped_extent'
+DROPPED = ('SELECT number, id, size, checksum FROM dropped_extent WHERE number > ? AND number <= ?'
+           ' ORDER BY number LIMIT ?')
+RELEASED = 'DELETE FROM dropped_extent WHERE number = ?'
+# Unlike `put`, it does not dirty a page of the index.
+UPDATE_STATE = 'UPDATE config SET value = ?2, checksum = ?3 WHERE name = ?1'
+
+
+def _row(key: int, size: int) -> tuple[int, int, int]:
+    """Add a checksum: releasing a corrupt extent would destroy its neighbours."""
+    return key, size, zlib.crc32(b'%r %r' % (key, size))
+
+
+def size_in(row: Sequence[Any] | None) -> int | None:
+    """Return the size of an extent, or None if its row is missing or corrupt."""
+    return row[1] if row and _row(row[0], row[1])[2] == row[2] else None
+
+
+def is_in_file(key: object) -> bool:
+    return type(key) is int and key >= FIRST_KEY
+
+
+class SqliteLarge(SqlEngine):
+
+    def __init__(self, path: str, synchronous: str) -> None:
+        super().__init__()
+        self.path, self._synchronous = path, synchronous
+        self._large_files = LargeFiles(path, syncs=synchronous != 'OFF')
+        self._stamp = Stamp(secrets.token_hex(16), 0)       # as of the last commit
+        self._in_files = 0                  # bytes
+        self._has_extents = False           # the tables exist
+        # Numbers in `dropped_extent`: the last one, the last durable one, the last one released.
+        self._dropped = self._releasable = self._released = 0
+        self._lost_files: set[int] = set()
+        self._patrolled = 0                 # `lost_files` continues below this file
+        self._warned: set[str] = set()
+        # Since the last commit:
+        self._touches_large = False         # any of the following has changed
+        self._offered = 0                   # bytes of values of at least SMALLEST
+        self._appended: list[tuple[int, int]] = []          # key, size
+        self._dropped_from: set[int] = set()                # numbers of files
+        self._needs_sync = False
+
+    def _warn_once(self, text: str) -> None:
+        if text not in self._warned:
+            self._warned.add(text)
+            LOGGER.warning('%s: %s', self._large_files.path, text)
+
+    # -- opening ----------------------------------------------------------------------------
+    def _open_large(self) -> None:
+        """Refuse a directory that does not match the database, and clean up after a crash."""
+        files = self._large_files
+        self._has_extents = bool(self._execute(HAS_TABLES).fetchall())
+        if self._has_extents:
+            if STATE not in self._values:
+                raise EngineError('%s: the state of its large values is corrupt' % self.path)
+            identity, generation, files.last, self._in_files = self._values[STATE]
+            self._stamp = Stamp(identity, generation)
+        try:
+            self._compare(files.open_stamp())
+        except FileNotFoundError:
+            if self._in_files or files.numbers():
+                missing = files.stamp_path if os.path.isdir(files.path) else files.path
+                raise EngineError(
+                    '%s is incomplete: %s is missing. The database consists of the file and the'
+                    ' directory with its large values: copy or move them together. %s'
+                    % (self.path, missing, HELP)) from None
+        except PermissionError:
+            raise EngineError('no permission to write %s' % files.stamp_path) from None
+        if self._has_extents or os.path.exists(files.stamp_path):
+            self._recover()
+
+    def _compare(self, found: Stamp | None) -> None:
+        directory = self._large_files.path
+        if found is None:
+            if self._in_files:
+                self._warn_once('its stamp is empty or corrupt, and is written again')
+        elif found.identity != self._stamp.identity and self._has_extents:
+            raise EngineError('%s belongs to another database than %s. %s'
+                              % (directory, self.path, HELP))
+        elif found.generation > self._stamp.generation:
+            raise EngineError('%s is older than its large values in %s: restore both from the same'
+                              ' copy. %s' % (self.path, directory, HELP))
+
+    def _recover(self) -> None:
+        self._space.make_room()
+        self._sync_commits()
+        self._large_files.write_stamp(self._stamp, durably=True)
+        try:
+            end: int | None = 0
+            if self._has_extents:
+                self._dropped = self._releasable = self._execute(LAST_DROPPED).fetchone()[0] or 0
+                self.has_dropped = self._dropped > 0
+                end = self._end_of(self._large_files.last)
+            if end is not None:
+                self._large_files.trim(end)
+        except (sqlite3.DatabaseError, NotDone) as error:
+            if not isinstance(error, NotDone) and not self._survives(error):
+                raise
+            self._warn_once('unused space cannot be released: %s' % error)
+
+    def _end_of(self, number: int) -> int | None:
+        """Return where the last value of a file ends: 0 if it has none, None if that is unknown."""
+        row = self._execute(BELOW, (key_of(number + 1),)).fetchone()
+        if row is None:
+            return 0
+        size, (found, offset) = size_in(row), address_of(row[0])
+        if size is None:
+            return None
+        return offset + size if found == number else 0
+
+    # -- reading ----------------------------------------------------------------------------
+    def _large(self, key: int) -> bytes:
+        if not is_in_file(key):
+            return super()._large(key)
+        try:
+            return self._read_extent(key)
+        except OSError as error:
+            self._warn_once('a value cannot be read: %s' % error.strerror)
+            return b''
+
+    def _large_to_keep(self, key: int) -> bytes:
+        """Fail as on a corrupt page, so that the original stays: its file may come back."""
+        try:
+            return self._read_extent(key) if is_in_file(key) else super()._large(key)
+        except OSError as error:
+            failure = sqlite3.OperationalError('%s: %s' % (
+                self._large_files.path_of(address_of(key)[0]), error.strerror))
+            failure.sqlite_errorcode = sqlite3.SQLITE_IOERR
+            raise failure from error
+
+    def _read_extent(self, key: int) -> bytes:
+        size = self._large_size(key)
+        return b'' if size is None else self._large_files.read(key, size)
+
+    def _large_size(self, key: int) -> int | None:
+        if is_in_file(key) and self._has_extents:
+            return size_in(self._execute(EXTENT, (key,)).fetchone())
+        return super()._large_size(key)
+
+    def lost_files(self) -> list[str]:
+        files = self._large_files
+        if not self._has_extents:
+            return []
+        files.check_stamp()
+        if not self.needs_cleaning:         # else a crash may have cut off values of nobody
+            try:
+                suspects = {*sorted(self._lost_files)[:PATROL], *self._next_files()}
+                lost = set(filter(self._is_lost, suspects))
+                self._lost_files = self._lost_files - suspects | lost
+            except sqlite3.Error as error:
+                if not self._survives(error):
+                    raise
+                self._patrolled = 0
+        return [files.path_of(number) for number in sorted(self._lost_files)]
+
+    def _next_files(self) -> list[int]:
+        """Circle through the files that have values, newest first."""
+        numbers: list[int] = []
+        below = self._patrolled or self._large_files.last + 1
+        while len(numbers) < PATROL and (row := self._execute(BELOW, (key_of(below),)).fetchone()):
+            below, _ = address_of(row[0])
+            numbers.append(below)
+        self._patrolled = below if len(numbers) == PATROL else 0
+        return numbers
+
+    def _is_lost(self, number: int) -> bool:
+        end, path = self._end_of(number), self._large_files.path_of(number)
+        if not end:
+            return False
+        try:
+            return os.path.getsize(path) < end or not os.access(path, os.R_OK)
+        except OSError:
+            return True
+
+    # -- writing ----------------------------------------------------------------------------
+    def _add_large(self, data: bytes) -> int:
+        if self.may_use_files and len(data) >= SMALLEST:
+            self._touches_large = True
+            self._offered += len(data)
+            if self._offered >= WORTH_A_SYNC and self._space.is_ample():
+                try:
+                    return self._add_extent(data)
+                except NotDone as error:
+                    self._warn_once('%s; large values go into the database file instead' % error)
+        return super()._add_large(data)
+
+    def _add_extent(self, data: bytes) -> int:
+        size = len(data)
+        self._space.make_room()
+        key = self._large_files.append(data, self._stamp)
+        self._space.wrote_beside(size)
+        self._appended.append((key, size))
+        self._in_files += padded(size)
+        self._needs_sync = True
+        if not self._has_extents:
+            self._create_extents()
+        self._write(ADD, _row(key, size))
+        return key
+
+    def _create_extents(self) -> None:
+        for statement in CREATE:
+            self._write(statement, ())
+        self._has_extents = True
+
+    def pend(self, *args: Any) -> None:
+        """A crash forgets pending records, so the commits of others need not sync them."""
+        needs_sync = self._needs_sync
+        super().pend(*args)
+        self._needs_sync = needs_sync
+
+    def _lock_pended(self, *args: Any) -> None:
+        self._touches_large = self._needs_sync = True
+        super()._lock_pended(*args)
+
+    def _drop_large(self, keys: Sequence[tuple[int]]) -> None:
+        if self._has_extents:
+            for key, in keys:
+                if is_in_file(key):
+                    size = self._large_size(key) or 0
+                    self._write(DROP, (key,))
+                    self._in_files -= padded(size)
+                    self._add_dropped(key, size)
+        super()._drop_large([row for row in keys if not is_in_file(row[0])])
+
+    def _add_dropped(self, key: int, size: int) -> None:
+        self._touches_large = self.has_dropped = True
+        self._dropped_from.add(address_of(key)[0])
+        self._dropped += 1
+        self._write(ADD_DROPPED, (self._dropped, *_row(key, size)))
+
+    def _carefully(self, change: Callable[..., Any], *args: Any) -> Any:
+        """Also drop the values that a change has appended before it was rolled back."""
+        appended, in_files = len(self._appended), self._in_files
+        try:
+            return super()._carefully(change, *args)
+        except BrokenData as error:
+            if isinstance(error.__cause__, sqlite3.Error):      # else nothing was rolled back
+                self._in_files = in_files
+                for key, size in self._appended[appended:]:
+                    self._create_extents()
+                    self._add_dropped(key, size)
+            raise
+
+    # -- committing -------------------------------------------------------------------------
+    def _before_commit(self) -> None:
+        files = self._large_files
+        if self._needs_sync:
+            files.sync()
+        if self._appended or self._dropped_from:
+            files.check_stamp()
+            identity, generation = self._stamp
+            state = rows.packb((identity, generation + 1, files.last, self._in_files))
+            self._write(UPDATE_STATE if generation else self._sql.put,
+                        (STATE, state, rows.value_sum(STATE.encode(), state)))
+
+    def _after_commit(self) -> None:
+        if self._appended or self._dropped_from:
+            self._sync_commits()
+            identity, generation = self._stamp
+            self._stamp = Stamp(identity, generation + 1)
+            self._large_files.write_stamp(self._stamp, durably=not generation)
+            self._releasable = self._dropped
+        self._touches_large = self._needs_sync = False
+        self._offered, self._appended, self._dropped_from = 0, [], set()
+
+    def _sync_commits(self) -> None:
+        """With these settings, a power failure could undo a commit that the directory relies on."""
+        if self._synchronous in ('NORMAL', 'FULL'):
+            try:
+                fsync_path(self.path + '-wal')
+            except FileNotFoundError:
+                with suppress(FileNotFoundError):
+                    fsync_path(self.path + '-journal')
+                fsync_path(os.path.dirname(self.path))
+
+    # -- releasing space --------------------------------------------------------------------
+    def promise(self, ttid: int, size: int, count: int, frees: bool = False) -> bool:
+        """Do not refuse a write for space that a pack has just freed."""
+        if self._space.promise(ttid, size, count, frees):
+            return True
+        self.release(URGENT + 4 * size // ROW_OF_DATA)
+        return self._space.promise(ttid, size, count, frees)
+
+    def release(self, amount: int) -> bool:
+        if self._released < self._releasable:
+            self._space.make_room()
+            self._large_files.check_stamp()
+            # From here on, older copies of the database file lack values, and must be refused.
+            self._large_files.write_stamp(self._stamp, durably=True)
+            try:
+                self._carefully(self._release, amount)
+            except BrokenData as error:
+                self._released = self._releasable       # the next process tries again
+                self._warn_once('unused space cannot be released: %s' % error)
+        self.has_dropped = self._released < self._dropped
+        return self._released < self._releasable
+
+    def _release(self, amount: int) -> None:
+        for file, extents in self._next_dropped(amount).items():
+            try:
+                if self._end_of(file) == 0 and file not in self._dropped_from:
+                    self._large_files.remove(file)
+                else:
+                    self._large_files.punch(file, [it for it in extents.values() if it[1]])
+            except NotDone as error:                    # the next process tries again
+                self._warn_once('unused space cannot be released: %s' % error)
+            else:
+                self._write_many(RELEASED, [(number,) for number in extents])
+                self._space.removed(len(extents))
+
+    def _next_dropped(self, amount: int) -> dict[int, dict[int, tuple[int, int]]]:
+        """Take about `amount` rows of work: `{file: {number of the row: (key, size)}}`."""
+        by_file: dict[int, dict[int, tuple[int, int]]] = {}
+        found = self._execute(DROPPED, (self._released, self._releasable, amount)).fetchall()
+        if not found:
+            self._released = self._releasable
+        for number, *row in found:
+            self._released, size = number, size_in(row)
+            if size is not None:
+                file, _ = address_of(row[0])
+                amount -= 1 + size // ROW_OF_DATA + (0 if file in by_file else FILE_COST)
+                by_file.setdefault(file, {})[number] = row[0], size
+            if amount <= 0:
+                break
+        return by_file
