@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.placement import UNPARTITIONED
-from neo.protocol.limits import KiB, MiB
+from neo.protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from neo.protocol.types import MAX_ID, Pack
 from neo.storage.engine.interface import BrokenData, EngineError
 from neo.storage.engine.sqlite import large_files
@@ -36,8 +36,8 @@ def path(tmp_path: Path) -> str:
     return str(tmp_path / 'data.sqlite')
 
 
-def opened(path: str) -> Any:
-    engine = SqliteEngine('file:%s?synchronous=OFF' % path, reserve=0, shared=True)
+def opened(path: str, reserve: int = 0) -> Any:
+    engine = SqliteEngine('file:%s?synchronous=OFF' % path, reserve, shared=True)
     engine.may_use_files = True
     return closing(engine)
 
@@ -299,7 +299,8 @@ def test_a_promise_holds_on_a_full_disk_and_dropped_space_counts(tmp_path: Path)
 
 
 def test_unused_pages_are_used_once_the_disk_is_full(tmp_path: Path) -> None:
-    with closing(SmallDisk(tmp_path, 60 * MiB)) as disk, opened(disk.folder + '/data') as engine:
+    with closing(SmallDisk(tmp_path, FREE_SPACE_RESERVE + 60 * MiB)) as disk, opened(
+            disk.folder + '/data', FREE_SPACE_RESERVE) as engine:
         engine.may_use_files = False
         for tid in range(1, 31):
             write(engine, tid, *range(4))

@@ -36,7 +36,8 @@ def is_refused(party: Any) -> bool:
 def test_only_the_command_changes_the_format() -> None:
     store: Any = Store()
     desk = settled(store=store)
-    assert 'cannot be downgraded' in desk.order(PLAN).message
+    plan = desk.order(PLAN).message
+    assert 'cannot be downgraded' in plan and 'file alone is no backup' in plan
     assert (desk.table.version, store.saved['format'], len(store.saved['table'])) == (3, 5, 21)
     assert desk.order(FINALIZE).changes
     assert (desk.table.version, store.saved['format'], len(store.saved['table'])) == (4, 6, 22)

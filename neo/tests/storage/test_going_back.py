@@ -55,7 +55,9 @@ def test_either_finalized_table_changes_the_format(name: str) -> None:
     state = State(engine, CLUSTER, b'i' * 16)
     state.put(table=OF_2_2, in_force=OF_2_2)
     assert engine.get('format') == FORMATS[NEO_2_2]
+    assert not engine.may_use_files
     finalized = OF_2_2._replace(version=NEO_2_3)
     state.put(**{name: finalized})
+    assert engine.may_use_files == (name == 'in_force')
     assert engine.get('format') == FORMATS[NEO_2_3]
     assert getattr(State(engine, CLUSTER, None), name) == finalized
