@@ -320,6 +320,9 @@ SUSPENSION = 2.0
 BLIND_GRACE = 0.3
 # A read that has waited so long is sent to another storage, if there is one; then twice as long.
 READ_PATIENCE = 2.0
+# A storage stalls if a read waits so long for it.  A load waits no longer for guesses.
+READ_STALL = 0.25
+SLOW_PAUSE, SLOW_PAUSE_MAX = 30.0, 600.0        # for which a client avoids a slow storage
 # Read connections of one client to one storage: further threads use the ordinary connection.
 READ_CONNECTIONS = 8
 READS_IN_FLIGHT = 4             # requests on one of them

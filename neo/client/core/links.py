@@ -1,6 +1,7 @@
 """The connections of a client to storages: one to each that the primary has announced."""
 import logging
 from collections import deque
+from functools import partial
 from typing import Protocol
 
 from ...cluster.addresses import readable
@@ -11,15 +12,18 @@ from ...protocol import limits
 from ...protocol.packets import Abort, CannotReach, Ping
 from ...protocol.types import NodeKind, NodeState, Unreached
 from .reads.preferred_copy import FAR, nearness, preferences
+from .reads.stalls import Stalls
 
 TIMER = 'link '                 # … and the id of a storage
+SLOW = 'slow '                  # the same
 
 
 class Link(Context):
     """A storage as it was announced, and the connection to it.  The context of Identify."""
 
     __slots__ = ('id', 'name', 'address', 'running', 'connecting', 'peer', 'session', 'back_off',
-                 'trouble', 'aborted', 'late', 'readers', 'topology', 'same_host', 'nearness')
+                 'trouble', 'aborted', 'late', 'readers', 'topology', 'same_host', 'nearness',
+                 'stalls')
 
     def __init__(self, info):
         self.id, self.name, self.address = info.id, info.name, info.address
@@ -35,6 +39,7 @@ class Link(Context):
         self.topology = ''
         self.same_host = False          # its address is one of the client's machine
         self.nearness = FAR
+        self.stalls = Stalls()
 
     def describe(self):
         """As people know it, and what is wrong with it."""
@@ -87,7 +92,7 @@ class Links:
         # A table, and the storages of each partition in order of preference.  Other threads read
         # this, so it is replaced and never changed.
         self._ranked = None, ()
-        self._ranked_by = None          # the arguments of `preferences` that gave this order
+        self._ranked_by = None          # what this order was computed from
         self._orphans = {}              # id -> ttids aborted while it was not connected
         self.mute = {}                  # id -> since when: nothing was heard, and a read has waited
         self.unreachable = UnreachableReport()
@@ -105,9 +110,37 @@ class Links:
             return
         near = {id: link.nearness for id, link in self._links.items() if link.nearness != FAR}
         inputs = table.readable, near, int(client.id[1:]) - 1 if client.id else 0
-        if inputs != self._ranked_by:
-            self._ranked_by, order = inputs, preferences(*inputs)
+        slow = {id: link.stalls.slow_until for id, link in self._links.items()
+                if link.stalls.slow_until}
+        if (inputs, slow) != self._ranked_by:
+            self._ranked_by, order = (inputs, slow), preferences(*inputs)
+            if slow:
+                order = [sorted(ids, key=lambda id: slow.get(id, 0)) for ids in order]
         self._ranked = table, order
+
+    def waited(self, client, peer, since, expected=0.0):
+        """Record that a read has waited for this storage until now; avoid it if it is slow."""
+        link = peer.data
+        if self._links.get(link.id) is not link:
+            return
+        stalls = link.stalls
+        was_slow = stalls.slow_until
+        seconds = stalls.add(since, client.now, expected)
+        if seconds:
+            self.rank(client)
+            client.set_timer(SLOW + link.id, stalls.slow_until, partial(self._try_again, link))
+            if not was_slow:
+                client.log('%s is slow: it has delayed reads by %.1f s; preferring other copies, if'
+                           ' there are any, for %.0f s', link.describe(), seconds,
+                           stalls.slow_until - client.now, level=logging.WARNING)
+
+    def _try_again(self, link, client):
+        link.stalls.slow_until = 0.0
+        self.rank(client)
+
+    def stalled_since(self, since):
+        """Return the ids of the storages that have stalled a read since then."""
+        return sorted([id for id, link in self._links.items() if link.stalls.last > since])
 
     def for_reading(self, table, partition):
         """Return the peer of the storage to read this partition from; None if all are disconnected

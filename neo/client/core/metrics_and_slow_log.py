@@ -1,6 +1,6 @@
 """What a client reports to the primary: activity, backups, conflicts and slow operations."""
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from math import inf
 from typing import Any, Protocol
 
@@ -211,6 +211,7 @@ class Slow:
             where += ', after %s' % ', '.join(sorted(load.tried))
         if load.for_reader >= SHOWN:
             where += ', after %.2f s for a reader' % load.for_reader
+        where += _stalled(client, load.peer, seconds, load.tried or ())
         if load.peer is not None:
             where += _parts(seconds - load.for_reader, load.spent,
                             missed=bool(load.tried or load.waited))
@@ -218,7 +219,7 @@ class Slow:
 
     def read_by_reader(self, client: Metered, entry: Entry, peer: Peer, seconds: float) -> None:
         self._read(client, entry.oid, class_name(entry.encoding, entry.data),
-                   'from a reader of %s' % peer.id, seconds)
+                   'from a reader of %s' % peer.id + _stalled(client, peer, seconds), seconds)
 
     def _read(self, client: Metered, oid: int, name: str, where: str, seconds: float) -> None:
         self._add(client, 'read of object %#x%s' % (oid, name and ' (%s)' % name),
@@ -236,6 +237,14 @@ class Slow:
         client.log('slow %s: %.2f s (%s)%s%s', what, slow.microseconds / 1e6, slow.where, by,
                    others)
         self._logged, self._unlogged = client.now, 0
+
+
+def _stalled(client: Metered, source: Peer | None, seconds: float,
+             named: Container[str] = ()) -> str:
+    """Name the storages that have stalled during a read, other than the one that answered."""
+    ids = [id for id in client.links.stalled_since(client.now - seconds)
+           if id not in named and (source is None or id != source.id)]
+    return ', while %s stalled' % ', '.join(ids) if ids else ''
 
 
 def _parts(seconds: float, spent: Spent | None, behind: str | None = None,

@@ -69,6 +69,8 @@ class Pipeline:
             except BaseException as error:
                 self._connections[peer] = None
                 self._readers.drop(peer, connection, error)
+            if connection.stalled:
+                self._readers.count_stall(peer, connection)
         self._owed[peer] -= 1
         if not self._owed[peer] and (idle := self._connections.pop(peer)):
             self._readers.give_back(peer, idle)

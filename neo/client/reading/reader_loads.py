@@ -41,7 +41,7 @@ class ReaderLoads:
             # The last answer is cached while a reader works on this request.
             answers = [readers.ask(*requests[0], uncached and partial(_accept_last, session, walk))]
         else:
-            answers = readers.ask_all(requests)
+            answers = readers.ask_all(requests, needed=requests[0][0])
         seconds = clock.now() - began
         if walk.uncached is not None:           # it is still there, or it is another greenlet's
             _accept_last(session, walk)

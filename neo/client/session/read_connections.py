@@ -1,6 +1,6 @@
 """A session's pool of connections to the readers of storages (docs/design/reads.md).
 
-Nothing here takes a lock.  A thread owns a connection from the moment that it pops it from a free
+Only the report of a stall takes a lock.  A thread owns a connection once it pops it from a free
 list, and appends it again only after a complete answer.  The pool refers to connections in use only
 weakly, so one that an interrupt leaves behind closes itself.
 """
@@ -10,6 +10,7 @@ from _socket import AF_INET, AF_INET6, AF_UNIX
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from math import inf
 from time import monotonic
 from weakref import ref
 
@@ -22,9 +23,10 @@ from ...protocol.types import NodeKind
 from ...protocol.versions import READ
 from ...runtime.security.protection import Protection, protection_at
 from ...runtime.system.forks import here
-from ...runtime.threads.blocking import BlockingConnection, NoAnswer, is_failure
+from ...runtime.threads.blocking import Abandoned, BlockingConnection, NoAnswer, is_failure
 from ...runtime.threads.threaded import ThreadedNode
 from ..core.client import Client
+from ..exception import NEOStorageError
 
 SWEEP_INTERVAL = 0.2            # seconds, at least, between two passes over all connections
 LEAST_PATIENCE = 0.1            # seconds, however short the client's wait-timeout is
@@ -123,8 +125,10 @@ class ReadConnections:
             return None
         return answer if self.give_back(peer, connection) and type(answer) is not Error else None
 
-    def ask_all(self, requests: Sequence[tuple[Peer, ReadSnapshot]]) -> list[Answer]:
-        """Return an answer for each request.  The storages work on them in parallel."""
+    def ask_all(self, requests: Sequence[tuple[Peer, ReadSnapshot]],
+                needed: Peer | None = None) -> list[Answer]:
+        """Return an answer for each request.  The storages work on them in parallel.  If only one
+        storage is `needed`, the others are abandoned when they stall."""
         answers: list[Answer] = [None] * len(requests)
         places: dict[Peer, list[int]] = {}
         for place, (peer, _) in enumerate(requests):
@@ -133,8 +137,9 @@ class ReadConnections:
         while places:
             sent = []
             for peer, left in places.items():
-                connection = self.take(peer) if monotonic() < last_start else None
-                if connection is not None:
+                longest_wait = inf if needed in (None, peer) else limits.READ_STALL
+                connection = monotonic() < last_start and self.take(peer, True, longest_wait)
+                if connection:
                     try:
                         for place in left[:limits.READS_IN_FLIGHT]:
                             connection.send(requests[place][1])
@@ -169,7 +174,8 @@ class ReadConnections:
             self.give_back(peer, connection)
 
     # -- taking and returning connections ---------------------------------------------------
-    def take(self, peer: Peer, may_open: bool = True) -> BlockingConnection | None:
+    def take(self, peer: Peer, may_open: bool = True,
+             longest_wait: float = inf) -> BlockingConnection | None:
         """Return a connection, which the caller passes to `give_back` or `drop`, or closes."""
         if not here[0]:
             return None                 # the connections belong to the parent process
@@ -179,11 +185,14 @@ class ReadConnections:
             pass
         else:
             connection.deadline = monotonic() + self.patience
+            connection.longest_wait = longest_wait
             return connection
-        return self._open(peer) if may_open and self.serves(peer) else None
+        return self._open(peer, longest_wait) if may_open and self.serves(peer) else None
 
     def give_back(self, peer: Peer, connection: BlockingConnection) -> bool:
         """Return whether the answers that have arrived on the connection are valid."""
+        if connection.stalled:
+            self.count_stall(peer, connection)
         pool = self._pools.get(peer)
         if pool is None or peer.data.peer is not peer or self._threads.end is not None:
             connection.close()
@@ -199,24 +208,40 @@ class ReadConnections:
         connection.close()
         if not is_failure(error):
             raise error
+        if connection.stalled:
+            self.count_stall(peer, connection)
+        if isinstance(error, Abandoned):
+            return
         pool = self._pools.get(peer)
         if pool is not None and pool.probe_at is None and not was_ended and self.is_current(peer):
             self._back_off(pool, error)
+
+    def count_stall(self, peer: Peer, connection: BlockingConnection) -> None:
+        core, seconds, connection.stalled = self._core, connection.stalled, 0.0
+        with suppress(NEOStorageError):
+            self._threads.call(lambda: core.links.waited(core, peer, core.now - seconds))
 
     def is_current(self, peer: Peer) -> bool:
         return bool(here[0]) and peer.data.peer is peer and self._threads.end is None
 
     # -- opening ----------------------------------------------------------------------------
-    def _open(self, peer: Peer) -> BlockingConnection | None:
+    def begin(self, peer: Peer) -> tuple[BlockingConnection, Iterator[bool]] | None:
+        """Return a new connection and the steps that open it, or None if there are too many."""
         if not self.is_current(peer):
             return None
         pool = self._pools.get(peer) or self._pools.setdefault(peer, Pool(peer))
         connection = pool.add(monotonic() + self.patience)
-        if connection is None:
+        return None if connection is None else (connection, self._handshake(pool, connection))
+
+    def _open(self, peer: Peer, longest_wait: float) -> BlockingConnection | None:
+        begun = self.begin(peer)
+        if begun is None:
             return None
+        connection, steps = begun
+        connection.longest_wait = longest_wait
         try:
             in_time = True
-            for writing in self._handshake(pool, connection):
+            for writing in steps:
                 if not in_time:
                     raise NoAnswer
                 in_time = connection.wait(writing)

@@ -34,20 +34,20 @@ def is_shared() -> bool:
     return type(select.select) is not BuiltinFunctionType
 
 
-def wait(files: list[HasFileno], seconds: float | None, writing: bool = False) -> None:
-    """Wait until a descriptor is readable (or writable), or the timeout expires (None: never)."""
+def wait(files: list[HasFileno], seconds: float | None, writing: bool = False) -> bool:
+    """Wait until a descriptor is readable (or writable), or the timeout expires (None: never).
+    Return whether one is ready."""
     if hasattr(select, 'poll'):
         poll = select.poll()
         for file in files:
             poll.register(file.fileno(), select.POLLOUT if writing else select.POLLIN)
-        poll.poll(None if seconds is None else ceil(seconds * 1000))
-        return
+        return bool(poll.poll(None if seconds is None else ceil(seconds * 1000)))
     # eventlet lets only one greenlet wait for a descriptor.
     copies: list[int] = []
     try:
         for file in files:
             copies.append(os.dup(file.fileno()))
-        select.select([] if writing else copies, copies if writing else [], [], seconds)
+        return any(select.select([] if writing else copies, copies if writing else [], [], seconds))
     finally:
         for copy in copies:
             os.close(copy)

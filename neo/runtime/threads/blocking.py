@@ -8,6 +8,7 @@ import os
 import struct
 from collections.abc import Iterator
 from contextlib import suppress
+from math import inf
 from time import monotonic
 from traceback import walk_tb
 from typing import Any
@@ -25,12 +26,17 @@ from ..system.greenlets import is_shared, wait
 FIRST_WAIT = struct.pack('ll', 0, 20_000)       # a timeval: seconds and microseconds
 PIECE = 64 * limits.KiB         # received at a time; allocating more would cost a system call
 LATE_PIECES = 100               # accepted after the deadline, as long as they need no waiting
+SLICE = 1 / 16                  # seconds of one poll
 SEND_FLAGS = _socket.MSG_NOSIGNAL | _socket.MSG_DONTWAIT
 CLOSED = 'the other side has closed the connection'
 
 
 class NoAnswer(ConnectionLost):
     """The deadline has passed."""
+
+
+class Abandoned(ConnectionLost):
+    """The answer was not worth a longer wait, although the other side may be working."""
 
 
 def is_failure(error: BaseException) -> bool:
@@ -54,11 +60,14 @@ class BlockingConnection:
     after any exception: see `is_failure`."""
 
     __slots__ = ('deadline', 'is_blocked', 'is_ended', 'role', 'greeting', '_socket', '_session',
-                 '_decoder', '_process', '_polls', '_asked', '_answered', '__weakref__')
+                 '_decoder', '_process', '_polls', '_asked', '_answered', 'stalled', 'longest_wait',
+                 '__weakref__')
 
     def __init__(self, deadline: float) -> None:
         self.deadline = deadline        # monotonic time at which waiting ends; set by the user
         self.is_blocked = False         # in the blocking `recv`, which each signal restarts
+        self.longest_wait = inf         # seconds of silence that raise Abandoned; set by the user
+        self.stalled = 0.0              # seconds of long silences; reset by the user
         self.is_ended = False           # by this side
         self.role: str | None = None    # of the other side's certificate or secret
         self.greeting: Any = None       # the answer to the first request
@@ -196,10 +205,24 @@ class BlockingConnection:
         """Wait until the socket is ready.  Return False if the deadline had passed before."""
         left = self.deadline - monotonic()
         if left > 0 and not self.is_ended:
-            wait([self._socket], left, writing)
+            self._poll(writing)
         if self.is_ended or not here[0]:        # a greenlet survives a fork
             raise ConnectionLost('the connection was closed')
         return left > 0
+
+    def _poll(self, writing: bool) -> None:
+        """Only polls that time out count as silence, so a pause of this process does not."""
+        silence = 0.0
+        try:
+            while (seconds := min(SLICE, self.deadline - monotonic())) > 0:
+                if silence >= self.longest_wait:
+                    raise Abandoned
+                if self.is_ended or wait([self._socket], seconds, writing):
+                    return
+                silence += seconds
+        finally:
+            if silence >= limits.READ_STALL:
+                self.stalled += silence
 
     # -- closing ----------------------------------------------------------------------------
     def wake(self) -> None:

@@ -109,7 +109,7 @@ def test_slow_reads_are_named_now_and_then() -> None:
     later(c, 2)
     for oid in range(1, 10):
         storage.loads(5, oid=oid, data=b'\x80\x03capp.page\nPage\nq\x00.')
-    assert [line for line in c.logged if 'slow' in line] == [
+    assert [line for line in c.logged if 'slow read' in line] == [
         'slow read of object 0x1 (app.page.Page): 2.00 s (from S1: 2.00 s network or queue)']
     assert [it.oid for it in told(c).slow] == [5, 6, 7, 8, 9]
 

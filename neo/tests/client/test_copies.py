@@ -60,6 +60,7 @@ def test_others_are_asked_first_until_it_is_heard():
     _, answer = one.hears(Load, oid=0)
     c.wait(.1)
     answer(Load.Answer(0, 5, None, 0, checksum(GOOD), GOOD, None))
+    passes(c, int(limits.SLOW_PAUSE), c.master, one, two)
     one.heard.clear()
     c.load(4)
     one.loads(5, oid=4)

@@ -8,6 +8,7 @@ from ...client.core.reads.preferred_copy import nearness, preferences
 from ...cluster.balancing.balance import first
 from ...protocol import limits
 from ...protocol.packets import ListTransactions, Load, LoadSome
+from ...protocol.types import MAX_ID
 from ..cluster.test_balance import in_pairs, numbered
 from .conversation import Conversation
 from .test_copies import passes
@@ -87,7 +88,7 @@ def test_mute_storage_comes_last_until_it_is_heard() -> None:
     c = replicated(2)
     c.welcome(10)
     near, far = c.meet('S1', local=True), c.meet('S2')
-    c.load(0)
+    c.do('load_before', 0, MAX_ID)      # this may wait for a commit, so the storage is not slow
     passes(c, int(limits.READ_PATIENCE) + 1, c.master, far)
     assert chosen(c) == ['S2'] * 6
     passes(c, 1, near)

@@ -26,6 +26,7 @@ def asker_of(cluster: Cluster, **options: Any) -> Asker:
 @pytest.fixture
 def impatient(cluster: Cluster, monkeypatch: Any) -> Asker:
     monkeypatch.setattr(limits, 'READ_PATIENCE', PATIENCE)
+    monkeypatch.setattr(limits, 'SLOW_PAUSE', 0.1)
     return asker_of(cluster)
 
 

@@ -110,9 +110,13 @@ class Read(Operation):
             return
         if self.has_choice(client, peer):
             client.links.keeps_waiting(client, peer)
+            self.count_wait(client)
             self.withdraw(peer)
             self.patient *= 2           # all of them may be busy
             self.elsewhere(client, peer)
+
+    def count_wait(self, client: Fetcher) -> None:
+        """Hold the wait so far against `peer`, if nothing else can have caused it."""
 
     def has_choice(self, client: Fetcher, peer: Peer) -> bool:
         """Return whether there is an alternative to waiting for the storage that was asked."""

@@ -67,7 +67,8 @@ def plan(client: 'Client', walk: Walk, oid: int, before: int,
     return primary, [
         (storage, ReadSnapshot(before, oid if storage is peer else None, tuple(others),
                                last if storage is tells else None, horizon))
-        for storage, others in by_peer.items() if storage is not None and serves(storage)]
+        for storage, others in by_peer.items() if storage is not None and (
+            storage is peer or serves(storage) and not storage.data.stalls.slow_until)]
 
 
 def peek(client: 'Client', planned: tuple[Peer, Requests],
