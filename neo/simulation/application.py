@@ -92,6 +92,7 @@ class Application:
         self.client.succeed_to(former)
         self.process = self.process.replaced(self.client)
         self._attach()
+        self.client.prefetches.readers = self.reader_loads
         self._delivering = False
         waiting, self._waiting = self._waiting, {}
         for operation, generator in waiting.values():
@@ -247,7 +248,9 @@ class Work:
         """Read all chunks of one that is written as their oids."""
         chunks = yield from self.read(oid)
         for i, chunk in enumerate(chunks):
-            record = yield self.client.load_before(chunk, self.before)
+            readers = self.application.reader_loads
+            record = readers and (yield from readers.chunk(self.client, chunk, self.before))
+            record = record or (yield self.client.load_before(chunk, self.before))
             if unpack(record[4]) != i:
                 self.suspect('%s reads another part of blob %d' % (self.attempt.client, oid))
 
@@ -454,7 +457,7 @@ def load(application, oid, before):
             return tid, next_tid, encoding, sum, data, None
         application.client.forget(oid, tid)             # readers do not verify checksums
     try:
-        record = yield application.client.load_before(oid, before)
+        record = yield (readers or application.client).load_before(oid, before)
     except (NoObject, NoRevision):
         note((application.label, oid, before, None, None, None))
         raise

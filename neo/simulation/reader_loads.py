@@ -4,14 +4,14 @@ Most loads take as long as the network does.  For some, a *straggler* misses the
 thread that is suspended at any step, for up to many seconds.  Nothing waits for a straggler, so the
 workloads keep their pace.  The oracles see what it returns, and what it leaves in the cache.
 """
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from random import Random
 from typing import Any
 
 from ..client.core.reads import snapshot_reads
 from ..client.core.reads.read_ahead import Walk
 from ..cluster.nodes.node import Peer
-from ..protocol.limits import TRAIL
+from ..protocol.limits import READ_PATIENCE, TRAIL
 from ..protocol.packets import ReadSnapshot
 from ..protocol.types import MAX_TID
 from .readers import Answer, ReaderProcess, Readers
@@ -19,6 +19,7 @@ from .readers import Answer, ReaderProcess, Readers
 STRAGGLERS = 4                  # of one application, at most
 SUSPENDED = .4                  # chance at each step of a straggler
 LONGEST_HOLD = 20.0             # seconds, enough for a truncation or the removal of a partition
+LATE = .05                      # chance that the answer to a prefetch is held up
 KILLED = .01                    # chance that a request finds its reader replaced
 
 Planned = tuple[Peer, snapshot_reads.Requests]
@@ -34,6 +35,7 @@ class ReaderLoads:
         self.walk = Walk()              # shared by the threads, as by greenlets
         self._connections: dict[Peer, tuple[ReaderProcess, int]] = {}
         self._stragglers: list[Straggler] = []
+        application.client.prefetches.readers = self
 
     def load(self, oid: int, before: int) -> Generator[float, None, Any]:
         """Return the revision as `Cache.peek` does, or None: take the ordinary path."""
@@ -58,6 +60,27 @@ class ReaderLoads:
             self._leave_trail(False)
         return self._accept(client, self.walk, planned, answers, began)
 
+    def load_before(self, oid: int, before: int) -> Any:
+        """Start an ordinary load, with guesses if its storage has no readers."""
+        client = self._application.client
+        guesses = snapshot_reads.guesses(client, self.walk, oid, before, _serves)
+        if not guesses:
+            return client.load_before(oid, before)
+        self._world.counts['guesses without readers'] += len(guesses)
+        return client.load_with(guesses, oid, before)
+
+    def chunk(self, client: Any, oid: int, before: int) -> Generator[float, None, Any]:
+        """Return a blob chunk as a Found, or None: take the ordinary path."""
+        planned = snapshot_reads.plan_uncached(client, oid, before, _serves)
+        if planned is None or self._rnd.random() >= self._share:
+            return None
+        yield self._delay(planned[1])
+        answer = self._send(client, *planned[1][0])
+        yield self._delay(planned[1])
+        found = snapshot_reads.verified(client, planned, answer)
+        self._world.counts['chunks served by readers'] += found is not None
+        return found
+
     def end_trail(self) -> None:
         if len(self.walk.trail) + len(self.walk.used) >= snapshot_reads.SHORTEST:
             self._leave_trail(True)
@@ -68,6 +91,33 @@ class ReaderLoads:
         for reader, connection in self._connections.values():
             reader.disconnect(connection)
         self._stragglers, self._connections = [], {}
+
+    # -- as the Readers of `prefetch` -------------------------------------------------------------
+    def ask(self, peer: Peer, packet: ReadSnapshot, then: Callable[[Answer], None]) -> bool:
+        if not _serves(peer) or self._rnd.random() >= self._share:
+            return False
+        application, after = self._application, self._world.scheduler.after
+        client, process = application.client, application.process
+        delay = self._delay([(peer, packet)])
+
+        def send() -> None:
+            answer = self._send(client, peer, packet)
+            held = READ_PATIENCE * self._rnd.random() if self._rnd.random() < LATE else 0
+            after(delay + held, process.call, lambda: receive(answer))
+
+        def receive(answer: Answer) -> None:
+            if client is application.client:
+                client.now = process.now()
+                then(answer)
+                for oid, *_ in answer.records if answer else ():
+                    self._world.counts['objects prefetched from readers'] += 1
+                    self._note_cached(client, oid, packet.before)
+
+        after(delay, process.call, send)
+        return True
+
+    def check(self, peer: Peer) -> None:
+        """Every request ends within READ_PATIENCE here."""
 
     # -- connections ------------------------------------------------------------------------------
     def _machine(self, peer: Peer) -> Any:
@@ -176,17 +226,19 @@ class ReaderLoads:
         self._world.trace.note('%s reads %s before %d from a reader: %s' % (
             application.label, needed.oid, needed.before, found and found[1]))
         counts['reads served by readers' if found else 'reads omitted by readers'] += 1
-        note, before = application.history.loads.append, min(needed.before, client.heard + 1)
         for answer in filter(None, answers):
             counts['trails received'] += bool(answer.trail)
             for oid, *_ in answer.records:
                 counts['objects read ahead'] += oid != needed.oid
-                entry = client.cache.holds(oid, before, client.heard)
-                if entry is not None:
-                    # The last snapshot for which the cache would return it.
-                    note((application.label, oid, entry.next_tid or client.heard + 1, entry.tid,
-                          entry.next_tid, entry.data))
+                self._note_cached(client, oid, needed.before)
         return found
+
+    def _note_cached(self, client: Any, oid: int, before: int) -> None:
+        entry = client.cache.holds(oid, min(before, client.heard + 1), client.heard)
+        if entry is not None:
+            last_snapshot = entry.next_tid or client.heard + 1  # for which the cache returns it
+            self._application.history.loads.append((
+                self._application.label, oid, last_snapshot, entry.tid, entry.next_tid, entry.data))
 
 
 def _serves(peer: Peer) -> bool:

@@ -90,6 +90,11 @@ class Client(ClientNode):
             return self.operations.attempt(self, load)
         return coming.wait(self, load)
 
+    def load_with(self, guesses, oid, before, began=None):
+        """As `load_before`, after requesting what `snapshot_reads.guesses` has returned."""
+        self.prefetches.read_ahead(self, guesses, before)
+        return self.load_before(oid, before, began)
+
     def at_hand(self, oid, before):
         """The same from the cache, as Cache.peek gives it.  Any thread may call this at any time,
         without a lock: only snapshots that ZODB has been told of are looked at, and nothing changes

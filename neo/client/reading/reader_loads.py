@@ -51,6 +51,13 @@ class ReaderLoads:
             return found
         return _accept(session, walk, planned, answers, seconds)
 
+    def guesses(self, session: Session, oid: int, before: int) -> list[int] | None:
+        """Return the guesses for a load that takes the ordinary path: see `snapshot_reads`."""
+        walk = self._walks.get(get_ident()) or self._new_walk()
+        if len(walk.trail) >= TRAIL:
+            self._leave_trail(session, walk, False)
+        return snapshot_reads.guesses(session.core, walk, oid, before, session.readers.serves)
+
     def used(self, entry: Entry) -> None:
         """Note the first use of an object that was read ahead or prefetched."""
         (self._walks.get(get_ident()) or self._new_walk()).used.append(entry)

@@ -122,7 +122,14 @@ class Reads:
 
     def _load(self, session, oid, before, began=None):
         """`(data, tid, next tid or None)`."""
-        load = session.threads.run(Client.load_before, session.core, oid, before, began)
+        may_guess = began is not None and before < MAX_ID
+        guesses = self.from_readers.guesses(session, oid, before) if may_guess else None
+        if guesses is None:
+            load = session.threads.run(Client.load_before, session.core, oid, before, began)
+        else:
+            load = session.threads.run(Client.load_with, session.core, guesses, oid, before, began)
+            if type(load) is LoadObject and load.entry is not None:
+                self.from_readers.used(load.entry)
         if load.result[3] is not None:
             load = _whole(session, load, oid, before)
         tid, next_tid, kind, _, data, _ = load.result

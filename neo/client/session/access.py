@@ -16,6 +16,7 @@ from ...runtime.threads.threaded import ThreadedNode
 from ..core.client import Client
 from ..core.holds import Snapshot
 from ..exception import ClientReplaced, NEOStorageError, Reentered, StorageClosed
+from .background_reads import BackgroundReads
 from .delivery import Delivery
 from .open_connections import OpenConnections, free_garbage
 from .read_connections import ReadConnections
@@ -85,6 +86,7 @@ class Access:
         threads = ThreadedNode(core, StorageClosed, ClientReplaced, Reentered, self._log, news,
                                tell, certificates=protection)
         readers = threads.attached = ReadConnections(core, threads, protection, self._log)
+        core.prefetches.readers = BackgroundReads(readers, threads)
         return Session(core, threads, readers)
 
     def later(self, function):

@@ -102,6 +102,7 @@ class ReadConnections:
         self._pools: dict[Peer, Pool] = {}
         self._lines: deque[tuple[int, str]] = deque()   # for the background thread to log
         self._sweep_at = 0.0
+        self.lent: set[BlockingConnection] = set()      # to the core: no thread would close them
         self.patience = max(LEAST_PATIENCE, min(limits.READ_PATIENCE, core.wait_timeout / 2))
 
     # -- for application threads ------------------------------------------------------------
@@ -347,6 +348,8 @@ class ReadConnections:
         pools, self._pools = self._pools, {}
         for pool in pools.copy().values():
             pool.hang_up()
+        while self.lent and self._threads.end is not None:
+            self.lent.pop().close()
 
     def close(self) -> None:
         """In a child process: close the inherited descriptors, also those of other threads."""

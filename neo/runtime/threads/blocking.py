@@ -151,6 +151,16 @@ class BlockingConnection:
             decoder.feed(data)
         return self._receive_slowly(request)
 
+    def arrived(self, request: Any) -> Iterator[Any]:
+        """Yield the answers to requests of this kind that need no waiting."""
+        with suppress(BlockingIOError):
+            self._decoder.feed(self._opened(self._socket.recv(PIECE, _socket.MSG_DONTWAIT))[0])
+        while self._answered < self._asked and (answer := self._next_answer(request)) is not None:
+            yield answer
+
+    def fileno(self) -> int:
+        return int(self._socket.fileno())
+
     def _receive_slowly(self, request: Any) -> Any:
         late = 0
         while (answer := self._next_answer(request)) is None:

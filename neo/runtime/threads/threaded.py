@@ -89,6 +89,11 @@ class ThreadedNode(Background):
         return self._driver.reached(address)
 
     @property
+    def driver(self):
+        """The Driver, for code that holds the lock and has sockets of its own to watch."""
+        return self._driver
+
+    @property
     def lost(self):
         """It has to be replaced."""
         return self.end is not None and self.end[0] is self._errors[1]

@@ -31,6 +31,8 @@ def test_20_seeds(first):
     assert counts['reads served by readers'] > counts['reads omitted by readers'] > 0
     assert counts['objects read ahead'] and counts['trails received']
     assert counts['reads continued within a turn']
+    assert counts['chunks served by readers'] and counts['objects prefetched from readers']
+    assert counts['guesses without readers']
     assert first > 1 or counts['finalized amid faults'] + counts['finalized after faults']
 
 

@@ -55,6 +55,20 @@ def test_consecutive_objects(site: Any) -> None:
     assert 0 < trips(site, range(3000, 4000)) <= 50
 
 
+def test_consecutive_objects_without_readers(site: Any) -> None:
+    cluster, oids = site
+    storage = cluster.client()
+    links = storage._access.core.links
+    wait_for(lambda: not links.missing(['S1', 'S2', 'S3']), 'links')
+    for id in 'S1', 'S2', 'S3':
+        links.connected_to(id).readers = None   # as with `readers = 0`
+    before = (int.from_bytes(storage.lastTransaction(), 'big') + 1).to_bytes(8, 'big')
+    with calls_of(LoadObject.sent) as requests:
+        for oid in oids[:2000]:
+            storage.loadBefore(oid, before)
+    assert 0 < len(requests) <= 100
+
+
 def test_without_read_ahead_each_load_is_one_request_to_a_reader(site: Any) -> None:
     with calls_of(LoadObject.__init__) as unexpected:
         cluster, oids = site

@@ -71,6 +71,25 @@ def plan(client: 'Client', walk: Walk, oid: int, before: int,
             storage is peer or serves(storage) and not storage.data.stalls.slow_until)]
 
 
+def guesses(client: 'Client', walk: Walk, oid: int, before: int,
+            serves: Serves) -> list[int] | None:
+    """Return the oids to request with an ordinary load from a storage without usable readers.
+    Unless that is None, the caller adds the loaded entry to `walk.used`."""
+    if client.read_ahead is None or client.phase != RUNNING:
+        return None
+    if oid in client.prefetches.coming:
+        return []
+    table = client.table
+    peer = client.links.for_reading(table, table.placement.of_oid(oid))
+    if peer is None or serves(peer):
+        return None
+    planned = plan(client, walk, oid, before, lambda peer: True)
+    packets = [packet for _, packet in planned[1]] if planned else []
+    if all(packet.trail_of is None and not packet.others for packet in packets):
+        return None
+    return [guess for packet in packets for guess in packet.others]
+
+
 def peek(client: 'Client', planned: tuple[Peer, Requests],
          answers: Sequence[ReadSnapshot.Answer | None]) -> tuple[Any, ...] | None:
     """Return the needed object as `accept` does, but without caching it, provided that it has

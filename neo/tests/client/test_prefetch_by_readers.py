@@ -1,0 +1,108 @@
+"""Which prefetches and chunks go to readers, and read-ahead where there are none."""
+from array import array
+from typing import Any
+
+import pytest
+
+from ...client.core.reads import snapshot_reads
+from ...protocol.packets import Invalidate, Load, LoadSome, ReadSnapshot
+from ...protocol.types import CHUNKS
+from .conversation import Conversation
+from .test_prefetch import fetch, loaded, tells
+from .test_snapshot_reads import Thread, answer, found
+
+
+class Prefetching(Thread):
+    """The test plays the readers."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.client.prefetches.readers = self
+        self.asked: list[Any] = []
+
+    def up(self, *args: Any, **options: Any) -> Any:
+        self.storage, = Conversation.up(self, *args, **options)
+
+    def ask(self, peer: Any, packet: ReadSnapshot, then: Any) -> bool:
+        if self.serves(peer):
+            self.asked.append((packet, then))
+        return self.serves(peer)
+
+    def check(self, peer: Any) -> None:
+        pass
+
+    def answers(self, answer: Any) -> tuple[Any, ...]:
+        packet, then = self.asked.pop(0)
+        then(answer)
+        self.do('prefetch', [], 11)     # carries out the effects
+        return packet.oid, packet.others
+
+
+def test_an_answer_is_dated_by_the_invalidations_that_it_crosses() -> None:
+    t = Prefetching()
+    fetch(t, [1, 2])
+    t.master.says(Invalidate(12, (1,)))
+    t.answers(answer(found(1), found(2)))
+    assert [t.load(oid).result[:2] for oid in (1, 2)] == [(5, 12), (5, None)]
+    assert not t.storage.heard
+
+
+@pytest.mark.parametrize('ends', [(12, None), ()])
+def test_an_old_snapshot_is_dated_by_the_reader(ends: Any) -> None:
+    t = Prefetching()
+    t.master.says(Invalidate(12, (1,)))
+    t.client.changes.forget(12)
+    fetch(t, [1, 2])
+    t.answers(ReadSnapshot.Answer((found(1), found(2)), b'', ends))
+    assert tuple(entry.next_tid for entry in t.client.cache.newest.values()) == ends
+
+
+def test_a_snapshot_that_is_not_announced_goes_to_the_storage() -> None:
+    t = Prefetching()
+    t.do('prefetch', [1], 12)
+    t.storage.hears(LoadSome)
+    assert snapshot_reads.plan_uncached(t.client, CHUNKS + 1, 12, t.serves) is None
+
+
+@pytest.mark.parametrize('wrong', [None, answer(found(2)), answer(found(1, 11))])
+def test_the_storage_replaces_a_reader_that_fails(wrong: Any) -> None:
+    t = Prefetching()
+    fetch(t, [1])
+    t.answers(wrong)
+    t.storage.hears(LoadSome, oids=(1,))
+    assert not len(t.client.cache)
+    planned: Any = snapshot_reads.plan_uncached(t.client, 1, 11, t.serves)
+    assert snapshot_reads.verified(t.client, planned, wrong) is None
+
+
+def test_answers_from_before_a_reconnection_are_dropped() -> None:
+    t = Prefetching()
+    fetch(t, [1])
+    planned: Any = snapshot_reads.plan_uncached(t.client, 1, 11, t.serves)
+    assert snapshot_reads.verified(t.client, planned, answer(found(1)))
+    assert not snapshot_reads.verified(t.client, planned, answer(found(1)._replace(data=b'rot')))
+    t.reconnects()
+    t.answers(answer(found(1)))
+    assert not len(t.client.cache) and not t.client.prefetches.coming
+    assert not snapshot_reads.verified(t.client, planned, answer(found(1)))
+
+
+def test_an_omitted_object_is_requested_alone_and_then_from_the_storage() -> None:
+    t = Prefetching()
+    fetch(t, [1, 2])
+    load = t.load(1)
+    assert t.answers(answer()) == (None, (1, 2)) and not load.done
+    assert t.answers(answer(found(1))) == (1, ()) and load.done and not t.storage.heard
+    t.answers(answer())
+    t.storage.hears(Load, oid=2)
+
+
+def test_without_readers_the_storage_gets_the_guesses_and_may_omit_them() -> None:
+    t = Prefetching()
+    t.walk.expected = array('q', (1, 2, 3)).tobytes()
+    assert snapshot_reads.guesses(t.client, t.walk, 1, 11, t.serves) is None
+    t.without_readers.add('S1')
+    t.do('load_with', snapshot_reads.guesses(t.client, t.walk, 1, 11, t.serves), 1, 11)
+    tells(t.storage, loaded(2), oids=(2, 3))
+    t.storage.loads(5, oid=1)
+    assert t.load(2).done and not t.storage.heard
