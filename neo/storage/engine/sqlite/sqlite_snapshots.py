@@ -49,7 +49,7 @@ class SqliteSnapshots(SnapshotReads):
         self._connection = sqlite3.connect(
             'file:%s?mode=ro&readonly_shm=1' % quote(path), uri=True, timeout=0,
             isolation_level=None, check_same_thread=False)
-        self._execute = self._connection.cursor().execute
+        self._execute: Any = self._connection.cursor().execute
         try:
             self._retry('SELECT 1 FROM obj WHERE 0', ())
             self._retry('PRAGMA cache_size = %d' % cache_size, ())
@@ -97,6 +97,8 @@ class SqliteSnapshots(SnapshotReads):
                     raise EngineError('%s: %s' % (self._path, error)) from error
 
     def close(self) -> None:
+        # Drop the cursor: it keeps a statement that has failed, and with it the file's locks.
+        self._execute = self._connection.execute
         self._connection.close()
 
 
