@@ -9,7 +9,7 @@ from neo.protocol.checksum import checksum
 from neo.protocol.limits import MiB
 
 from ..daemons import Cluster
-from .sites import Site
+from .sites import Site, address, succeeds
 from .test_restores import assert_same, interrupt, restore, stored
 
 
@@ -34,6 +34,7 @@ def test_records_keep_their_checksums(upgraded: Cluster, tmp_path: Path) -> None
     site.commit({}, undo=old)
     assert with_new_checksums(upgraded) == {new}
     site.back_up()
+    succeeds('--check', site.folder, *address(upgraded))
     with Cluster(admin=True) as other:
         restore(site, other, for_standby=True)
         assert stored(other) == stored(upgraded)

@@ -1,12 +1,15 @@
 """Stores, locks, votes and their ends."""
+from contextlib import closing
+
 import pytest
 
 from neo.protocol import limits
 from neo.protocol.packets import (Conflict, DropLocked, Identify, Load, Lock, Store, Vote,
                                   WhatBecameOf)
 from neo.protocol.types import ErrorCode
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
-from .script import OLD, TTID, YOUNG, Error, answer, metadata, record
+from .script import OLD, TTID, YOUNG, Error, Script, answer, metadata, record
 
 
 # -- plain commits --------------------------------------------------------------------------
@@ -371,6 +374,18 @@ def test_imports_of_two_clients_exclude_each_other(script):
 
 
 # -- large ones -----------------------------------------------------------------------------
+@pytest.mark.parametrize('in_files', [False, True])
+def test_an_upload_is_committed_early_only_if_others_would_have_to_write_it(tmp_path, in_files):
+    with closing(SqliteEngine(str(tmp_path / 'storage.sqlite'))) as engine:
+        script = Script(engine)
+        script.serve()
+        uploader, _ = script.client('C1'), script.client('C2')
+        engine.may_use_files, before = in_files, script.commits
+        for oid in range(12):
+            uploader.store(TTID, record(oid, data=bytes(limits.BLOB_CHUNK)))
+        assert script.commits - before == (0 if in_files else 2)
+
+
 def test_a_large_transaction_goes_through_the_engine(script):
     data = bytes(1 << 20)
     for oid in range(1, 11):
