@@ -110,8 +110,8 @@ def faults(path, module):
         elif pure and within(name, FORBIDDEN):
             yield '%s:%d is pure, and imports %s' % (module, line, name)
         elif within(module, ['neo.protocol']) and not within(
-                name, sys.stdlib_module_names | {'msgpack'}):
-            yield '%s:%d: the protocol needs nothing but msgpack, and imports %s' % (
+                name, sys.stdlib_module_names | {'msgpack', 'xxhash'}):
+            yield '%s:%d: the protocol needs nothing but msgpack and xxhash, and imports %s' % (
                 module, line, name)
 
 

@@ -2,14 +2,19 @@
 import fcntl
 import os
 from contextlib import suppress
+from hashlib import blake2b
 
 from msgpack import packb, unpackb
 
 from ...disk import fsync_path
 from ...master.leading.state import StateError
-from ...protocol.checksum import checksum
 
 MAGIC = b'NEO master state\n'
+
+
+def checksum(data: bytes) -> bytes:
+    # Not imported from the protocol: the installer reads state files, and runs without xxhash.
+    return blake2b(data, digest_size=16).digest()
 
 
 class SavedState:

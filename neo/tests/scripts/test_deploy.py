@@ -262,3 +262,9 @@ def test_when_a_machine_may_stop() -> None:
         wait_for(lambda: 'S3 has not rejoined' in str(restarts.missing(describe(), away)), 'away')
         # An accepted pause is no reason to stop the last copy while another is away.
         assert 'only readable copy' in str(restarts.obstacle(describe(), nodes('S2'), True))
+
+
+def test_the_installer_imports_no_compiled_dependency() -> None:
+    script = ('import sys; sys.modules.update(xxhash=None, zstandard=None);'
+              'import neo.setup.deploy.agent, neo.scripts.neoctl')
+    subprocess.run([sys.executable, '-c', script], check=True)
