@@ -15,10 +15,12 @@ from typing import Any
 import pytest
 from ZODB.utils import p64, z64
 
+from ...client.core.reads.loads import LoadObject
 from ...protocol import limits
 from ...protocol.packets import LeaveTrail, ReadSnapshot
 from ...scripts import neoctl
 from ..alarms import before_line
+from ..counting import calls_of
 from ..daemons import Cluster, wait_for
 from ..forks import fork
 from .calls import commit, held_up, in_child, result, soon, switching_often
@@ -75,6 +77,11 @@ def test_small_and_large_answers(tmp_path: Path, protection: str, is_local: bool
         assert [it.records[0].data for it in answers] == [data_of(1), large, data_of(2)]
         assert asker.readers.ask(peer, asker.request(LARGE)).records[0].data == large
         assert len(asker.connections()) == 1
+        asker.readers.hang_up()         # a prefetch connects without waiting
+        asker.session.call(lambda core: core.cache.clear())
+        with calls_of(LoadObject.sent) as ordinary:
+            storage.prefetch([p64(1), p64(LARGE)], p64(asker.before))
+            assert storage.loadBefore(p64(LARGE), p64(asker.before))[0] == large and not ordinary
         if protection == 'tls' and is_local:
             asker.readers.hang_up()
             peer.data.address = peer.data.address._replace(host='elsewhere.invalid')
