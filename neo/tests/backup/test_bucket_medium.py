@@ -1,7 +1,7 @@
 """Files of a backup in a bucket, while the store misbehaves."""
 import tempfile
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from random import Random
 
@@ -9,6 +9,7 @@ import pytest
 
 from neo.backup.medium import bucket, transfers
 from neo.backup.medium.bucket import BucketMedium
+from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.exception import BucketRefused, BucketUnavailable
 from neo.migrate.sides import MigrationError
 from neo.protocol.limits import MiB
@@ -16,6 +17,7 @@ from neo.protocol.limits import MiB
 from .. import bucket_faults as faults
 from ..bucket_faults import Exchange, Fault, FaultyStore
 from ..buckets import STORES, new_prefix, running
+from ..full_disk import SmallDisk
 
 
 @pytest.fixture(params=STORES)
@@ -70,6 +72,31 @@ def test_no_large_body_has_to_arrive_within_a_lease(medium: BucketMedium, store:
     with medium.coordination.writing():
         upload(medium, 'file', bytes(size))
     assert max(fenced) < 1000 and medium.get('file') == bytes(size)
+
+
+def test_a_failed_upload_frees_its_local_space_at_once(
+        medium: BucketMedium, store: FaultyStore, tmp_path: Path,
+        monkeypatch: pytest.MonkeyPatch) -> None:
+    with closing(SmallDisk(tmp_path, 6 * MiB)) as disk:
+        monkeypatch.setattr(tempfile, 'tempdir', disk.folder)
+        store.inject(faults.denied, 'PUT')
+        with pytest.raises(BucketRefused) as raised:
+            upload(medium, 'file', bytes(5 * MiB))
+        assert raised.tb and disk.free() == 6 * MiB
+
+
+def test_copying_a_part_may_take_longer_than_the_timeout(store: FaultyStore) -> None:
+    def slowly(exchange: Exchange) -> None:
+        with suppress(BucketUnavailable):       # this lasts for the timeout
+            client.put('silent', b'')
+    prefix = new_prefix()._replace(endpoint=store.endpoint)
+    with closing(BucketClient(prefix)) as patient:
+        patient.put('piece', b'data')
+    with closing(BucketClient(prefix, 5)) as client, tempfile.TemporaryFile() as file:
+        store.inject(faults.Hold(), 'PUT', 'silent')
+        store.inject(slowly, 'PUT', 'partNumber')
+        client.put_file('file', file, ['piece'])
+        assert client.get('file') == b'data'
 
 
 def test_a_file_that_is_replaced_while_it_is_read_is_not_mixed(

@@ -2,6 +2,7 @@
 import os
 import weakref
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from hashlib import md5, sha256
 from typing import IO, NamedTuple
 from zlib import crc32
@@ -32,12 +33,23 @@ def ranges(size: int) -> list[range]:
 
 
 class SharedFile:
-    """A file that stays open while any task uses it.  A cancelled task can outlive its caller, and
-    must not touch a descriptor that has been reused."""
+    """A file that tasks use until the end of a `with` block.  A cancelled task can outlive that,
+    and must not touch a descriptor that has been reused."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._descriptor = os.dup(file.fileno())
         weakref.finalize(self, os.close, self._descriptor).atexit = False
+
+    def __enter__(self) -> 'SharedFile':
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Release the file, but keep its number.  A traceback may keep this object for long, and
+        must not keep the disk space of a deleted file."""
+        with suppress(OSError):
+            unusable = os.open('/', os.O_RDONLY)
+            os.dup2(unusable, self._descriptor, inheritable=False)
+            os.close(unusable)
 
     def read(self, size: int, offset: int) -> bytes:
         try:
@@ -74,14 +86,15 @@ def measure(file: IO[bytes], tick: Callable[[], object] = int) -> Content:
     if before.st_size > MAX_SIZE:
         raise NEOStorageError('a blob of %d bytes cannot be stored in a bucket: the limit is %d'
                               % (before.st_size, MAX_SIZE))
-    shared, digest, parts = SharedFile(file), sha256(), []
-    for span in ranges(before.st_size):
-        crc = 0
-        for block in shared.blocks(span):
-            digest.update(block)
-            crc = crc32(block, crc)
-        parts.append(Part(span, crc))
-        tick()
+    digest, parts = sha256(), []
+    with SharedFile(file) as shared:
+        for span in ranges(before.st_size):
+            crc = 0
+            for block in shared.blocks(span):
+                digest.update(block)
+                crc = crc32(block, crc)
+            parts.append(Part(span, crc))
+            tick()
     after = os.fstat(file.fileno())
     if (before.st_size, before.st_mtime_ns) != (after.st_size, after.st_mtime_ns):
         raise FileChanged

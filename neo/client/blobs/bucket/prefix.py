@@ -295,10 +295,11 @@ class BucketClient:
                  scope: Scope | None = None, in_parts: bool = False) -> None:
         """Write any object.  Each part is one of `file`, or the key of an object to copy.
         `in_parts` makes a multipart upload even of a single one."""
-        if len(parts) == 1 and isinstance(parts[0], Part) and not in_parts:
-            self._send('put_object', key, SharedFile(file), parts[0], Scope(scope))
-        else:
-            self._upload_parts(key, SharedFile(file), parts, Scope(scope))
+        with SharedFile(file) as shared:
+            if len(parts) == 1 and isinstance(parts[0], Part) and not in_parts:
+                self._send('put_object', key, shared, parts[0], Scope(scope))
+            else:
+                self._upload_parts(key, shared, parts, Scope(scope))
 
     def _upload_parts(self, key: str, file: SharedFile, sources: Sequence[Part | str],
                       scope: Scope) -> None:
@@ -307,8 +308,9 @@ class BucketClient:
         def send(numbered: tuple[int, Part | str], scope: Scope) -> dict[str, Any]:
             number, part = numbered
             if isinstance(part, str):
-                answer = self._request('upload_part_copy', key, scope, UploadId=id,
-                                       PartNumber=number, CopySource=self._address(part))
+                answer = self._s3.retry(self.url(key), lambda s3: s3.upload_part_copy(
+                    **self._address(key), UploadId=id, PartNumber=number,
+                    CopySource=self._address(part)), scope, is_copy=True)
                 return {'PartNumber': number,
                         'ETag': _acknowledged(answer.get('CopyPartResult', {}))}
             return {'PartNumber': number, 'ETag': self._send(
@@ -379,10 +381,11 @@ class BucketClient:
                 for block in shared.blocks(span):
                     digest.update(block)
             return digest.digest()
-        digest = attempt()
-        if digest != reference.digest:  # the object may have been damaged only on the way
-            self.counters['retries'] += 1
+        with shared:
             digest = attempt()
+            if digest != reference.digest:      # the object may have been damaged only on the way
+                self.counters['retries'] += 1
+                digest = attempt()
         self._verify(reference, size, digest)
 
     def _fetch(self, reference: Reference, size: int, write: Callable[[bytes, int], object],

@@ -28,6 +28,7 @@ Result = TypeVar('Result')
 ATTEMPTS = 6
 FIRST_DELAY = .1                # seconds before the first retry; it doubles each time
 STALLED_SHARE = 1 / 6           # of the timeout: a request that is silent for so long is repeated
+COPY_SHARE = 10                 # … but a store may be silent while it copies a whole part
 CONNECTIONS = 64
 WRONG_MD5 = {'BadDigest', 'InvalidDigest'}      # the second is Garage's
 TRANSIENT_STATUS = {408, 409, 429}      # besides 5xx
@@ -164,10 +165,11 @@ class S3:
             self.outages.answered()
 
     def retry(self, url: str, attempt: Callable[[Any], Result],
-              scope: Scope | None = None, is_patient: bool = False) -> Result:
+              scope: Scope | None = None, is_patient: bool = False,
+              is_copy: bool = False) -> Result:
         """Return `attempt(boto3 client)`, which is repeated after transient errors, and once if it
         stalls.  A request `is_patient` if it may take long, or must not arrive after the next."""
-        timeout = self.timeout if is_patient else STALLED_SHARE * self.timeout
+        timeout = self.timeout * (COPY_SHARE if is_copy else 1 if is_patient else STALLED_SHARE)
         scope, deadline, number = scope or Scope(), None, 0
         while True:
             scope.check()
@@ -192,7 +194,7 @@ class S3:
                 # A transfer can be long without being stuck: it gets a second attempt.
                 is_long = clock.now() - began > 2 * timeout
                 if clock.now() - began >= timeout:
-                    timeout = self.timeout
+                    timeout = max(timeout, self.timeout)
                     for client in list(self._clients.values()):
                         client.close()          # its idle connections may be dead too
                 deadline = deadline or (clock.now() if is_long else began) + self.timeout
