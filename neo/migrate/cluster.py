@@ -14,6 +14,7 @@ from ..client.core.client import Client
 from ..client.core.primary_requests import Question
 from ..client.exception import NEOStorageError, RequestRefused
 from ..client.Storage import Storage
+from ..client.writing.imports import imports_of
 from ..cluster.table.facts import Facts
 from ..cluster.table.policies import POLICIES
 from ..protocol.packets import ReportMigration
@@ -43,8 +44,9 @@ class NEOSide(StorageSide):
     def __init__(self, name: str, storage: Storage, unavailable: Callable[[Exception], None],
                  future: bool = False) -> None:
         super().__init__(name, storage)
+        self.imports = imports_of(storage)
         if future:                      # transactions may be far ahead of the clock
-            storage._imports.future = True
+            self.imports.future = True
         self._unavailable = unavailable
         self._adopted = 0               # the last transaction when it last adopted a pack
 

@@ -10,6 +10,7 @@ from random import Random
 from msgpack import packb, unpackb
 from ZODB.utils import p64
 
+from ..client.core.commit.import_batch import Import, describe
 from ..client.core.operation import LOOK, failed
 from ..client.core.reads.scans import Regroup
 from ..client.exception import (NEOStorageError, NoObject, NoRevision, OutcomeUnknown,
@@ -352,17 +353,23 @@ class Work:
         history.imported.update((tid, attempt) for tid, _ in batch)
         attempt.state = outcome.FINISHING
         attempt.began = self.application.world.now
-        self.operation = self.client.import_batch([
+        transactions = [
             (tid, 'p', b'', b'import', b'', [record_of(oid, None, data, tid)
                                              for oid, data in sorted(writes.items())])
-            for tid, writes in batch], after and after.operation,
-            {tids[0]: tuple(attempt.chunks)})
-        return self._import(attempt, tids[0])
+            for tid, writes in batch]
+        client, after = self.client, after and after.operation
+        self.operation = (client.imports.begin(client, Import(), after) if attempt.chunks else
+                          client.import_batch(transactions, after))
+        return self._import(attempt, tids[0], transactions)
 
-    def _import(self, attempt, tid):
+    def _import(self, attempt, tid, transactions):
         try:
             for oid, data in attempt.chunks.items():
-                yield self.client.import_chunk(self.operation, record_of(oid, None, data, tid))
+                yield self.operation.add(self.client, [record_of(oid, None, data, tid)])
+            if attempt.chunks:
+                records = [record for *_, found in transactions for record in found]
+                self.operation.add(self.client, records,
+                                   describe(transactions, {tid: tuple(attempt.chunks)}))
             attempt.tid = yield self.operation
             attempt.term = term_of(self.operation.ttid)
         except Exception as error:

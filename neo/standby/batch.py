@@ -1,18 +1,13 @@
 """Transactions of the upstream cluster that are committed here as one, in bounded memory."""
 from collections.abc import Iterator
-from typing import Any
 
-from ..client.core.client import Client
-from ..client.core.commit.part import size_of
-from ..client.core.operation import DONE, failed
+from ..client.core.commit.import_batch import Described
 from ..client.exception import TransactionFailed
 from ..client.reading.all_copies import (HistoryReader, is_dangling, is_loss, is_placeholder,
                                          new_chunks)
-from ..client.writing.imports import BATCH_BYTES, BATCH_RECORDS
+from ..client.writing.bulk import BulkWriter, is_full
 from ..cluster.ids import without_chunks
 from ..protocol.checksum import NO_DATA
-from ..protocol.limits import STORED_AT_ONCE
-from ..protocol.packets import MayBeAhead
 from ..protocol.types import REMOVED_BY_PACK, Imported, Record, StoredMetadata
 from .connection import Site, State
 
@@ -63,70 +58,33 @@ class Batch:
     connection of the `state` in which the follower was appointed can commit it."""
 
     def __init__(self, site: Site, state: State, most: int) -> None:
-        self._session, self._most = site.session, most
-        self._transaction = self._session.run(_begin)
-        if self._session.core.activity.connections != state.connection:
+        # The upstream cluster has accepted these tids, even if they are far in the future.
+        self._writer = BulkWriter[None](site.session, past=None, future=True)
+        self._batch, self._most = self._writer.begin(None), most
+        self._described: list[Described] = []
+        self._metadata_size = 0
+        self._batch.flush()
+        if site.session.core.activity.connections != state.connection:
             self.close()                # the cluster may be promoted by now, and accept any import
             raise TransactionFailed('the primary of cluster %s was lost' % site.name)
-        self._described: list[StoredMetadata] = []
-        self.imported: list[Imported] = []
-        self._records: list[Record] = []        # not sent yet
-        self._size = self._sent = self._count = 0
+
+    @property
+    def imported(self) -> list[Imported]:
+        return [imported for _, imported in self._described]
 
     def is_full(self) -> bool:
-        return (self._size >= BATCH_BYTES or self._count >= BATCH_RECORDS
-                or len(self.imported) >= self._most)
+        return is_full(self._batch.size + self._metadata_size, self._batch.count,
+                       len(self._described), self._most)
 
     def add(self, metadata: StoredMetadata, records: Iterator[Record]) -> None:
-        oids = []
-        for record in records:
-            oids.append(record.oid)
-            self._records.append(record)
-            self._size += size_of(record)
-            if len(self._records) >= STORED_AT_ONCE or self._size - self._sent >= BATCH_BYTES:
-                self._send()
-        self._count += len(oids)
-        self._size += len(metadata.user) + len(metadata.description) + len(metadata.extension)
-        self._described.append(metadata)
-        self.imported.append(Imported(metadata.tid, tuple(oids)))
-
-    def _send(self) -> None:
-        self._sent = self._size
-        self._records.reverse()
-        while self._records:
-            self._session.run(_store, self._transaction, self._records)
+        oids = self._batch.stream(records)
+        self._described.append((metadata, Imported(metadata.tid, tuple(oids))))
+        self._metadata_size += sum(map(len, (metadata.user, metadata.description,
+                                             metadata.extension)))
 
     def commit(self) -> None:
-        self._send()
-        self._session.run(_vote, self._transaction, self._described, self.imported)
-        self._session.run(Client.finish, self._transaction)
+        self._batch.end(self._described)
+        self._writer.wait()
 
     def close(self) -> None:
-        self._session.call(Client.abort, self._transaction)
-
-
-def _begin(core: Client) -> Any:
-    for peer in core.peers.values():    # the upstream cluster has accepted these ids
-        if peer.identified:
-            core.send(peer, MayBeAhead())
-    return core.begin()
-
-
-def _store(core: Client, transaction: Any, records: list[Record]) -> Any:
-    """Store records from the end of the list until the storages must be waited for."""
-    operation = DONE
-    while records and operation is DONE:
-        if transaction.error is not None:
-            return failed(transaction.error)
-        operation = transaction.add(core, records.pop())
-    return operation
-
-
-def _vote(core: Client, transaction: Any, described: list[StoredMetadata],
-          imported: list[Imported]) -> Any:
-    if transaction.error is not None:
-        return failed(transaction.error)
-    for tid, _, *metadata, oids in described:
-        transaction.set_metadata(core, metadata, tid, oids)
-    transaction.imports = tuple(imported)
-    return transaction.vote(core)
+        self._batch.fail(TransactionFailed('the batch was given up'))

@@ -11,7 +11,7 @@ from ZODB.POSException import ReadOnlyError, StorageError
 
 from ..client.exception import NEOStorageError, RequestRefused, TransactionFailed
 from ..client.packing.deletions import is_of_pack, is_packed_elsewhere
-from ..client.writing.imports import BATCH_TRANSACTIONS
+from ..client.writing.bulk import BATCH_TRANSACTIONS
 from ..cluster.ids import tid_text
 from ..cluster.table.cluster_version import PREVIOUS
 from ..cluster.table.facts import beyond

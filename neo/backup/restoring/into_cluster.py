@@ -5,15 +5,14 @@ from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from transaction.interfaces import TransientError
 
 from ...client.copying.verifying import digest_of, existing
-from ...client.core.client import Client
-from ...client.core.commit.import_batch import BROUGHT_BACK, StreamedImport, are_enough
+from ...client.core.commit.import_batch import BROUGHT_BACK
 from ...client.exception import NEOStorageError
-from ...client.reading.history import wait_for
+from ...client.writing.bulk import BulkWriter
 from ...cluster.records.digests import MODULUS
 from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.partition_table import PartitionTable
@@ -152,37 +151,28 @@ class ClusterRestore(Restore):
                   is_suitable: Callable[[PartitionTable], bool]) -> Generator[Portion, None, None]:
         """Import the portions.  Yield each batch as one portion without records, once it is
         committed."""
-        access = self.destination.storage._access
-        session, under_way = access.ready(), deque[tuple[StreamedImport, Portion]]()
-        importing, size, digest = None, 0, 0
-
-        def committed() -> Portion:
-            session.run(wait_for, under_way[0][0])
-            access.delivery.deliver()
-            return under_way.popleft()[1]
-
+        writer: BulkWriter[Portion] = self.destination.imports.writer(self._state.past)
+        batch, digest = None, 0
         try:
             for portion in portions:
-                if importing is None:
-                    while under_way and (under_way[0][0].done or are_enough(
-                            [batch.size for _, batch in under_way])):
-                        yield committed()
-                    importing = session.call(_begin, StreamedImport(self._state.past, is_suitable),
-                                             under_way[-1][0] if under_way else None)
-                session.run(_add, importing, portion.records, portion.described)
-                size, digest = size + portion.size, digest + portion.digest
+                if batch is None:
+                    while writer.must_wait() or writer.has_result():
+                        yield writer.wait()
+                    batch = writer.begin(portion, is_suitable)
+                batch.add(portion.records, portion.size)
+                digest += portion.digest
                 if portion.described:
-                    under_way.append((importing, portion._replace(
-                        records=[], size=size, digest=digest)))
-                    importing, size, digest = None, 0, 0
-            while under_way:
-                yield committed()
+                    batch.note = portion._replace(records=[], size=batch.size, digest=digest)
+                    batch.end(portion.described)
+                    batch, digest = None, 0
+            while writer.under_way:
+                yield writer.wait()
         except (Exception, GeneratorExit):
             # The next attempt must know how far this one has come.
-            if importing is not None:
-                session.call(Client.give_up_import, importing, NEOStorageError('given up'))
-            while under_way:
-                committed()             # its error is the cause of those that follow
+            if batch is not None:
+                writer.under_way.pop().fail(NEOStorageError('given up'))
+            while writer.under_way:
+                writer.wait()           # its error is the cause of those that follow
             raise
 
     # -- verifying --------------------------------------------------------------------------------
@@ -219,14 +209,6 @@ class ClusterRestore(Restore):
         if self._verified == start:     # else an earlier segment has failed
             self.destination.note_checkpoint((self._key, *reached))
             self._verified = reached
-
-
-def _begin(core: Client, importing: StreamedImport, after: StreamedImport | None) -> Any:
-    return core.imports.begin(core, importing, after)
-
-
-def _add(core: Client, importing: StreamedImport, *portion: Any) -> Any:
-    return importing.add(core, *portion)
 
 
 @contextmanager

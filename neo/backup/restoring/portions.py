@@ -12,11 +12,9 @@ from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.buckets import target_of
 from ...client.blobs.bucket.content import measure
 from ...client.blobs.bucket.names import Reference
-from ...client.blobs.uploads import Uploads
-from ...client.core.client import Client
 from ...client.core.commit.part import RECORD_OVERHEAD
 from ...client.encoding.compression import compressor, decompress
-from ...client.writing.imports import BATCH_BYTES, BATCH_RECORDS, BATCH_TRANSACTIONS
+from ...client.writing.bulk import is_full
 from ...cluster.ids import without_chunks
 from ...cluster.records import digests
 from ...cluster.table.blob_settings import bucket_of
@@ -88,7 +86,7 @@ class Portions:
         self._removals, self._has_them = removals, has_them
         self._compress = None if rules.compress is None else compressor(rules.compress)
         self._table = destination.storage._history.table()
-        self._uploader = Uploads(destination.storage._blobs, verifies=True)
+        self._uploader = destination.imports.uploads()
         self._uploads: list[Callable[[], Record]] = []
         self._records: list[Record] = []        # of this portion
         self._described: list[tuple[StoredMetadata, Imported]] = []     # of this batch
@@ -108,7 +106,7 @@ class Portions:
             highest, self._written = self._removals.highest, []
             removed: list[int] = []
             for record in self._converted(metadata.tid, entries, removed):
-                if self._size >= BATCH_BYTES or len(self._records) >= BATCH_RECORDS:
+                if is_full(self._size, len(self._records)):
                     yield self._portion([])
                 if type(record) is Upload:
                     self._uploads.append(record.wait)
@@ -116,8 +114,7 @@ class Portions:
                 else:
                     self._add(record)
             self._end(metadata, removed, highest)
-            if (self._batch_size >= BATCH_BYTES or self._batch_records >= BATCH_RECORDS
-                    or len(self._described) >= BATCH_TRANSACTIONS):
+            if is_full(self._batch_size, self._batch_records, len(self._described)):
                 yield self._last_portion()
         if self._described:
             yield self._last_portion()
@@ -253,8 +250,7 @@ class Portions:
                          lambda: blob_record.wrap_reference(pickle, size, task.result()))
             return
         else:
-            access = self._destination.storage._access
-            oids = [CHUNKS + access.run(Client.new_oid) for _ in range(0, size, BLOB_CHUNK)]
+            oids = list(self._destination.imports.new_chunks(size))
         yield from _chunks(pickle.tid, oids, BLOB_CHUNK, content)
         yield blob_record.wrap(pickle, size, BLOB_CHUNK, oids)
 

@@ -189,7 +189,7 @@ class ClusterSide(NEOSide):
     def prepare_import(self) -> None:
         """Hold packs back, and drop the oids that were taken before the settings were adopted."""
         self._hold(HoldKind.IMPORT, 0)
-        self.storage._access.call(lambda core: core.oids.clear())
+        self.imports.forget_oids()
 
     def _read(self, start: int) -> Iterator[Past]:
         found = self._source.transactions(start, self._source.read_state().last + 1)

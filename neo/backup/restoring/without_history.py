@@ -206,5 +206,5 @@ class StateRestore(StateCopy):
 
     def copy_from(self, start: int) -> None:
         if self._compress is None and isinstance(self.destination, NEOSide):
-            self.destination.storage._imports._compress = compressor(self._history.compression)
+            self.destination.imports.compress = compressor(self._history.compression)
         super().copy_from(start)

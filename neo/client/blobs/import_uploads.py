@@ -12,9 +12,7 @@ from functools import partial
 from typing import Any, IO, Protocol
 
 from ...cluster.table.partition_table import PartitionTable
-from ..core.commit.import_batch import Import, Importer
 from ..core.operation import Member
-from ..exception import StoreAgain
 from .bucket.buckets import Target, target_of
 from .bucket.content import BLOCK, FileChanged, measure
 from .bucket.names import Reference
@@ -41,6 +39,10 @@ class Placed:
     @property
     def is_done(self) -> bool:
         return all(task.done.is_set() for task in self.tasks.values())
+
+    def is_suitable(self, table: PartitionTable) -> bool:
+        """Return whether a transaction with this table may name the uploaded objects."""
+        return not self.tasks or target_of(table) == target_of(self.table)
 
     def reference(self, blob: Source) -> Reference | None:
         """Return the object of a blob, or None if the blob belongs in the cluster."""
@@ -115,17 +117,3 @@ def _new_blobs(batch: list[Any], packed: int) -> Iterator[Source]:
         for oid, data, data_tid in records if blobs else ():
             if oid in blobs and data is not None and (data_tid is None or data_tid <= packed):
                 yield blobs[oid]
-
-
-class BucketImport(Import):
-    """An import whose records name objects that were stored under the Target `target`."""
-
-    __slots__ = 'target',
-    target: Target | None
-
-    def resume(self, client: Importer) -> None:
-        if client.can_begin() and target_of(client.table) != self.target:
-            self.fail(client, StoreAgain('the blob settings changed during an upload',
-                                         client.outcomes.era))
-        else:
-            super().resume(client)

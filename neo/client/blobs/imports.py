@@ -1,7 +1,6 @@
 """Blobs that come from other storages, with the transactions that are imported."""
 import logging
 import os
-from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from itertools import chain
@@ -16,8 +15,6 @@ from ...protocol.types import CHUNKS, Encoding, Record
 from ..core.client import Client
 from ..exception import BrokenData, NEOStorageError
 from . import record as blob_record
-from .bucket.buckets import target_of
-from .import_uploads import BucketImport
 from .transfer import Blobs
 
 LOGGER = logging.getLogger('neo.client')
@@ -104,64 +101,41 @@ def _is_intact(storage, record):
     return True
 
 
-class Upload:
-    """One batch of transactions, with the chunks of all its blobs, for this `past` of the core.
-    `placed` has those that go to a bucket."""
+def new_chunks(session, size):
+    return tuple([CHUNKS + session.run(Client.new_oid) for _ in range(0, size, BLOB_CHUNK)])
 
-    def __init__(self, session, past, future, placed):
+
+class Upload:
+    """The records of a batch that are read only when storages take them: mostly chunks of blobs.
+    `placed` has the blobs that go to a bucket."""
+
+    def __init__(self, session, placed):
         self._session = session
         self._placed = placed
-        self._past = past
-        self._future = future
         self._blobs = []                # (ForeignBlob, tid, oids of its chunks)
-        self._chunks = {}               # {tid: oids}, as `Client.import_batch` wants them
+        self.oids = {}                  # of these records, by tid
         self._later = []                # iterators of Records
-        self._importing = None          # once it has begun
 
     def wrap(self, record, blob):
         """The Record of this blob, from that of its pickle."""
         reference = self._placed.reference(blob)
         if reference is not None:
             return blob_record.wrap_reference(record, blob.size, reference)
-        oids = tuple([CHUNKS + self._session.run(Client.new_oid)
-                      for _ in range(0, blob.size, BLOB_CHUNK)])
+        oids = new_chunks(self._session, blob.size)
         self._blobs.append((blob, record.tid, oids))
-        self._chunks[record.tid] = self._chunks.get(record.tid, ()) + oids
+        self.oids[record.tid] = self.oids.get(record.tid, ()) + oids
         return blob_record.wrap(record, blob.size, BLOB_CHUNK, oids)
 
     def later(self, tid, oids, records):
         """These Records of a transaction are given one after another, as chunks are."""
-        self._chunks[tid] = oids + self._chunks.get(tid, ())
+        self.oids[tid] = oids + self.oids.get(tid, ())
         self._later.append(records)
 
-    def run(self, batch, after):
-        """Begin the import that follows `after`, and give it the chunks as fast as storages take
-        them.  One that can't have all of them is given up: it would wait for ever, and so would all
-        that follow it."""
-        try:
-            self._session.call(self._begin, batch, after)
-            for record in chain.from_iterable(self._later):
-                self._session.run(Client.import_chunk, self._importing, record)
-            for blob, tid, oids in self._blobs:
-                for oid, data in zip(oids, _parts(blob), strict=True):
-                    self._session.run(Client.import_chunk, self._importing, Record(
-                        oid, None, tid, Encoding.CHUNK, record_checksum(data), data, None))
-        except BaseException as error:
-            if self._importing is not None:
-                with suppress(NEOStorageError):         # it is lost already
-                    self._session.call(Client.give_up_import, self._importing, NEOStorageError(
-                        'a blob could not be read: %s' % error))
-            raise
-        return self._importing
-
-    def _begin(self, core, batch, after):
-        if not self._placed.tasks:
-            self._importing = core.import_batch(
-                batch, after, self._chunks, self._past, self._future)
-            return
-        self._importing = BucketImport(batch, self._past, self._chunks, self._future)
-        self._importing.target = target_of(self._placed.table)
-        core.imports.begin(core, self._importing, after)
+    def records(self):
+        yield from chain.from_iterable(self._later)
+        for blob, tid, oids in self._blobs:
+            for oid, data in zip(oids, _parts(blob), strict=True):
+                yield Record(oid, None, tid, Encoding.CHUNK, record_checksum(data), data, None)
 
 
 def _parts(blob):

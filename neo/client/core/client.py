@@ -328,24 +328,18 @@ class Client(ClientNode):
         beginning.fail(self, TransactionFailed('aborted'))
         return DONE if beginning.error is not None else self.abort(beginning.result)
 
-    def import_batch(self, transactions, after=None, chunks=None, past=None, future=False):
+    def import_batch(self, transactions, after=None):
         """Commit `[(tid, status, user, description, extension, records)]`, in tid order, as one.
         Records have base None and that tid.  `after` is the operation of the batch before, with
-        which this one fails.  `chunks` are those of blobs that follow, `{tid: oids}`, in that
-        order: see `import_chunk`.  With `past` it is for that one only; `future`: see MayBeAhead.
+        which this one fails.
         Result: the last tid.  Errors: StoreAgain, after which the same may be imported again."""
-        return self.imports.begin(self, Import(transactions, past, chunks, future), after)
+        return self.imports.begin_whole(self, Import(), transactions, after)
 
     def restore(self, transaction, size, after=None):
         """Commit one such transaction of `size` bytes soon, together with those that come
         meanwhile.  `after` is what this has given for the one before, with which this one fails.
         Result: a tid that is not lower."""
         return self.restoring.add(self, transaction, size, after)
-
-    def import_chunk(self, importing, record):
-        """The next one of the chunks that `import_batch` was told of.  Another one may follow when
-        this operation has ended."""
-        return failed(importing.error) if importing.done else importing.give(self, record)
 
     def give_up_import(self, importing, error):
         """What is missing of it can't be given."""

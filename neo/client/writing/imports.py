@@ -1,5 +1,4 @@
 """Transactions that exist elsewhere, committed with their tids."""
-from collections import deque, namedtuple
 from contextlib import closing
 from itertools import starmap
 from operator import index
@@ -9,25 +8,17 @@ from ZODB.utils import u64
 
 from ...protocol.types import MAX_OID
 from ..blobs.import_uploads import ImportUploads
-from ..blobs.imports import Upload, blobs_of
+from ..blobs.imports import Upload, blobs_of, new_chunks
 from ..core.client import Client
-from ..core.commit.import_batch import are_enough
-from ..core.commit.part import pointer
+from ..core.commit.import_batch import describe
+from ..core.commit.part import pointer, size_of
 from ..core.commit.retry import TIMES
-from ..core.operation import failed
 from ..encoding.records import pack
-from ..exception import ClientReplaced, StoreAgain
+from ..exception import NEOStorageError, StoreAgain
+from .bulk import BATCH_BYTES, BATCH_RECORDS, BATCH_TRANSACTIONS, BulkWriter
 from .commits import checked_status, described
 
-# Transactions travel in batches: large enough for the cost of a commit not to show, small enough to
-# be held in memory a few times, and to be stopped between two.
-BATCH_BYTES = 1 << 20
-BATCH_TRANSACTIONS = 1000
-BATCH_RECORDS = 5000
 OVERHEAD = 64           # bytes of a record beside its data
-
-Batch = namedtuple('Batch', 'transactions size operation')
-Batch.__doc__ = """Transactions that are imported as one, their bytes, and what waits for that."""
 
 
 def batches(transactions, most=BATCH_TRANSACTIONS):
@@ -55,78 +46,85 @@ def _weight(transaction):
 
 
 class Imports:
-    """`restoring` are transactions that go before (a Restoring).  Tids may be up to a year ahead of
-    the clock; more, if somebody sets `future`.  `blobs` (a Blobs) is needed for those that go to a
-    bucket."""
+    """All that imports and restores need of a Storage in order to write: see `imports_of`.
+
+    `restoring` are transactions that go before (a Restoring).  Tids may be up to a year ahead of
+    the clock; more, if somebody sets `future`.  `compress` may be set too.  `blobs` (a Blobs) is
+    needed for those that go to a bucket."""
 
     def __init__(self, access, restoring, compress, blobs=None):
         self._access = access
         self._blobs = blobs
         self._restoring = restoring
-        self._compress = compress
+        self.compress = compress
         self.future = False
+
+    def writer(self, past):
+        """Return a BulkWriter for records that another cluster has stored and accepted."""
+        return BulkWriter(self._access.ready(), past, True, self._access)
+
+    def uploads(self):
+        return ImportUploads(self._blobs, verifies=True)
+
+    def new_chunks(self, size):
+        """Return oids for the chunks of a blob."""
+        return new_chunks(self._access, size)
+
+    def forget_oids(self):
+        """Drop the unused oids that the client has taken: imported objects may have them."""
+        self._access.call(lambda core: core.oids.clear())
 
     def run(self, batches):
         """Yields the last tid of each batch; see `Storage.import_transactions`."""
-        session, under_way = self._access.ready(), deque()
-        past = session.core.past
-        with self._uploads() as uploads:
+        session = self._access.ready()
+        writer = BulkWriter(session, session.core.past, self.future, self._access)
+        with closing(self.uploads()) as uploads:
             for transactions, placed in uploads.ahead(session.core, filter(None, batches)):
-                under_way.append(self._begin(session, past, transactions, under_way, placed))
-                while under_way and (under_way[-1].operation.error is not None
-                                     or are_enough([batch.size for batch in under_way])):
-                    yield self._wait(session, past, under_way)
-        while under_way:
-            yield self._wait(session, past, under_way)
+                self._write(writer, transactions, placed)
+                while writer.must_wait():
+                    yield self._wait(writer)
+        while writer.under_way:
+            yield self._wait(writer)
 
-    def _uploads(self):
-        return closing(ImportUploads(self._blobs, verifies=True))
-
-    def _begin(self, session, past, transactions, under_way, placed):
-        """The Batch that follows those that are `under_way`.  One that can not begin has failed:
-        who goes on after this has to know how far it came."""
-        after = under_way[-1].operation if under_way else None
+    def _write(self, writer, transactions, placed):
+        """Its error is raised when its turn comes: the caller must know how far it has come."""
+        batch = writer.begin(transactions, placed.is_suitable)
         try:
-            upload, packed = Upload(session, past, self.future, placed), placed.table.packed
+            upload, packed = Upload(writer.session, placed), placed.table.packed
             prepared = [self._prepared(upload, packed, *transaction)
                         for transaction in transactions]
             self._restoring.settle()
             self._restoring.begin(prepared[0][0])
-            operation = upload.run(prepared, after)
+            metadata = describe(prepared, upload.oids)
+            records = [record for *_, found in prepared for record in found]
+            batch.add(records, sum(map(size_of, records)))
+            batch.stream(upload.records())
+            batch.end(metadata)
         except Exception as error:
-            operation = failed(error)
-        return Batch(transactions, sum(map(_weight, transactions)), operation)
+            batch.fail(error)
+        except BaseException:
+            batch.fail(NEOStorageError('the import was interrupted'))
+            raise
 
-    def _wait(self, session, past, under_way):
+    def _wait(self, writer):
         """The last tid of the first one, once that is committed.  Those that are lost with a
         primary are imported again under the next one."""
         for _ in range(TIMES):
             try:
-                tid = self._imported(session, under_way[0].operation)
-                under_way.popleft()
-                return tid
+                return index(writer.wait()[-1][0])
             except StoreAgain as error:
                 lost = error
-            session.run(Client.when_ready)
-            again = list(under_way)
-            under_way.clear()
-            with self._uploads() as uploads:
-                for transactions, placed in uploads.ahead(
-                        session.core, [batch.transactions for batch in again]):
-                    under_way.append(self._begin(session, past, transactions, under_way, placed))
+            writer.session.run(Client.when_ready)
+            again = [batch.note for batch in writer.under_way]
+            writer.under_way.clear()
+            with closing(self.uploads()) as uploads:
+                for transactions, placed in uploads.ahead(writer.session.core, again):
+                    self._write(writer, transactions, placed)
         raise lost
-
-    def _imported(self, session, operation):
-        try:
-            tid = session.run(lambda core: operation)
-        except ClientReplaced:
-            tid = self._access.repeat(lambda successor: successor.run(Client.find_out, operation))
-        self._access.delivery.deliver()
-        return tid
 
     def _prepared(self, upload, packed, tid, status, user, description, extension, records,
                   blobs=None):
-        tid, compress = index(tid), self._compress
+        tid, compress = index(tid), self.compress
 
         def prepared(oid, data, data_tid):
             record = pack(compress, index(oid), None, tid, data,
@@ -146,6 +144,10 @@ class Imports:
             found = list(starmap(prepared, records))
         return (tid, checked_status(status), bytes(user), bytes(description), bytes(extension),
                 found)
+
+
+def imports_of(storage) -> Imports:
+    return storage._imports
 
 
 def _are_mapped(records):

@@ -85,18 +85,19 @@ def test_a_failed_upload_frees_its_local_space_at_once(
         assert raised.tb and disk.free() == 6 * MiB
 
 
+@pytest.mark.long
 def test_copying_a_part_may_take_longer_than_the_timeout(store: FaultyStore) -> None:
     def slowly(exchange: Exchange) -> None:
         with suppress(BucketUnavailable):       # this lasts for the timeout
             client.put('silent', b'')
     prefix = new_prefix()._replace(endpoint=store.endpoint)
     with closing(BucketClient(prefix)) as patient:
-        patient.put('piece', b'data')
+        patient.put('piece', bytes(5 * MiB))
     with closing(BucketClient(prefix, 5)) as client, tempfile.TemporaryFile() as file:
         store.inject(faults.Hold(), 'PUT', 'silent')
         store.inject(slowly, 'PUT', 'partNumber')
         client.put_file('file', file, ['piece'])
-        assert client.get('file') == b'data'
+        assert client.size('file') == 5 * MiB
 
 
 def test_a_file_that_is_replaced_while_it_is_read_is_not_mixed(

@@ -2,6 +2,7 @@ import pytest
 from transaction.interfaces import TransientError
 from ZODB.POSException import ReadOnlyError
 
+from ...client.core.commit.import_batch import Import, describe
 from ...client.exception import (ClusterFull, NEOStorageError, OutcomeUnknown, RequestRefused,
                                  StoreAgain, TransactionFailed)
 from ...protocol import limits
@@ -322,13 +323,21 @@ def chunk(number, tid):
     return record(CHUNKS + number, None, tid=tid)
 
 
+def begun(c, transaction):
+    importing = c.client.imports.begin(c.client, Import())
+    importing.add(c.client, transaction[5])
+    return importing
+
+
 def test_chunks_follow_an_import():
     c = Conversation()
     storage, = c.up()
-    done = c.do('import_batch', [past(5, 0, 1)], None, {5: (CHUNKS + 8, CHUNKS + 9)})
+    done = begun(c, past(5, 0, 1))
     assert not storage.heard
     for number in 8, 9:
-        assert c.do('import_chunk', done, chunk(number, 5)).done
+        assert done.add(c.client, [chunk(number, 5)]).done
+    done.add(c.client, [], describe([past(5, 0, 1)], {5: (CHUNKS + 8, CHUNKS + 9)}))
+    c.act()
     storage.votes(oids=(0, 1, CHUNKS + 8, CHUNKS + 9), transactions=(
         (5, ' ', b'u', b'd', b'', (0, 1)),))
     packet, answer = c.master.hears(Finish, imposed=((5, (0, 1, CHUNKS + 8, CHUNKS + 9)),))
@@ -340,11 +349,11 @@ def test_an_import_fails_between_two_chunks():
     """Who gives the next one is told, and so is who waits for a following import."""
     c = Conversation()
     c.up()
-    done = c.do('import_batch', [past(5, 0)], None, {5: (CHUNKS + 8, CHUNKS + 9)})
+    done = begun(c, past(5, 0))
     following = c.do('import_batch', [past(7, 0)], done)
-    assert c.do('import_chunk', done, chunk(8, 5)).done and not done.done
+    assert done.add(c.client, [chunk(8, 5)]).done and not done.done
     c.master.breaks()
-    assert isinstance(c.do('import_chunk', done, chunk(9, 5)).error, TransactionFailed)
+    assert isinstance(done.add(c.client, [chunk(9, 5)]).error, TransactionFailed)
     assert isinstance(done.error, TransactionFailed) and following.error is not None
     assert not c.client.imports.queue and not c.client.transactions
 
@@ -352,11 +361,11 @@ def test_an_import_fails_between_two_chunks():
 def test_chunks_that_can_not_be_given():
     c = Conversation()
     storage, = c.up()
-    done = c.do('import_batch', [past(5, 0)], None, {5: (CHUNKS + 8,)})
+    done = begun(c, past(5, 0))
     error = NEOStorageError('the file has gone')
     c.client.give_up_import(done, error)
     assert done.error is error and not c.client.imports.queue and not c.client.transactions
-    assert c.do('import_chunk', done, chunk(8, 5)).error is error
+    assert done.add(c.client, [chunk(8, 5)]).error is error
 
 
 def test_large_imports_go_in_batches():

@@ -2,10 +2,10 @@
 """
 from typing import Any
 
+from ...client.writing import bulk
 from ...scripts import neoadmin
-from ...standby import batch
 
 
 def main() -> Any:
-    vars(batch)['BATCH_RECORDS'] = 4
+    vars(bulk)['BATCH_RECORDS'] = 4
     return neoadmin.main()

@@ -5,14 +5,13 @@ from typing import Any
 import pytest
 
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
-from neo.client.writing.imports import BATCH_BYTES, BATCH_RECORDS
+from neo.client.writing.bulk import BATCH_BYTES, BATCH_RECORDS
 from neo.cluster.ids import tid_at, time_of
 from neo.protocol.checksum import checksum
-from neo.protocol.limits import STORED_AT_ONCE
 from neo.protocol.packets import Follow, SetPackGc
 from neo.protocol.types import Encoding, Lag, Record, StoredMetadata
 from neo.simulation.two_sites import START, STOP, TwoSites
-from neo.standby.batch import Batch, _begin, _store
+from neo.standby.batch import Batch
 from neo.standby.follower import AGAIN, COUNTING, POLL, TRANSIENT, ROUND, SKIPPING
 
 from .by_hand import ByHand, commit, small_sites
@@ -177,13 +176,12 @@ def add(batch: Batch, tid: int, count: int, size: int = 1) -> None:
 
 
 @pytest.mark.parametrize('count, size, is_full, waiting', [
-    (1, 1, False, 1), (1, BATCH_BYTES, True, 0), (STORED_AT_ONCE + 1, 1, False, 1),
-    (BATCH_RECORDS, 1, True, 0)])
+    (1, 1, False, 1), (3, BATCH_BYTES, True, 1), (BATCH_RECORDS + 1, 1, True, 1)])
 def test_the_memory_of_a_batch_is_limited(host: ByHand, count: int, size: int, is_full: bool,
                                           waiting: int) -> None:
     with closing(Batch(host.here, host.states()[0], 2)) as batch:
         add(batch, 1, count, size)
-        assert batch.is_full() == is_full and len(batch._records) == waiting
+        assert batch.is_full() == is_full and len(batch._batch._unsent) == waiting
         add(batch, 2, 0)
         assert batch.is_full()
 
@@ -193,8 +191,8 @@ def test_a_batch_waits_for_its_storages(host: ByHand) -> None:
     core.amounts = core.amounts._replace(store_window=1000)
     with closing(Batch(host.here, host.states()[0], 2)) as batch:
         add(batch, 1, 5, 600)
-        waits = host.here.session.call(_store, batch._transaction, batch._records)
-        assert not waits.done and len(batch._records) == 3
+        waits = host.here.session.call(batch._batch._send, ())
+        assert not waits.done and len(core.imports.queue[0].records) == 3
 
 
 def test_tids_ahead_of_the_clock_are_copied(host: ByHand) -> None:
@@ -205,21 +203,6 @@ def test_tids_ahead_of_the_clock_are_copied(host: ByHand) -> None:
     assert host.states()[0].last == tid
 
 
-def test_a_storage_is_told_nothing_before_it_knows_the_follower(sites: TwoSites,
-                                                                host: ByHand) -> None:
-    host.rounds(1)
-    core, counts = host.here.session.core, sites.b.world.counts
-    sites.b.sim.kill('S1b')
-    sites.b.sim.restart()
-    assert sites.run_for(30, lambda: any(
-        peer.outgoing and not peer.identified and peer is not core.primary
-        for peer in core.peers.values()) and core.primary and core.primary.identified)
-    before = counts['MayBeAhead']
-    host.here.session.call(_begin)
-    sites.run_for(1)
-    assert counts['MayBeAhead'] - before == 1           # to the primary
-
-
 def test_a_batch_belongs_to_the_connection_that_was_appointed(sites: TwoSites,
                                                               host: ByHand) -> None:
     here = host.states()[0]
@@ -228,7 +211,7 @@ def test_a_batch_belongs_to_the_connection_that_was_appointed(sites: TwoSites,
         Batch(host.here, here, 2)
 
 
-@pytest.mark.parametrize('count', [0, STORED_AT_ONCE])
+@pytest.mark.parametrize('count', [0, BATCH_RECORDS + 1])
 def test_a_batch_that_has_lost_its_primary_is_not_committed(sites: TwoSites, host: ByHand,
                                                             count: int) -> None:
     with closing(Batch(host.here, host.states()[0], 2)) as batch:

@@ -10,7 +10,7 @@ import pytest
 from zc.zlibstorage import ZlibStorage
 from ZODB.utils import p64
 
-from ...client.blobs.imports import ForeignBlob, Upload
+from ...client.blobs.imports import ForeignBlob
 from ...client.exception import NEOStorageError
 from ...client.writing.imports import Imports
 from ..alarms import before_line
@@ -30,7 +30,7 @@ def test_an_interrupted_import_stops_nobody(cluster: Cluster, tmp_path: Path) ->
     def interrupt() -> None:
         raise KeyboardInterrupt
     (tmp_path / 'file').write_bytes(LARGE)
-    storage, codes = cluster.client(), (Imports.run.__code__, Upload.run.__code__)
+    storage, codes = cluster.client(), (Imports.run.__code__, Imports._write.__code__)
     for number in count(1):
         tid = FIRST + 10 * number
         with before_line(number, codes.__contains__, interrupt) as struck:

@@ -1,6 +1,6 @@
 """Importing a batch of existing transactions, with their tids, in one commit."""
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Protocol
 
 from ....cluster.ids import without_chunks
@@ -14,6 +14,7 @@ from .states import VOTED
 from .transactions import Committer, Importing, Transaction, Waiting
 
 Batch = Sequence[tuple[int, str, bytes, bytes, bytes, Sequence[Record]]]
+Described = tuple[StoredMetadata, Imported]
 FOLLOWS_FAILED = 'an earlier import has failed'
 BROUGHT_BACK = ('the cluster was reverted to an earlier state, or the client has moved to its other'
                 ' site, and earlier imports may be lost: resume after the last transaction')
@@ -31,12 +32,12 @@ class Importer(Committer, Protocol):
 
 
 class Giving(Operation):
-    """Ends when the storages have accepted a blob chunk."""
+    """Ends when the storages have accepted a portion of an import."""
 
     __slots__ = ()
 
     def waits_for(self, client: Importer) -> str:
-        return 'waiting for storages to accept a blob chunk'
+        return 'waiting for storages to accept imported data'
 
     def counts(self, client: Importer) -> bool:
         return False                    # the import has its own limits
@@ -46,25 +47,24 @@ class Import(Operation):
     """Result: the last tid.  Concurrent imports finish in the order in which they began, and after
     one fails all later ones do.  So the last tid shows what has been imported.
 
-    `chunks` lists the oids that each tid writes besides its records; they may include objects.
-    Their data arrives later, one record at a time.
+    Its records arrive in portions, and its transactions are described last, so it can be of any
+    size.  It fails with StoreAgain unless the table that routes it `is_suitable`.
 
     An import belongs to a client's `past` (None: the one in which it begins), since in another past
     its predecessors may be missing.  After a StoreAgain, the caller may import the batch again."""
 
-    __slots__ = ('batch', 'past', 'future', 'chunks', 'missing', 'giving', 'records',
+    __slots__ = ('past', 'future', 'is_suitable', 'is_complete', 'described', 'giving', 'records',
                  'transaction')
 
-    def __init__(self, batch: Batch, past: object = None,
-                 chunks: dict[int, tuple[int, ...]] | None = None, future: bool = False) -> None:
+    def __init__(self, past: object = None, future: bool = False,
+                 is_suitable: Callable[[PartitionTable], bool] | None = None) -> None:
         super().__init__()
-        self.batch, self.past = batch, past
+        self.past, self.is_suitable = past, is_suitable
         self.future = future            # see MayBeAhead
-        self.chunks = chunks or {}      # {tid: oids}
-        self.missing = sum(map(len, self.chunks.values()))      # chunks still to arrive
-        self.giving: Giving | None = None       # for the last chunk that arrived
-        # The records that are not stored yet.
-        self.records = deque([record for *_, records in batch for record in records])
+        self.is_complete = False        # the last portion has arrived
+        self.giving: Giving | None = None       # for the latest portion
+        self.records = deque[Record]()          # not stored yet
+        self.described: Sequence[Described] = ()        # likewise
         self.transaction: Transaction | None = None
 
     @property
@@ -79,26 +79,27 @@ class Import(Operation):
                 return
             transaction = self.transaction = client.new_transaction()
             transaction.waited, transaction.importing = self.waited, self
-            self._describe(client, transaction)
-            self.batch = ()
+            if self.is_suitable is not None:
+                transaction.keep_routing(client)
+                if not self.is_suitable(transaction.table):
+                    transaction.fail(client, StoreAgain(
+                        'the blob settings changed during an upload', client.outcomes.era))
             self._store(client, transaction)
         else:
             client.stall_write(self)
             client.ttids.refill(client)
 
-    def _describe(self, client: Importer, transaction: Transaction) -> None:
-        imports = []
-        for tid, status, user, description, extension, records in self.batch:
-            oids = tuple(dict.fromkeys([record.oid for record in records]))
-            later = self.chunks.get(tid, ())
-            transaction.set_metadata(
-                client, (status, user, description, extension), tid, oids + without_chunks(later))
-            imports.append(Imported(tid, oids + later))
-        transaction.imports = tuple(imports)
+    def _describe(self, client: Committer, transaction: Transaction) -> None:
+        described, self.described = self.described, ()
+        for (tid, _, status, user, description, extension, oids), _ in described:
+            transaction.set_metadata(client, (status, user, description, extension), tid, oids)
+        transaction.imports = tuple([imported for _, imported in described])
 
     def _store(self, client: Committer, transaction: Transaction) -> None:
         """Store as fast as the storages accept, then vote."""
         records = self.records
+        if self.described and transaction.error is None:
+            self._describe(client, transaction)
         if transaction.error is not None:       # it failed while no operation was waiting
             self.fail(client, transaction.error)
             return
@@ -107,23 +108,26 @@ class Import(Operation):
                 return
         if self.giving is not None:
             self.giving.succeed(client)
-        if not self.missing:
+        if self.is_complete:
             transaction.vote(client, internal=True)
             if transaction.error is not None:   # a fenced site refuses it at once
                 self.fail(client, transaction.error)
 
-    def give(self, client: Importer, record: Record) -> Operation:
-        """Add the next chunk.  Return an operation that ends when it has been accepted."""
-        self.missing -= 1
-        self.records.append(record)
-        return self._pass_on(client)
-
-    def _pass_on(self, client: Importer) -> Operation:
-        self.giving = giving = Giving()
-        client.operations.wait_for(client, giving)
+    def add(self, client: Importer, records: Iterable[Record],
+            described: Sequence[Described] = ()) -> Operation:
+        """Add a portion; only the last one has `described`.  Return an operation that ends when
+        the records have been accepted; for the last portion, the import itself."""
+        if self.error is not None:
+            return failed(self.error)
+        self.records.extend(records)
+        self.described, self.is_complete = described, bool(described)
+        waiting: Operation = self
+        if not self.is_complete:
+            waiting = self.giving = Giving()
+            client.operations.wait_for(client, waiting)
         if self.transaction is not None and not self.transaction.does_wait():
             self._store(client, self.transaction)
-        return giving
+        return waiting
 
     def vote_ended(self, client: Committer, operation: Waiting) -> None:
         """Continue after the transaction has room again, has voted and is next, or has failed."""
@@ -159,59 +163,31 @@ class Import(Operation):
         return self.transaction is None     # its vote and its finish have their own limits
 
 
-class StreamedImport(Import):
-    """An import of records as another cluster has stored them, blob chunks included.  They arrive
-    in portions, and the transactions are described last, so it can be of any size.  It fails with
-    StoreAgain unless the table that routes it `is_suitable`."""
-
-    __slots__ = 'described', 'is_suitable'
-
-    def __init__(self, past: object, is_suitable: Callable[[PartitionTable], bool]) -> None:
-        super().__init__((), past, future=True)
-        self.is_suitable = is_suitable
-        self.missing = 1                # the last portion
-        self.described: Sequence[tuple[StoredMetadata, Imported]] = ()
-
-    def add(self, client: Importer, records: Sequence[Record],
-            described: Sequence[tuple[StoredMetadata, Imported]]) -> Operation:
-        """Add a portion; only the last one has `described`.  Return an operation that ends when
-        the records have been accepted."""
-        if self.error is not None:
-            return failed(self.error)
-        self.records.extend(records)
-        self.described, self.missing = described, int(not described)
-        return self._pass_on(client)
-
-    def _describe(self, client: Importer, transaction: Transaction) -> None:
-        transaction.keep_routing(client)
-        if not self.is_suitable(transaction.table):
-            transaction.fail(client, StoreAgain('the blob settings changed during an upload',
-                                                client.outcomes.era))
-
-    def _store(self, client: Committer, transaction: Transaction) -> None:
-        if self.described and transaction.error is None:
-            for (tid, _, status, user, description, extension, oids), _ in self.described:
-                transaction.set_metadata(client, (status, user, description, extension), tid, oids)
-            transaction.imports = tuple([imported for _, imported in self.described])
-            self.described = ()
-        super()._store(client, transaction)
-
-
 class ImportQueue:
 
     def __init__(self) -> None:
         self.queue: list[Import] = []
 
-    def begin(self, client: Importer, importing: Import, after: Import | None = None) -> Import:
+    def begin(self, client: Importer, importing: Import,
+              after: Operation | None = None) -> Import:
         """Start an import; `after` is its predecessor, which may have ended meanwhile."""
         self.queue.append(importing)
-        fault = _fault(importing.batch)
         if after is not None and after.error is not None:
             importing.fail(client, following(after.error))
-        elif fault:
-            importing.fail(client, NEOStorageError(fault))
         else:
             client.attempt(importing)
+        return importing
+
+    def begin_whole(self, client: Importer, importing: Import, batch: Batch,
+                    after: Operation | None = None) -> Import:
+        """Start an import whose records are all in memory."""
+        self.begin(client, importing, after)
+        try:
+            described = describe(batch, {})
+        except NEOStorageError as error:
+            importing.fail(client, error)
+        else:
+            importing.add(client, [record for *_, found in batch for record in found], described)
         return importing
 
     def is_next(self, importing: Importing) -> bool:
@@ -233,6 +209,21 @@ class ImportQueue:
 def following(error: Exception) -> Exception:
     """Return the error for an import whose predecessor failed with `error`."""
     return error if isinstance(error, StoreAgain) else TransactionFailed(FOLLOWS_FAILED)
+
+
+def describe(batch: Batch, later: Mapping[int, tuple[int, ...]]) -> list[Described]:
+    """`later` has the oids that each tid writes besides its records in the batch.  Raises
+    NEOStorageError if the batch is invalid."""
+    if fault := _fault(batch):
+        raise NEOStorageError(fault)
+    described = []
+    for tid, status, user, description, extension, records in batch:
+        oids = tuple(dict.fromkeys([record.oid for record in records]))
+        others = later.get(tid, ())
+        metadata = StoredMetadata(tid, 0, status, user, description, extension,
+                                  oids + without_chunks(others))
+        described.append((metadata, Imported(tid, oids + others)))
+    return described
 
 
 def _fault(batch: Batch) -> str | None:
@@ -317,9 +308,9 @@ class Batching:
                 if not may_overlap:
                     break
             gathered = self._waiting.pop(0)
-            gathered.importing = importing = Import(gathered.batch, gathered.past)
+            gathered.importing = importing = Import(gathered.past)
             self._under_way[importing] = gathered
-            client.imports.begin(client, importing)
+            client.imports.begin_whole(client, importing, gathered.batch)
 
     def imports_ended(self, client: Importer, ended: list[Import]) -> None:
         """Handle imports that have ended together, in order; some may be those of others."""
