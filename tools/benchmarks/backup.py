@@ -5,11 +5,14 @@ the command, because only neobackup waits for the disk itself.
 """
 import json
 import os
+import re
+import select
 import subprocess
 import sys
 import tempfile
 import time
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from .peers import NEO, BenchError, RelStoragePostgreSQL, of_checkout
@@ -18,6 +21,20 @@ from .work import make_file_with_blobs
 
 Figures = dict[str, float]
 LARGE = 2000                    # MB: above that, only one backup and one restore are measured
+SAMPLE = 0.02                   # seconds between two readings of the memory
+
+
+def peak_memory(pid: int) -> float:
+    """Wait until a child exits, and return its peak in MB.  `ru_maxrss` would never be less than
+    the memory of this process, from which the child inherits it."""
+    peak, exited = 0, os.pidfd_open(pid)
+    try:
+        while not select.select([exited], [], [], SAMPLE)[0]:
+            if found := re.search(r'VmHWM:\s*(\d+)', Path('/proc/%d/status' % pid).read_text()):
+                peak = int(found[1])
+    finally:
+        os.close(exited)
+    return peak / 1000
 
 
 def run(*command: Any) -> tuple[float, float]:
@@ -26,13 +43,12 @@ def run(*command: Any) -> tuple[float, float]:
     began = time.perf_counter()
     with tempfile.TemporaryFile('w+') as said:
         process = subprocess.Popen(list(map(str, command)), stdout=said, stderr=said)
-        _, status, used = os.wait4(process.pid, 0)
-        process.returncode = os.waitstatus_to_exitcode(status)
-        if process.returncode:
+        memory = peak_memory(process.pid)
+        if process.wait():
             said.seek(0)
             raise BenchError('%s failed:\n%s' % (command[:2], said.read()[-2000:]))
     os.sync()
-    return time.perf_counter() - began, used.ru_maxrss / 1000
+    return time.perf_counter() - began, memory
 
 
 def restores(kind: type[NEO], neobackup: list[Any], is_large: bool) -> Figures:

@@ -70,7 +70,7 @@ class Zope:
             self._is_warm = True
         return worker
 
-    def measure(self, peer: Peer, work: str, *numbers: int) -> list[Sample]:
+    def measure(self, peer: Any, work: str, *numbers: int) -> list[Sample]:
         """Return the figures of each measured part of a work."""
         site, worker = self.site(), self.warm_up()
         if not isinstance(peer, InProcess):
