@@ -756,7 +756,7 @@ LIKELY = {
     'no base is compared': 2,
     'a partition is withdrawn after the commit': 11,
     'a transaction with a record is pruned': 1,
-    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 16,
+    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 5,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 11,
     'a reader ignores changes during its query': 21, 'a reader ignores hidden ranges': 21,
     'what is filled after a pack is not packed': 18, 'an undo loses later changes': 11,
