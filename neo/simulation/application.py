@@ -469,6 +469,11 @@ def load(application, oid, before):
         note((application.label, oid, before, None, None, None))
         raise
     note((application.label, oid, before, record[0], record[1], record[4]))
+    client = application.client
+    entry = client.cache.holds(oid, client.heard + 1, client.heard)
+    if before < client.changes.since and entry is not None and entry.data is record[4]:
+        application.world.counts['loads at old snapshots cached as current'] += 1
+        note((application.label, oid, client.heard + 1, entry.tid, entry.next_tid, entry.data))
     return record
 
 

@@ -19,6 +19,7 @@ from .readers import Answer, ReaderProcess, Readers
 STRAGGLERS = 4                  # of one application, at most
 SUSPENDED = .4                  # chance at each step of a straggler
 LONGEST_HOLD = 20.0             # seconds, enough for a truncation or the removal of a partition
+FORGETS = .5                    # chance that the changes since a snapshot were too many to remember
 LATE = .05                      # chance that the answer to a prefetch is held up
 KILLED = .01                    # chance that a request finds its reader replaced
 
@@ -40,6 +41,8 @@ class ReaderLoads:
     def load(self, oid: int, before: int) -> Generator[float, None, Any]:
         """Return the revision as `Cache.peek` does, or None: take the ordinary path."""
         client = self._application.client
+        if client.changes.since <= before <= client.heard and self._rnd.random() < FORGETS:
+            client.changes.forget(client.heard)
         if self._rnd.random() >= self._share:
             return None
         planned, began = self._rules.plan(client, self.walk, oid, before, _serves), client.now
@@ -228,6 +231,8 @@ class ReaderLoads:
         counts['reads served by readers' if found else 'reads omitted by readers'] += 1
         for answer in filter(None, answers):
             counts['trails received'] += bool(answer.trail)
+            counts['current revisions read at old snapshots'] += answer.ends.count(None)
+            counts['ended revisions read at old snapshots'] += sum(map(bool, answer.ends))
             for oid, *_ in answer.records:
                 counts['objects read ahead'] += oid != needed.oid
                 self._note_cached(client, oid, needed.before)

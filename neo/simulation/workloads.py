@@ -488,7 +488,11 @@ class Pages(Workload):
 
     def transact(self, work, rnd):
         client = work.application.client
-        if rnd.random() < .5:
+        chance = rnd.random()
+        if chance < .25:                # a long transaction, which outlives the list of changes
+            yield from work.pause(chance)
+            client.changes.forget(client.heard)
+        if chance < .5:
             client.cache.clear()
         if rnd.random() < .5:
             client.prefetch(rnd.sample(self.oids, rnd.randint(1, len(self.oids))), work.before)

@@ -1,7 +1,9 @@
 """Compares the client caches of NEO and ZEO on a Zope workload: `tools/bench --cache`.
 
 A private Zope serves a synthetic site, and each load and commit that reaches its storage is
-recorded.  The trace is replayed against both caches at the same size, without read-ahead.
+recorded.  Half way, other sections become the popular ones.  The trace is replayed against both
+caches at the same size, NEO's with and without read-ahead.  The first use of an object that was
+read ahead does not count as a hit, since a storage had to send it.
 """
 import base64
 import io
@@ -11,13 +13,17 @@ import subprocess
 import sys
 import tempfile
 from bisect import bisect
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import accumulate
 from random import Random
 from typing import Any, NamedTuple
 from wsgiref.util import setup_testing_defaults
 
 from neo.client.core.reads.cache import Cache
+from neo.client.core.reads.read_ahead import ReadAhead, Walk
+from neo.protocol.limits import TRAIL, MiB
+from neo.storage.engine.interface import SMALL
+from neo.storage.trails import Trails
 
 SECTIONS, DOCUMENTS = 60, 50            # of each section
 REQUESTS = 3000
@@ -38,10 +44,12 @@ class Load(NamedTuple):
 
 class Commit(NamedTuple):
     tid: int
-    written: list[tuple[int, int]]      # (oid, size)
+    written: list[tuple[int, bytes]]    # (oid, data)
 
 
-Trace = list[Load | Commit]
+class Trace(NamedTuple):
+    objects: dict[int, tuple[int, bytes]]       # oid -> tid and data, before the first event
+    events: list[Load | Commit]
 
 
 # -- the Zope ---------------------------------------------------------------------------------
@@ -59,6 +67,7 @@ class Site:
         # The n-th section, and document of it, is visited 1/n times as often as the first one.
         self._popular = [list(accumulate([1 / n for n in range(1, count + 1)]))
                          for count in (SECTIONS, DOCUMENTS)]
+        self.favorite = 0               # the most popular section
         self._make(Zope2.app())
 
     def _make(self, app: Any) -> None:
@@ -87,7 +96,7 @@ class Site:
         """Of 20 requests, 14 read a document, 4 list a section, and one changes a document.  With
         the last one, a search engine reads a whole section."""
         sections, documents = self._popular
-        section = 'section-%d' % self._one_of(sections)
+        section = 'section-%d' % ((self.favorite + self._one_of(sections)) % SECTIONS)
         document = '%s/document-%d' % (section, self._one_of(documents))
         kind = self._random.randrange(20)
         if kind < 14:
@@ -117,31 +126,34 @@ class Site:
 
 
 def record(requests: int) -> Trace:
-    trace: Trace = []
+    events: list[Load | Commit] = []
     with tempfile.TemporaryDirectory(prefix='bench-cache-') as folder:
         site = Site(folder)
         storage = site.db.storage
+        objects = {number(record.oid): (number(record.tid), record.data)
+                   for transaction in storage.iterator() for record in transaction}
         load, finish = storage.loadBefore, storage.tpc_finish
 
         def loaded(oid: bytes, before: bytes) -> Any:
             found = load(oid, before)
             if found is not None:
                 data, tid, next_tid = found
-                trace.append(Load(number(oid), number(before), number(tid),
-                                  next_tid and number(next_tid), len(data)))
+                events.append(Load(number(oid), number(before), number(tid),
+                                   next_tid and number(next_tid), len(data)))
             return found
 
         def finished(*args: Any) -> Any:
             tid = finish(*args)
             for transaction in storage.iterator(tid, tid):
-                trace.append(Commit(number(tid), [
-                    (number(record.oid), len(record.data)) for record in transaction]))
+                events.append(Commit(number(tid), [
+                    (number(record.oid), record.data) for record in transaction]))
             return tid
         storage.loadBefore, storage.tpc_finish = loaded, finished
-        for _ in range(requests):
+        for request in range(requests):
+            site.favorite = 0 if request < requests // 2 else SECTIONS // 2
             site.visit()
         site.db.close()
-    return trace
+    return Trace(objects, events)
 
 
 def number(id: bytes) -> int:
@@ -149,34 +161,47 @@ def number(id: bytes) -> int:
 
 
 # -- the caches ---------------------------------------------------------------------------------
-def play_neo(trace: Trace, size: int) -> Iterator[bool]:
-    """Replay the trace against NEO's cache, and report for each load whether it hit."""
-    cache, heard = Cache(size), 0
-    for event in trace:
+def play_neo(trace: Trace, size: int, reads_ahead: bool) -> dict[str, int]:
+    """Replay the trace against NEO's cache, guesses and trails; return the cache's statistics."""
+    cache, objects = Cache(size), dict(trace.objects)
+    read_ahead, walk, trails = ReadAhead(), Walk(), Trails(bytearray(3 * MiB))
+
+    def fetch(load: Load) -> None:
+        is_alone = not reads_ahead or cache.knows(load.oid)
+        guesses, last = ((), None) if is_alone else read_ahead.guess(walk, load.oid, cache.newest)
+        entry = cache.add(load.oid, load.tid, load.next_tid, 0, None, objects[load.oid][1])
+        cache.add_guesses([(oid, objects[oid][0], 0, None, objects[oid][1]) for oid in guesses
+                           if oid in objects and len(objects[oid][1]) <= SMALL])
+        if last is not None:
+            walk.used.append(entry)
+            walk.expected = trails.after(last)
+        while len(walk.trail) >= TRAIL:
+            trails.remember(walk.trail[:TRAIL].tobytes(), lambda oid: True)
+            del walk.trail[:TRAIL - 1]
+
+    for event in trace.events:
         if isinstance(event, Commit):
-            for oid, length in event.written:
+            for oid, data in event.written:
+                objects[oid] = event.tid, data
                 cache.invalidate(oid, event.tid)
-                cache.add(oid, event.tid, None, 0, None, bytes(length))
-            heard = event.tid
-        else:
-            heard = max(heard, event.before - 1)
-            entry = cache.holds(event.oid, event.before, heard)
-            if entry is None:
-                cache.add(event.oid, event.tid, event.next_tid, 0, None, bytes(event.size))
-            else:
-                cache.use(entry)
-            yield entry is not None
+                cache.add(oid, event.tid, None, 0, None, data)
+        elif (found := cache.peek(event.oid, event.before)) is None:
+            cache.misses += 1
+            fetch(event)
+        elif cache.use(found[0]):
+            walk.used.append(found[0])
+    return dict(cache.statistics())
 
 
 def play_zeo(trace: Trace, size: int) -> Iterator[bool]:
     from ZEO.cache import ClientCache
     from ZODB.utils import p64
     cache = ClientCache(None, size)
-    for event in trace:
+    for event in trace.events:
         if isinstance(event, Commit):
-            for oid, length in event.written:
+            for oid, data in event.written:
                 cache.invalidate(p64(oid), p64(event.tid))
-                cache.store(p64(oid), p64(event.tid), None, bytes(length))
+                cache.store(p64(oid), p64(event.tid), None, data)
             cache.setLastTid(p64(event.tid))
         else:
             found = cache.loadBefore(p64(event.oid), p64(event.before))
@@ -187,25 +212,29 @@ def play_zeo(trace: Trace, size: int) -> Iterator[bool]:
     cache.close()
 
 
-def percent(play: Callable[[Trace, int], Iterator[bool]], trace: Trace, size: int) -> float:
-    hits = list(play(trace, size))
-    return 100 * sum(hits) / len(hits)
+def percentages(trace: Trace, size: int) -> dict[str, float]:
+    zeo = list(play_zeo(trace, size))
+    ahead, plain = play_neo(trace, size, True), play_neo(trace, size, False)
+    counts = {'NEO': plain['reused'], 'ZEO': sum(zeo), 'read_ahead': ahead['reused'],
+              'without_waiting': ahead['hits']}
+    return {name: 100 * count / len(zeo) for name, count in counts.items()}
 
 
 def caches(options: Any) -> None:
     trace = record(options.scale(REQUESTS))
-    loads = [event for event in trace if isinstance(event, Load)]
+    loads = [event for event in trace.events if isinstance(event, Load)]
     whole = sum({event.oid: event.size for event in loads}.values())
     found = []
     for part in SIZES:
         size = int(part * whole)
-        found.append({'bytes': size, 'NEO': percent(play_neo, trace, size),
-                      'ZEO': percent(play_zeo, trace, size)})
+        found.append({'bytes': size, **percentages(trace, size)})
     if options.json:
         print(json.dumps({'loads': len(loads), 'bytes': whole, 'hits': found}, indent=2))
         return
     print('%d loads of %d objects, %.1f MB' % (
         len(loads), len({event.oid for event in loads}), whole / 1e6))
     for row in found:
-        print('cache of %5.1f MB: NEO has %4.1f %%, ZEO %4.1f %%' % (
-            row['bytes'] / 1e6, row['NEO'], row['ZEO']))
+        print('cache of %5.1f MB: NEO has %4.1f %%, ZEO %4.1f %%; with read-ahead, NEO has %4.1f %%'
+              ' and serves %4.1f %% without waiting' % (
+                  row['bytes'] / 1e6, row['NEO'], row['ZEO'], row['read_ahead'],
+                  row['without_waiting']))

@@ -228,10 +228,14 @@ class CacheFile:
     def _add_saved(self, session: Session, file: BinaryIO) -> None:
         file.seek(0)
         blocks = read(file)
-        changed = session.run(self._revalidate, AsOf(*next(blocks)))
+        as_of = AsOf(*next(blocks))
+        changed = session.run(self._revalidate, as_of)
         for block in blocks:
             if self._closed.is_set():
                 raise StorageClosed('the storage is closed')
+            if session.call(Client.add_saved, changed, block):
+                continue
+            changed = session.run(self._revalidate, as_of)      # the client has forgotten changes
             if not session.call(Client.add_saved, changed, block):
                 raise Unusable('too much has changed since it was saved')
 

@@ -14,11 +14,11 @@ from neo.master.serving.commit.tids import Finishing, Transactions
 from neo.master.starting.in_doubt import Locked
 from neo.master.starting.verification import Verification
 from neo.master.tables import Tables
-from neo.protocol.packets import (Digest, DigestRows, FindRecorded, Finish, GiveWay, Lock,
+from neo.protocol.packets import (Digest, DigestRows, FindRecorded, Finish, GiveWay, Load, Lock,
                                   NodesChanged, RequestTerm, PrepareUndo, ReserveOids, Settle,
                                   TableChanged, Vote, WhatBecameOf)
 from neo.protocol.types import MAX_ID, ClusterState, NodeKind, Unfinished
-from neo.storage import serve_master, undo
+from neo.storage import reads, serve_master, undo
 from neo.storage.node import Storage
 from neo.storage.pack_slices import PACK, PackSlices
 from neo.storage.readers import shared
@@ -651,6 +651,17 @@ def with_word(word, value):
     return WrongReader
 
 
+class EndlessReader(Reader):
+
+    def _ends(self, packet, hidden_from):
+        return dict.fromkeys(super()._ends(packet, hidden_from))
+
+
+@handles(Load, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def load_without_horizon(node, peer, packet, request_id):
+    reads.load(node, peer, Load(packet.oid, packet.before), request_id)
+
+
 class LatePublisher(Publisher):
 
     def update(self):
@@ -677,6 +688,8 @@ PLANTS = {
         'snapshot_reads': with_rules(accept=accept_from_any_term)},
     'read-ahead is kept beyond the known changes': {
         'snapshot_reads': with_rules(accept=accept_beyond_the_changes)},
+    'a reader names no ends at an old snapshot': {'reader': EndlessReader},
+    'a load ignores its horizon': {'storage': with_handler(Storage, load_without_horizon)},
     'only a message withdraws a partition': {
         'reader': with_word(shared.GRANT, lambda reader: reader._grant.number)},
     'a partition is withdrawn after the commit': {'storage': WithdrawsLate},
@@ -755,6 +768,7 @@ PRUNED = {'a transaction with a record is pruned'}
 LIKELY = {
     'no base is compared': 2,
     'a partition is withdrawn after the commit': 11,
+    'a reader names no ends at an old snapshot': 9, 'a load ignores its horizon': 4,
     'a transaction with a record is pruned': 1,
     'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 5,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 11,

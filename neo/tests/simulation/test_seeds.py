@@ -30,6 +30,8 @@ def test_20_seeds(first):
         counts += result.counts
     assert counts['reads served by readers'] > counts['reads omitted by readers'] > 0
     assert counts['objects read ahead'] and counts['trails received']
+    assert counts['current revisions read at old snapshots']
+    assert counts['ended revisions read at old snapshots']
     assert counts['reads continued within a turn']
     assert counts['chunks served by readers'] and counts['objects prefetched from readers']
     assert counts['guesses without readers']

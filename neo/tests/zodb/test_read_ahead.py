@@ -8,11 +8,13 @@ import transaction
 import ZODB
 from persistent.mapping import PersistentMapping
 from zc.zlibstorage import ZlibStorage
+from ZODB.utils import p64, u64, z64
 
 from ...client.core.reads import snapshot_reads
 from ...client.core.reads.loads import LoadObject
 from ..counting import calls_of
 from ..daemons import Cluster, wait_for
+from .calls import commit
 
 OBJECTS = 6000
 
@@ -53,6 +55,42 @@ def test_a_page_that_another_client_has_rendered(site: Any) -> None:
 
 def test_consecutive_objects(site: Any) -> None:
     assert 0 < trips(site, range(3000, 4000)) <= 50
+
+
+def test_a_full_cache_learns_what_is_read_ahead(site: Any) -> None:
+    writer = site[0].client()
+    oids = [writer.new_oid() for _ in range(3400)]      # other tests must not find their trails
+    commit(writer, *[(oid, z64, bytes(100)) for oid in oids])
+    storage = site[0].client(cache_size=800_000)
+    before = p64(u64(storage.lastTransaction()) + 1)
+    for oid in sorted(oids[:2000] * 4) + oids[2000:2400] + oids[2600:] * 3:
+        storage.loadBefore(oid, before)
+    earlier = storage.cache_statistics()
+    for oid in oids[2600:]:
+        storage.loadBefore(oid, before)
+    assert storage.cache_statistics()['reused'] - earlier['reused'] == 800
+
+
+@pytest.mark.parametrize('kind', ['long transaction', 'historical connection'])
+def test_an_old_snapshot_keeps_read_ahead_and_caching(site: Any, kind: str) -> None:
+    writer = site[0].client()
+    oids = [writer.new_oid() for _ in range(400)]
+    first = commit(writer, *[(oid, z64, b'old') for oid in oids])
+    storage = site[0].client()
+    storage._access.ready().core.changes._most = 100
+    second = commit(writer, *[(oid, first, b'new') for oid in oids[::2]])
+    wait_for(lambda: storage.lastTransaction() == second, 'the invalidation')
+    if kind == 'historical connection':
+        storage = site[0].client()
+    wait_for(lambda: all(map(storage._access.core.links.reach, ('S1', 'S2', 'S3'))), 'links')
+
+    def misses(tid: bytes, expected: list[Any]) -> int:
+        earlier = storage.cache_statistics()['misses']
+        assert [storage.loadBefore(oid, p64(u64(tid) + 1)) for oid in oids] == expected * 200
+        return int(storage.cache_statistics()['misses'] - earlier)
+    old = [(b'old', first, second), (b'old', first, None)]
+    assert misses(first, old) <= 40 and misses(first, old) == 0
+    assert misses(second, [(b'new', second, None), old[1]]) <= 40
 
 
 def test_consecutive_objects_without_readers(site: Any) -> None:

@@ -18,7 +18,7 @@ from ...client.exception import StorageClosed
 from ...client.session.cache_file import (BLOCK, LATEST, MAGIC, SHARE, CacheFile, Unusable, read,
                                           reason)
 from ...runtime.system.locks import Once
-from ..daemons import Cluster
+from ..daemons import Cluster, wait_for
 from .calls import commit
 
 SMALL, LARGE = range(1, BLOCK[1] + 2), range(2001, 2004)        # oids
@@ -174,6 +174,25 @@ def test_loading_stops_half_way(one: Application, next_one: Application, closes:
     with pytest.raises(StorageClosed if closes else Unusable):
         access.repeat(next_one.file._add_saved, Interrupting(one.path.read_bytes()))
     assert len(access.core.cache) == 2
+
+
+def test_loading_continues_after_more_changes_than_are_remembered(one: Application,
+                                                                  next_one: Application) -> None:
+    one.load(LARGE)
+    one.save()
+    storage, access = next_one.storage, next_one.storage._access
+    last = p64(LARGE[-1])
+    serials = [one.storage.load(last)[1]]
+
+    class Interrupting(io.BytesIO):
+        def read(self, size: Any = -1) -> bytes:
+            if len(access.core.cache) and serials:
+                commit(one.storage, (last, serials.pop(), one.storage.load(last)[0]))
+                wait_for(lambda: storage.lastTransaction() == one.storage.lastTransaction(), 'news')
+                access.call(lambda core: core.changes.forget(core.heard))
+            return super().read(size)
+    access.repeat(next_one.file._add_saved, Interrupting(one.path.read_bytes()))
+    assert sorted(access.core.cache.newest) == list(LARGE[:-1])
 
 
 def test_the_cluster_is_not_waited_for_after_closing(one: Application,

@@ -75,6 +75,7 @@ def test_prometheus(cluster: Cluster) -> None:
     done = one.statistics()
     assert value('commit_duration_seconds_count', before) == done['commits']['count'] > 0
     assert value('commit_duration_seconds_bucket', before, le='70') == done['commits']['count']
+    assert value('cache_reused_total', before) == done['cache']['reused'] > 0
     assert value('cache_hits_total', before) == done['cache']['hits'] > 0
     assert value('commit_duration_seconds_count', number) == found['commits']['count'] == 0
     one.close()

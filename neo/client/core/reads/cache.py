@@ -4,17 +4,21 @@ The cache is multi-version: an entry says that `oid` had these data from `tid` u
 or that this revision is current as far as has been heard.  It is bounded in bytes, and resists
 scans in the way of S3-FIFO: what is new enters a small queue, and only what is asked for again
 there, was known not long ago, or was prefetched, gets into the large one.  A hit changes one small
-integer and moves nothing.
+integer and moves nothing.  Only uses count, however an object has arrived: see "What the cache
+keeps" in docs/design/reads.md.
 """
 from collections import OrderedDict, deque
 
 # What an entry costs beside its data: itself, its place in a queue and in the index.
 OVERHEAD = 300
 SMALL_SHARE = 0.1
+# In a small cache, the small queue takes up to this share, to hold the guesses of one load.
+GUESSES, GUESSES_SHARE = 256 * 1024, 0.3
 MAX_USES = 3
 UNUSED = -1             # uses of what has come along with another one
 # Old revisions of one object that are kept: an object written all the time has many.
 MAX_REVISIONS = 8
+REVIEWED = 16           # prefetched entries that are looked at for each eviction, on average
 
 
 class Entry:
@@ -72,16 +76,58 @@ class Queue:
                 return entry
 
 
+class Prefetched:
+    """Entries that are in the large queue only because they were prefetched.  They are the first
+    to leave it once the application is done with them."""
+
+    def __init__(self) -> None:
+        self._awaited: list[Entry] = []
+        self._done: deque[Entry] = deque()
+        self._credit = 0
+
+    def add(self, entry: Entry, cached: int) -> None:
+        self._awaited.append(entry)
+        if len(self._awaited) > 2 * cached + 1000:
+            self._awaited = [it for it in self._awaited if it.queue is not None]
+
+    def pop_done(self) -> Entry | None:
+        """Return a cached entry that was used, or passed over for a later one."""
+        self._credit += REVIEWED
+        if not self._done and 0 < len(self._awaited) <= self._credit:
+            self._review()
+        while self._done:
+            entry = self._done.popleft()
+            if entry.queue is not None:
+                return entry
+        return None
+
+    def _review(self) -> None:
+        unused: list[Entry] = []
+        for entry in self._awaited:
+            if entry.queue is None:
+                continue
+            if entry.uses == UNUSED:
+                unused.append(entry)
+                continue
+            if not self._done:
+                self._done.extend(unused)
+                unused = []
+            self._done.append(entry)
+        self._awaited, self._credit = unused, 0
+
+
 class Cache:
 
     def __init__(self, max_size):
         self.max_size = max_size
+        self._for_guesses = max(max_size * SMALL_SHARE, min(GUESSES, max_size * GUESSES_SHARE))
         self.hits = self.misses = self.added = self.evicted = self.invalidated = 0
         self.along = self.along_used = 0        # that came along with others, and of these …
         self.newest = {}                # oid -> its newest entry
         self._small = Queue()
         self._main = Queue()
-        self._ghosts = OrderedDict()    # oids that left the small queue, oldest first
+        self._ghosts = OrderedDict()    # oids that were used and failed probation, oldest first
+        self._prefetched = Prefetched()
 
     @property
     def size(self):
@@ -95,6 +141,7 @@ class Cache:
         return {'hits': self.hits, 'misses': self.misses, 'added': self.added,
                 'evicted': self.evicted, 'invalidated': self.invalidated,
                 'along': self.along, 'along_used': self.along_used,
+                'reused': self.hits - self.along_used,
                 'entries': len(self), 'bytes': self.size, 'max_bytes': self.max_size}
 
     def use(self, entry):
@@ -167,9 +214,11 @@ class Cache:
         self.added += 1
         if along:
             new.uses = UNUSED
-        known = not along and self._ghosts.pop(oid, None) is not None or wanted or (
+        known = not along and self._ghosts.pop(oid, None) is not None or (
             entry is not None and entry.queue is self._main)
-        (self._main if known else self._small).push(new)
+        (self._main if known or wanted else self._small).push(new)
+        if wanted and along and not known:
+            self._prefetched.add(new, self._main.alive)
         if entry is not None or above is not None:
             self._trim(oid)
         if self._small.size + self._main.size > self.max_size:
@@ -229,7 +278,8 @@ class Cache:
         entry = self.newest.get(oid)
         if entry is not None and entry.next_tid is None and entry.tid < tid:
             entry.next_tid = tid
-            entry.uses = 0              # only old snapshots will want it
+            if entry.uses > 0:
+                entry.uses = 0          # only old snapshots will want it
             self.invalidated += 1
 
     def discard(self, entry):
@@ -259,28 +309,38 @@ class Cache:
                 entry.queue = None
         self.newest.clear()
         self._ghosts.clear()
+        self._prefetched = Prefetched()
         self._small, self._main = Queue(), Queue()
 
     def _shrink(self):
+        small_size = self._for_guesses if self.along else self.max_size * SMALL_SHARE
         while self.size > self.max_size:
-            if self._small.size > self.max_size * SMALL_SHARE:
-                self._evict_small()
+            if self._small.size > small_size:
+                entry = self._small.pop()
+                if self._passes_probation(entry):
+                    entry.uses = 0
+                    self._main.push(entry)
+                else:
+                    self._unlink(entry)
+                    self.evicted += 1
+            elif (entry := self._prefetched.pop_done()) is not None:
+                if not self._passes_probation(entry):
+                    self.discard(entry)
+                    self.evicted += 1
             else:
                 self._evict_main()
 
-    def _evict_small(self):
-        entry = self._small.pop()
-        if entry.uses > 1:
-            entry.uses = 0
-            self._main.push(entry)
-            return
-        self._unlink(entry)
-        self.evicted += 1
-        self._ghosts.pop(entry.oid, None)
+    def _passes_probation(self, entry):
+        """Return whether it has earned a place in the large queue; if not, remember its use."""
+        if entry.uses == UNUSED:
+            return False
+        if self._ghosts.pop(entry.oid, False) or entry.uses > 1:
+            return True
         self._ghosts[entry.oid] = True
         # As many as entries, and not only as those in the large queue: that would never fill up.
         if len(self._ghosts) > len(self) + 100:
             self._ghosts.popitem(last=False)
+        return False
 
     def _evict_main(self):
         entry = self._main.pop()
