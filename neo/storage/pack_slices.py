@@ -9,6 +9,7 @@ earlier pack left it needs no scan of all keys (pack_bases.py).
 """
 import logging
 from collections.abc import Callable, Collection
+from contextlib import suppress
 
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import packed_so_far
@@ -29,6 +30,7 @@ from .replication.watermarks import Cells
 
 PACK = 'pack'                   # background work
 START = 0, 0                    # (oid, tid): before all revisions
+PASS_WEIGHT = 0.9               # of the pass in tid order, in the progress of a scan
 
 
 class PackSlices:
@@ -171,6 +173,9 @@ class PackSlices:
         if self._bases.stage != SCAN:
             self._pack_changes(amount)
             return
+        if self._bases.may_pass(self.pack) and node.engine.prefers_tid_order(self._removed):
+            self._pack_superseded(amount)
+            return
         try:
             packed = node.engine.pack(
                 self._after, self.pack, node.placement, self._active,
@@ -186,9 +191,34 @@ class PackSlices:
         else:
             self._after = next[0], next[1]
             self._save()
-            if node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
-                # The share of the oids is the best estimate there is.
-                self._report(min(999, 1000 * self._after[0] // (node.engine.last_oid() + 1)))
+            self._report_scan()
+
+    def _pack_superseded(self, amount: int) -> None:
+        node, bases = self._node, self._bases
+        try:
+            next = self._count(node.engine.pack_superseded(
+                bases.after, self.pack, node.placement, self._active, amount))
+        except BrokenData as error:
+            self._conditions.broken(error)
+            next = None                 # the scan can skip corrupt data
+        bases.advance(SCAN, next or (self.pack.tid, MAX_ID))
+        self._save()
+        self._report_scan()
+
+    def _report_scan(self) -> None:
+        """The shares of the oids and of the time are the best estimates there are."""
+        node = self._node
+        if node.now - self._reported_at < limits.PROGRESS_INTERVAL:
+            return
+        scanned = min(999, 1000 * self._after[0] // (node.engine.last_oid() + 1))
+        self._report(scanned + int((999 - scanned) * PASS_WEIGHT * self._share_passed()))
+
+    def _share_passed(self) -> float:
+        tid, _ = self._bases.after or START
+        with suppress(BrokenData):
+            for first in self._node.engine.metadata_tids(0, tid, 1) if tid else ():
+                return float(min(1, (tid - first) / max(1, self.pack.tid - first)))
+        return 0
 
     def _pack_changes(self, amount: int) -> None:
         node, bases = self._node, self._bases

@@ -11,6 +11,7 @@ import re
 import sys
 from array import array
 from bisect import bisect_left
+from heapq import heappop, heappush
 from itertools import accumulate, groupby
 from os import pread
 from tempfile import TemporaryFile
@@ -38,6 +39,8 @@ class Marks:
         self._end = 0                   # of the file
         self._pages = {}                # number -> bytearray, what is known of each oid
         self._places = {}               # number -> array of (offset, length) of its segments
+        # Numbers of the pages that may have such oids.  A pack asks after each of its deletions.
+        self._waiting, self._missed = set(), set()
 
     def close(self):
         self._file.close()
@@ -77,6 +80,7 @@ class Marks:
         for number, page, found in self._by_page(objects):
             for oid, *_ in found:
                 page[oid & MASK] = WAITING
+            self._waiting.add(number)
             self._append(number, found)
 
     def collect(self, oids):
@@ -85,6 +89,7 @@ class Marks:
             page = self._page(oid >> BITS)
             known = page[oid & MASK]
             page[oid & MASK] = MISSED if known in (WAITING, REACHED, MISSED) else COLLECTED
+            self._missed.add(oid >> BITS)
 
     def reach(self, oid):
         """Something refers to it.  False if there is no such object."""
@@ -92,13 +97,16 @@ class Marks:
         known = page[oid & MASK]
         if known in (FOUND, COLLECTED):
             page[oid & MASK] = WAITING if known == FOUND else MISSED
+            (self._waiting if known == FOUND else self._missed).add(oid >> BITS)
         return known != NOTHING
 
     def keep(self, end):
         """As if something referred to all objects below this oid, the first one of a page."""
         for number, page in self._pages.items():
-            if number < end >> BITS:
+            if number < end >> BITS and (FOUND in page or COLLECTED in page):
                 page[:] = page.translate(_REACHED)
+                self._waiting.add(number)
+                self._missed.add(number)
 
     def _page(self, number):
         page = self._pages.get(number)
@@ -150,19 +158,21 @@ class Marks:
     def follow(self):
         """Follow references until nothing waits."""
         self._file.flush()
-        numbers = sorted(self._pages)
-        while True:
-            waiting = False
-            for number in numbers:
-                if WAITING in self._pages[number]:
-                    waiting = True
-                    self._follow(number)
-            if not waiting:
-                return
-            numbers.reverse()
+        direction = 1
+        while self._waiting:
+            ahead = sorted([direction * number for number in self._waiting])    # a heap
+            while ahead:
+                position = heappop(ahead)
+                for number in self._follow(abs(position)) - self._waiting:
+                    self._waiting.add(number)
+                    if direction * number > position:
+                        heappush(ahead, direction * number)
+                self._waiting.remove(abs(position))
+            direction = -direction
 
     def _follow(self, number):
-        pages, page = self._pages, self._pages[number]
+        """Return the numbers of the other pages in which this has made objects wait."""
+        pages, page, woken = self._pages, self._pages[number], set()
         segments = list(self._segments(number))
         slot = page.find(WAITING)
         while slot >= 0:
@@ -186,9 +196,13 @@ class Marks:
                         known = other[target & MASK]
                         if known == FOUND:
                             other[target & MASK] = WAITING
+                            if other is not page:
+                                woken.add(target >> BITS)
                         elif known == COLLECTED:
                             other[target & MASK] = MISSED
+                            self._missed.add(target >> BITS)
             slot = page.find(WAITING)
+        return woken
 
     def is_reached(self, oid: int) -> bool:
         page = self._pages.get(oid >> BITS)
@@ -215,8 +229,11 @@ class Marks:
 
     def missed(self):
         """The oids of those that have to come back."""
-        for number, page in self._pages.items():
-            if MISSED in page:
+        for number in sorted(self._missed):
+            page = self._pages[number]
+            if MISSED not in page:
+                self._missed.discard(number)
+            else:
                 yield from [number << BITS | slot for slot in range(PAGE) if page[slot] == MISSED]
 
     def _all(self, wanted):

@@ -1,5 +1,6 @@
 """What a pack takes for garbage, compared with the simplest way to find it."""
 import random
+import sys
 from contextlib import closing
 
 import pytest
@@ -99,3 +100,24 @@ def test_all_objects_of_some_pages_are_kept(marks):
     marks.keep(PAGE)
     marks.follow()
     assert not unreached(marks) and list(marks.missed()) == [2]
+
+
+def test_the_work_after_a_deletion_does_not_grow_with_the_database():
+    def lines_executed(pages):
+        events, previous = [], sys.gettrace()
+
+        def trace(frame, event, argument):
+            events.append(frame.f_globals.get('__name__'))
+            return trace
+        with closing(Marks()) as marks:
+            marks.find(described({number * PAGE: [] for number in range(pages)}))
+            marks.collect([PAGE])
+            marks.write(described({0: [PAGE]}))
+            sys.settrace(trace)
+            try:
+                marks.follow()
+                assert list(marks.missed()) == [PAGE]
+            finally:
+                sys.settrace(previous)
+        return events.count(Marks.__module__)
+    assert lines_executed(1000) == lines_executed(10)

@@ -9,7 +9,7 @@ from typing import Any
 
 from ....protocol.limits import MiB
 from ..interface import BrokenData, Packed
-from ..sql.sql import SqlEngine
+from .sqlite_packs import SqlitePacks
 
 LOGGER = logging.getLogger(__name__)
 RANGE = 100             # rows that are examined, and moved, together
@@ -20,7 +20,7 @@ WASTEFUL = 120          # rowids in the average range of a table that is worth c
 ROOM = 16 * MiB         # of free space, below which nothing is moved
 
 
-class SqliteCompaction(SqlEngine):
+class SqliteCompaction(SqlitePacks):
 
     _cursor = 0         # the last rowid passed
     _credit = 0         # rows that are due to be examined

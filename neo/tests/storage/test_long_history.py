@@ -1,0 +1,73 @@
+"""A first pack removes most of a long history in tid order, in which SQLite has stored it."""
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from neo.cluster.nodes import events
+from neo.protocol.limits import LAZY_COMMIT, PROGRESS_INTERVAL
+from neo.protocol.packets import PackProgress
+from neo.protocol.types import MAX_ID, Pack
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+
+from ..engine import samples
+from .script import Script
+from .test_moved_rows import beginning
+from .test_packing import order, packed, told
+
+OIDS, TIDS = range(100, 400), range(200, 300)
+PACK = Pack(299, 299, 299)
+
+
+@pytest.fixture
+def script(tmp_path: Any) -> Iterator[Script]:
+    """The pack has just removed the first revision of the last object."""
+    script = beginning(engine=SqliteEngine(str(tmp_path / 'data.sqlite')))
+    records = [samples.record(oid) for oid in OIDS]
+    for tid in TIDS:
+        samples.add(script.engine, tid, tid, [samples.metadata()], records)
+    order(script, pack=PACK)
+    while revisions(script, OIDS[-1]) == len(TIDS):
+        script.step(events.Slice(1000))
+    yield script
+    script.engine.close()
+
+
+def revisions(script: Script, oid: int) -> int:
+    return len(script.engine.history(oid, MAX_ID, len(TIDS)))
+
+
+def stop(script: Script) -> None:
+    script.wait(LAZY_COMMIT)
+    script.engine.close()
+
+
+def restart(script: Script) -> None:
+    script.engine = SqliteEngine(script.engine.path)
+    script.begin()
+    script.m = script.join(term=2)
+    script.recover(script.m, 2, cells=packed(2, 3, PACK))
+
+
+def test_the_oldest_transactions_go_first_even_after_a_restart(script: Script) -> None:
+    left = revisions(script, OIDS[-1])
+    stop(script)
+    restart(script)
+    script.step(events.Slice(1000))
+    assert 50 < revisions(script, OIDS[-1]) <= revisions(script, OIDS[-50]) + 1 < left
+    while script.node.background:
+        script.wait(PROGRESS_INTERVAL)
+        script.step(events.Slice(1000))
+    reports = told(script)
+    shares = [report.done for report in reports]
+    assert shares == sorted(shares) and len(set(shares)) > 5
+    assert reports[-1] == PackProgress(PACK, 1000, 5 * 9 + 300 * 99)
+    assert {revisions(script, oid) for oid in OIDS} == {1}
+
+
+def test_the_scan_takes_over_at_a_corrupt_page(script: Script) -> None:
+    stop(script)
+    samples.break_page(script.engine.path, 'obj', 30)
+    restart(script)
+    script.slices()
+    assert told(script)[-1].done == 1000 and script.node.state.passed
