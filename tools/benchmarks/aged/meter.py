@@ -41,6 +41,9 @@ class Meter:
         self.seconds = 0.0
         self.uses: dict[str, Use] = {}
         self._watched: dict[str, tuple[Any, Use]] = {}
+        self.restart_clock()
+
+    def restart_clock(self) -> None:
         self._began = time.perf_counter()
 
     def watch(self, name: str, process: Any) -> None:

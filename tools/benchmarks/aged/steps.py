@@ -81,7 +81,11 @@ class Site:
         self._neoctl('add', self._node(name, NodeState.PENDING))
         if not cluster.replicas:
             self._neoctl('set', 'replicas', '1')
-        return self._run('neoctl', '-a', cluster.admin_port, '-t', PATIENCE, 'tweak')
+        meter = self._begin()
+        self._neoctl('tweak')
+        meter.restart_clock()           # nearly all time so far was the start of neoctl
+        self._wait(meter, self._is_ready)
+        return meter
 
     def check(self) -> Meter:
         master = self._cluster.master
@@ -150,7 +154,7 @@ class Site:
         return meter
 
     def _run(self, program: str, *arguments: object) -> Meter:
-        """Measure until the program has ended, and all copies are up to date."""
+        """Measure until the program has ended, and the cluster is ready."""
         meter = self._begin()
         with self._output.open('wb') as output:
             process = subprocess.Popen(
@@ -167,8 +171,16 @@ class Site:
             process.wait()
         if process.returncode:
             raise BenchError('%s failed:\n%s' % (program, self._output.read_text()[-2000:]))
-        self._wait(meter, self._cluster.is_complete)
+        self._wait(meter, self._is_ready)
         return meter
+
+    def _is_ready(self) -> bool:
+        """Return whether all copies are up to date, and have their oid index."""
+        for storage in self._cluster.storages:
+            stages = re.findall('bulk load: (.*)', storage.log())
+            if stages and 'complete' not in stages[-1]:
+                return False
+        return bool(self._cluster.is_complete())
 
     def _wait(self, meter: Meter, condition: Callable[[], Any]) -> Any:
         while True:
