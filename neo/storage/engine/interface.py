@@ -469,5 +469,5 @@ class Engine(ABC):
 
 # The methods that use the engine's own connection to the database.
 METHODS = frozenset(name for name in Engine.__abstractmethods__ if callable(getattr(Engine, name))
-                    ) - {'snapshot_reads', 'hidden_from'} | {'defer_index', 'build_index'}
-METHODS |= {'pack_superseded'}
+                    ) - {'snapshot_reads', 'hidden_from'}
+METHODS |= {'defer_index', 'build_index', 'pack_superseded'}

@@ -42,7 +42,7 @@ def stop(script: Script) -> None:
     script.engine.close()
 
 
-def restart(script: Script) -> None:
+def restart(script: Any) -> None:
     script.engine = SqliteEngine(script.engine.path)
     script.begin()
     script.m = script.join(term=2)
@@ -65,7 +65,7 @@ def test_the_oldest_transactions_go_first_even_after_a_restart(script: Script) -
     assert {revisions(script, oid) for oid in OIDS} == {1}
 
 
-def test_the_scan_takes_over_at_a_corrupt_page(script: Script) -> None:
+def test_the_scan_takes_over_at_a_corrupt_page(script: Any) -> None:
     stop(script)
     samples.break_page(script.engine.path, 'obj', 30)
     restart(script)
