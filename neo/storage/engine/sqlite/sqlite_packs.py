@@ -29,7 +29,9 @@ SUPERSEDED = f"""SELECT oid, tid FROM obj AS found INDEXED BY obj_tid_oid
 class SqlitePacks(SqlEngine):
 
     def prefers_tid_order(self, removed: int) -> bool:
-        return not self.index_deferred and removed >= max(MANY, self._objects // OBJECTS_PER_REMOVAL)
+        if self.index_deferred:         # each lookup would scan the table
+            return False
+        return removed >= max(MANY, self._objects // OBJECTS_PER_REMOVAL)
 
     def pack_superseded(self, *args: Any) -> Packed:
         packed: Packed = self._carefully(self._pack_superseded, *args)
