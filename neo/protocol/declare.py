@@ -58,12 +58,12 @@ def _declare(cls, code, routes, since, writes=False):
         'code': code, 'routes': frozenset(routes), 'fields': fields, 'types': types,
         'is_answer': bool(code & ANSWER), 'introduced': since, 'writes': writes,
         **_sizes(types), **_older(types),
-        '__init__': _compile('__init__(self, %s)' % ', '.join(
+        '__init__': _Method('__init__(self, %s)' % ', '.join(
             field + ('=%r' % (t.default,) if t.is_new else '') for field, t in zip(fields, types)),
-                             ['self.%s = %s' % (field, field) for field in fields] or ['pass']),
-        'values': _compile('values(self)', ['return (%s)' % ''.join(
+                            ['self.%s = %s' % (field, field) for field in fields] or ['pass']),
+        'values': _Method('values(self)', ['return (%s)' % ''.join(
             'self.%s, ' % field for field in fields)]),
-        'frame': _compile('frame(self, request_id)', ['return (%d, request_id, %s)' % (
+        'frame': _Method('frame(self, request_id)', ['return (%d, request_id, %s)' % (
             code, ', '.join('self.' + field for field in fields))]),
     }
     declared = type(cls.__name__, (), body)
@@ -127,6 +127,18 @@ def _from_frame(cls, types):
         cls.from_frame = staticmethod(from_frame)
         return from_frame(frame)
     return from_first_frame
+
+
+class _Method:
+    """Is compiled at its first use, and then replaces itself: every process starts sooner."""
+
+    def __init__(self, signature, lines):
+        self._source = signature, lines
+
+    def __get__(self, instance, cls):
+        function = _compile(*self._source)
+        setattr(cls, function.__name__, function)
+        return function.__get__(instance, cls)
 
 
 def _compile(signature, lines, scope=None):

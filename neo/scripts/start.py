@@ -1,4 +1,5 @@
 """The entry points of all commands.  Ctrl-C exits silently while a command is being imported."""
+import gc
 import logging
 import os
 import signal
@@ -7,6 +8,10 @@ import traceback
 from functools import partial
 from importlib import import_module
 from io import TextIOWrapper
+
+# These pass millions of records, which hold no cycles.
+COPYING = 'neobackup', 'neomigrate'
+YOUNG_OBJECTS = 20_000          # between two garbage collections
 
 
 def _use_any_streams() -> None:
@@ -25,7 +30,11 @@ def run(command: str) -> int:
     heeded = signal.getsignal(signal.SIGINT) is signal.default_int_handler
     if heeded:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
+    if command in COPYING:
+        gc.set_threshold(YOUNG_OBJECTS)
     main = import_module('neo.scripts.' + command).main
+    if command in COPYING:
+        gc.freeze()                     # neither collections nor the exit look at the modules
     if heeded:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     try:

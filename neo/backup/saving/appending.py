@@ -35,6 +35,7 @@ from .reuse import Reuse
 # A file ends with the transaction that exceeds one of these limits; a crash loses that much.
 FILE_SIZE = 64 * MiB
 FILE_SECONDS = 30.0
+UNPACED = 16            # records of one transaction between two checks whether a pause is due
 WAIT = 0.1              # seconds between two checks whether a pack has finished
 # Seconds for which new commits wait, so that a full backup can draw level with the current branch.
 # They wait so much longer after each attempt that fails.
@@ -383,14 +384,16 @@ class Copying:
                        stored: Oids | None, pace: Pace) -> int:
         """Write one transaction, and return the number of its blobs."""
         blobs = 0
-        for entry in entries:
+        for number, entry in enumerate(entries):
             writer.add(entry)
-            if entry[0] == REMOVED:
+            kind = entry[0]
+            if kind == REMOVED:
                 holes.removed(entry[1])
-            elif stored is not None and entry[0] >= STORED and entry[1] < CHUNKS:
+            elif stored is not None and kind >= STORED and entry[1] < CHUNKS:
                 stored.set(entry[1], True)
-            blobs += entry[0] >= STORED_BLOB
-            pace.worked(tid)
+            if kind != STORED or not number % UNPACED:
+                blobs += kind >= STORED_BLOB
+                pace.worked(tid)
         return blobs
 
 

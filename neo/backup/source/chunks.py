@@ -4,7 +4,8 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from itertools import groupby, islice
+from itertools import chain, groupby, islice
+from operator import attrgetter
 
 from ...client.blobs import record as blob_record
 from ...client.exception import BrokenData
@@ -21,6 +22,8 @@ AHEAD = 2                       # batches
 SMALL = 4096                    # bytes of the objects that a reader serves together
 OVERHEAD = 4096                 # bytes that a record counts as, in addition to its data
 Batch = Future[dict[int, bytes]]
+# Records, and the first chunks of their blobs: the oids, and their data.
+Part = tuple[list[StoredRecord], tuple[set[int], Batch | None]]
 
 
 class ChunkReader:
@@ -39,22 +42,28 @@ class ChunkReader:
 
     def preview(self, records: Iterator[StoredRecord]) -> Iterator[StoredRecord]:
         """Yield the same records, and start to read the blobs among the next ones."""
-        records = self._ahead(records)
-        coming = deque([self._next_records(records)])
-        while coming[0][0]:
-            coming.append(self._next_records(records))
-            found, self._previewed = coming.popleft()
-            yield from found
+        return chain.from_iterable(self._previewed_parts(records))
 
-    def _ahead(self, records: Iterator[StoredRecord]) -> Iterator[StoredRecord]:
-        """Yield the same records, which another thread receives."""
+    def _previewed_parts(self, records: Iterator[StoredRecord]) -> Iterator[list[StoredRecord]]:
+        parts = self._parts(records)
+        following = next(parts, None)
+        while following is not None:
+            (found, self._previewed), following = following, next(parts, None)
+            yield found
+
+    def _parts(self, records: Iterator[StoredRecord]) -> Iterator[Part]:
+        """Yield the same records in parts.  Another thread receives them."""
         coming = deque([self._receiver.submit(_portion, records) for _ in range(AHEAD)])
         while portion := coming.popleft().result():
             coming.append(self._receiver.submit(_portion, records))
-            yield from portion
+            if Encoding.BLOB not in map(attrgetter('encoding'), portion):
+                yield portion, (set(), None)
+                continue
+            rest = iter(portion)
+            while (part := self._next_records(rest))[0]:
+                yield part
 
-    def _next_records(self, records: Iterator[StoredRecord]) -> tuple[
-            list[StoredRecord], tuple[set[int], Batch | None]]:
+    def _next_records(self, records: Iterator[StoredRecord]) -> Part:
         found, size = [], 0
         large: list[int] = []
         small: list[int] = []

@@ -38,6 +38,7 @@ from ..store.entries import (CHUNK, METADATA, REFERENCED, REMOVED, STORED, STORE
 from ..store.errors import REPLACE_RECORD
 from .chunks import ChunkReader
 
+PICKLES = frozenset(map(int, blob_record.PICKLES))
 # Called with a blob's record and size.  Returns its digest if its bytes need not be read.
 Known = Callable[[StoredRecord, int], bytes | None]
 
@@ -171,6 +172,10 @@ class Source:
         missing, collects = set(without_chunks(metadata.oids)), False
         for record in records:
             oid, _, encoding, expected, stored, data_tid = record
+            if encoding in PICKLES and stored and oid < CHUNKS and matches(stored, expected):
+                missing.discard(oid)    # nearly all records are of this kind
+                yield STORED, oid, encoding, expected, stored, data_tid
+                continue
             collects = collects or encoding == Encoding.COLLECTED
             if oid >= CHUNKS:           # the deletion of a part of a blob
                 yield STORED, oid, encoding, expected, None, None

@@ -98,18 +98,25 @@ class Oids:
     """A set of oids that takes about one bit for each."""
 
     def __init__(self) -> None:
-        self._pages: dict[int, int] = {}
+        self._pages: dict[int, bytearray] = {}
 
     def __contains__(self, oid: int) -> bool:
-        return bool(self._pages.get(oid // PAGE, 0) >> oid % PAGE & 1)
+        page = self._pages.get(oid // PAGE)
+        return page is not None and bool(page[oid % PAGE // 8] >> oid % 8 & 1)
 
     def __iter__(self) -> Iterator[int]:
         for number, page in sorted(self._pages.items()):
-            yield from [number * PAGE + bit for bit in range(page.bit_length()) if page >> bit & 1]
+            bits = int.from_bytes(page, 'little')
+            yield from [number * PAGE + bit for bit in range(bits.bit_length()) if bits >> bit & 1]
 
     def set(self, oid: int, is_in: bool) -> None:
-        page, bit = self._pages.get(oid // PAGE, 0), 1 << oid % PAGE
-        self._pages[oid // PAGE] = page | bit if is_in else page & ~bit
+        page = self._pages.get(oid // PAGE)
+        if is_in:
+            if page is None:
+                page = self._pages[oid // PAGE] = bytearray(PAGE // 8)
+            page[oid % PAGE // 8] |= 1 << oid % 8
+        elif page is not None:
+            page[oid % PAGE // 8] &= ~(1 << oid % 8)
 
 
 class StreamedBlob(ForeignBlob):

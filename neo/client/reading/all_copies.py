@@ -53,6 +53,8 @@ class HistoryReader:
         """Yield the records of the next transaction that any copy has; the caller decides whether a
         pack explains the others.  `with_chunks` also searches for the chunks of its blobs."""
         tid = metadata.tid
+        if tid <= self._packed or not self._is_replicated:
+            return self._up_to(tid)
         return self._completed(tid, without_chunks(metadata.oids), self._up_to(tid), with_chunks)
 
     def check_end(self) -> None:
@@ -68,11 +70,14 @@ class HistoryReader:
         return self._next
 
     def _up_to(self, tid: int) -> Iterator[StoredRecord]:
-        while (record := self._peek()) is not None and record.tid <= tid:
-            self._next = None
-            if record.tid < tid:
-                raise self.missing('the metadata of transaction %#018x' % record.tid)
-            yield record
+        first, self._next = self._peek(), None
+        for record in chain([first], self._records) if first else ():
+            if record.tid != tid:
+                if record.tid < tid:
+                    raise self.missing('the metadata of transaction %#018x' % record.tid)
+                self._next = record
+                return
+            yield record if record.data_tid is None else self._followed(record)
 
     def _range(self, start: int, stop: int) -> Iterator[StoredRecord]:
         """Read the packed part of a range from all copies, and the rest from any copy."""
@@ -85,21 +90,18 @@ class HistoryReader:
     def _completed(self, tid: int, oids: Iterable[int], records: Iterable[StoredRecord],
                    with_chunks: bool) -> Iterator[StoredRecord]:
         """Yield the `records` of a transaction, then those that only other copies have."""
-        if tid <= self._packed or not self._is_replicated:
-            yield from map(self._followed, records)
-            return
         wanted, known = set(oids), set()        # known: found, or looked for in all copies
         while True:
             for record in records:
                 known.add(record.oid)
                 if with_chunks:
                     wanted.update(new_chunks(record))
-                yield self._followed(record)
+                yield record
             wanted -= known
             if not wanted:
                 return
             known |= wanted
-            records, wanted = self._find(tid, wanted), set()
+            records, wanted = map(self._followed, self._find(tid, wanted)), set()
 
     def _followed(self, record: StoredRecord) -> StoredRecord:
         """Look in all copies for the data of an undo, or for the deletion that it points to: a
