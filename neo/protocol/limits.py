@@ -125,8 +125,10 @@ BLOB_CHUNKS_AHEAD = 16
 # Bytes sent to one storage and not acknowledged yet, before the sender waits.
 STORE_WINDOW = 8 * MiB
 # Bytes of one transaction that a storage keeps in memory before they go to its database, and to the
-# disk: above a batch of an import, and no more than others may have to wait for with their commits.
+# disk: no more than others may have to wait for with their commits.
 PENDING_IN_MEMORY = 1280 * KiB
+# An import may keep so many times as much: a restore's batch, and the transaction that exceeds it.
+IMPORT_FACTOR = 6
 # An answer to an iteration or to a bulk load holds about so much, or so many rows.
 CHUNK = 256 * KiB
 CHUNK_ROWS = 2000

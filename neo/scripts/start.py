@@ -12,6 +12,7 @@ from io import TextIOWrapper
 # These pass millions of records, which hold no cycles.
 COPYING = 'neobackup', 'neomigrate'
 YOUNG_OBJECTS = 20_000          # between two garbage collections
+KEPT_HEAP = 4 << 20             # bytes
 
 
 def _use_any_streams() -> None:
@@ -35,6 +36,7 @@ def run(command: str) -> int:
     main = import_module('neo.scripts.' + command).main
     if command in COPYING:
         gc.freeze()                     # neither collections nor the exit look at the modules
+        bytes(KEPT_HEAP)                # as in neostorage.keep_free_heap
     if heeded:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     try:

@@ -32,7 +32,7 @@ from .workers import Workers
 MAGIC = b'NEO backup\n'
 FORMAT = 3                      # the latest
 FORMAT_OF_2_2 = 2               # written until the cluster is finalized
-LEVEL = 1                       # of zlib and zstd
+ZLIB_LEVEL, ZSTD_LEVEL = 1, 3
 HEADER = struct.Struct('>11sB?32s16s')  # magic, version, encrypted, salt, key check; a checksum
 START = HEADER.size + TAG               # where frames begin
 LENGTH = struct.Struct('>I')
@@ -322,13 +322,13 @@ class Writer:
 
 def _compressed(data: bytes, format: int) -> bytes:
     if format > FORMAT_OF_2_2:
-        return ZSTD + zstd.compress(data, LEVEL, with_checksum=True)
+        return ZSTD + zstd.compress(data, ZSTD_LEVEL, with_checksum=True)
     # Unlike zstd, zlib would spend most of its time on incompressible images and archives.
     if len(data) == FRAME:
         sample = b''.join([data[at:at + 1024] for at in range(0, FRAME, FRAME // 16)])
-        if len(zlib.compress(sample, LEVEL)) > .95 * len(sample):
+        if len(zlib.compress(sample, ZLIB_LEVEL)) > .95 * len(sample):
             return PLAIN + data
-    return ZLIB + zlib.compress(data, LEVEL)
+    return ZLIB + zlib.compress(data, ZLIB_LEVEL)
 
 
 def read_summary(medium: str | Medium, name: Name, key: bytes | None) -> Summary:

@@ -134,6 +134,10 @@ class _Lock:
     def take(self, owner, mode):
         if owner in self.holders and (mode is SHARED or self.mode is not SHARED):
             return True
+        if mode == self.mode and not self.waiting:      # as `_grant` would, without the queue
+            self.holders[owner] = None
+            insort(self.unasked, owner, key=RANK)
+            return True
         wish = self.wishes.get(owner)
         if wish is None:
             insort(self.waiting, owner, key=RANK)
@@ -147,7 +151,7 @@ class _Lock:
             _remove(self.unasked, owner)
         if self.wishes.pop(owner, None) is not None:
             _remove(self.waiting, owner)
-        return self._grant()
+        return self._grant() if self.waiting else []
 
     def _grant(self):
         """Give it to all who may have it now, the oldest first; nobody overtakes an older one."""

@@ -5,7 +5,7 @@ Plain state above the engine: no peers, no clock.  What has to be told to client
 `conflicts`, `votes` and `in_the_way`, which the caller sends and empties.
 """
 from ...cluster.ids import without_chunks
-from ...protocol.limits import AMOUNTS
+from ...protocol.limits import AMOUNTS, IMPORT_FACTOR
 from ...protocol.types import Unfinished
 from ..engine.interface import BrokenData
 from .conflicts import CurrentTids
@@ -162,9 +162,11 @@ class Transactions:
         for record in records:
             oid, base, imposed, _, _, data, _ = record
             held[oid if imposed is None else (oid, imposed)] = record
-            writes[oid] = base
             if data is not None:
                 size += len(data)
+            if base is None and imposed is not None and oid in writes and writes[oid] is None:
+                continue                # an earlier revision in this import has asked for the lock
+            writes[oid] = base
             self._take(txn, oid, False)
         txn.size += size
         self.written += size
@@ -174,8 +176,8 @@ class Transactions:
             self._take(txn, oid, True)
         client = txn.client
         client.locked += txn.locks() - locked
-        pended = txn.size > min(self.amounts.pending_in_memory,
-                                self.amounts.client_in_memory // len(client.transactions))
+        most = self.amounts.pending_in_memory * (IMPORT_FACTOR if txn.imposed else 1)
+        pended = txn.size > min(most, self.amounts.client_in_memory // len(client.transactions))
         if pended:
             self.engine.pend(txn.ttid, list(txn.records.values()))
             txn.in_engine = True

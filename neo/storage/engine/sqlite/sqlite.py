@@ -317,9 +317,15 @@ class SqliteEngine(SqliteLarge, SqliteLoading):
     def _executemany(self, statement, rows):
         together = self._together.get(statement)
         if together is not None and len(rows) >= TOGETHER:
-            rest = len(rows) // TOGETHER * TOGETHER
+            rest, width = len(rows) // TOGETHER * TOGETHER, len(rows[0])
+            # As in `_add_columns`.  No column of these statements mixes bytes with other values.
+            buffers = [slice(place, None, width) for place, value in enumerate(rows[0])
+                       if type(value) is bytes]
             for start in range(0, rest, TOGETHER):
-                self._execute(together, [*chain.from_iterable(rows[start:start + TOGETHER])])
+                values = [*chain.from_iterable(rows[start:start + TOGETHER])]
+                for column in buffers:
+                    values[column] = map(bytearray, values[column])
+                self._execute(together, values)
             rows = rows[rest:]
         self._connection.executemany(statement, rows)
 
