@@ -26,6 +26,7 @@ from .removals import Removals
 from .restore import BackupSide, ClusterSide, Restore
 
 SEGMENT = 16 * MiB              # bytes that are verified together, and then never again
+SCALE = 4                       # portions in a batch: see limits.IMPORT_FACTOR
 AHEAD = 4                       # portions that are read before they are needed
 
 
@@ -132,8 +133,10 @@ class ClusterRestore(Restore):
         last = self.last if compares else source.point
         self.progress.start('comparing' if compares else 'copying', source.bytes_up_to(after),
                             source.bytes_up_to(last), True)
+        # A storage of NEO 2.2 would write a large batch twice.
+        scale = SCALE if self._state.is_finalized and self._segment >= SEGMENT else 1
         with _thread('read') as reader, _thread('verify') as verifier, closing(Portions(
-                source, self.destination, self._rules, removals, compares)) as portions:
+                source, self.destination, self._rules, removals, compares, scale)) as portions:
             read = self._watched(_ahead(reader, portions.read(after, last)))
             self._verify(verifier, read if compares else self._imported(read, portions.is_suitable),
                          last if compares else 0)

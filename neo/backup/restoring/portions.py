@@ -78,12 +78,13 @@ class Upload(NamedTuple):
 
 class Portions:
     """Converts a range of a backup.  If the destination `has_them`, blobs that get new chunks or
-    objects are taken to be where the destination has them, so that the digests can be compared."""
+    objects are taken to be where the destination has them, so that the digests can be compared.
+    A batch has the bytes of `scale` portions."""
 
     def __init__(self, source: BackupSide, destination: ClusterSide, rules: Rules,
-                 removals: Removals, has_them: bool) -> None:
+                 removals: Removals, has_them: bool, scale: int) -> None:
         self._source, self._destination, self._rules = source, destination, rules
-        self._removals, self._has_them = removals, has_them
+        self._removals, self._has_them, self._scale = removals, has_them, scale
         self._compress = None if rules.compress is None else compressor(rules.compress)
         self._table = destination.storage._history.table()
         self._uploader = destination.imports.uploads()
@@ -114,7 +115,7 @@ class Portions:
                 else:
                     self._add(record)
             self._end(metadata, removed, highest)
-            if is_full(self._batch_size, self._batch_records, len(self._described)):
+            if is_full(self._batch_size // self._scale, self._batch_records, len(self._described)):
                 yield self._last_portion()
         if self._described:
             yield self._last_portion()
@@ -171,9 +172,11 @@ class Portions:
         chunks: set[int] = set()
         entry = next(entries, None)
         while entry is not None:
-            kind, oid = entry[:2]
+            kind, oid = entry[0], entry[1]
             following = next(entries, None)
-            if kind == REMOVED:
+            if kind == STORED and oid < CHUNKS:
+                yield self._record(tid, entry)
+            elif kind == REMOVED:
                 removed.append(oid)
             elif kind != STORED:
                 with closing(Spool(self._source.spool)) as spool:
@@ -182,14 +185,12 @@ class Portions:
                         following = next(entries, None)
                     if following != (REMOVED, oid):
                         yield from _once(self._blob(tid, entry, spool), chunks)
-            elif oid < CHUNKS:
-                yield self._record(tid, *entry[1:])
             elif self._rules.keeps_chunks:
-                yield from _once([self._record(tid, *entry[1:])], chunks)
+                yield from _once([self._record(tid, entry)], chunks)
             entry = following
 
-    def _record(self, tid: int, oid: int, encoding: int, expected: bytes, data: bytes | None,
-                data_tid: int | None) -> Record:
+    def _record(self, tid: int, entry: Entry) -> Record:
+        _, oid, encoding, expected, data, data_tid = entry
         if data_tid is not None and (
                 data is None or data_tid <= self._table.packed
                 or self._source.is_packed(data_tid)):
@@ -202,7 +203,7 @@ class Portions:
     # -- blobs ------------------------------------------------------------------------------------
     def _blob(self, tid: int, entry: Entry, spool: 'Spool') -> Iterator[Record | Upload]:
         """Yield the chunks that a blob needs, and its record."""
-        record, rules = self._record(tid, *entry[1:6]), self._rules
+        record, rules = self._record(tid, entry[:6]), self._rules
         if record.data_tid is not None:
             yield record                # an undo: the earlier revision has it all
             return
