@@ -168,6 +168,8 @@ class SqlWrites(Engine):
     def _add_records(self, tid, records):
         inline, others = self._revisions(tid, records)
         oids = {oid for oid, at in (*inline, *others)}
+        if records and records[0].tid is not None:
+            self.rewrites += len(oids & self._counted)      # `_count` sees only the others
         if not oids <= self._counted:
             self._count(oids - self._counted)
             if len(self._counted) > COUNTED:
