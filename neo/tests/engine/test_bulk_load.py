@@ -56,6 +56,12 @@ def schema(engine: Any) -> Any:
     return engine._execute('SELECT * FROM sqlite_master').fetchall()
 
 
+def test_the_same_objects_count_as_rewritten_in_each_batch(engine: Any) -> None:
+    for tid in 1, 2, 3:
+        add(engine, tid, tid, records=[record(oid, tid=tid) for oid in range(10)])
+    assert engine.rewrites == 20
+
+
 def test_a_commit_does_not_rewrite_the_index(engine: Any) -> None:
     def logged() -> int:
         engine._cut_log()

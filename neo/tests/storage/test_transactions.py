@@ -367,9 +367,15 @@ def test_who_wants_a_tid_excludes_the_others_of_its_client(script):
     assert script.a.take(Conflict).conflicts == ((1, 200),)
 
 
+def test_the_batch_of_a_restore_stays_in_memory_but_not_much_more(script):
+    for tid in range(1, 9):
+        script.a.store(TTID, record(1, None, bytes(limits.MiB), tid))
+        assert script.node.transactions.by_ttid[TTID].in_engine == (tid == 8)
+
+
 def test_imports_of_two_clients_exclude_each_other(script):
     script.a.store(OLD, record(1, None, tid=100))
-    script.b.store(YOUNG, record(1, None, tid=100))
+    script.b.store(YOUNG, record(1, None, tid=100), record(1, None, tid=101))
     assert script.node.transactions.by_ttid[YOUNG].waiting == {1}
 
 
