@@ -286,6 +286,20 @@ def test_without_free_descriptors(engine: Any) -> None:
         assert intact(engine) == 8
 
 
+def test_a_write_that_fails_halfway(engine: Any, path: str) -> None:
+    write(engine, 2, 1)
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    with ExitStack() as stack, pytest.raises(EngineError, match='too large'):
+        stack.callback(resource.setrlimit, resource.RLIMIT_FSIZE, limits)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (5 * SIZE // 2, limits[1]))
+        write(engine, 3, 1, 2)
+    with pytest.raises(EngineError):
+        engine.commit()
+    engine.close()
+    with opened(path) as engine:
+        assert intact(engine) == large_bytes(path) // SIZE == 9
+
+
 def test_a_promise_holds_on_a_full_disk_and_dropped_space_counts(tmp_path: Path) -> None:
     with closing(SmallDisk(tmp_path, 40 * MiB)) as disk, opened(disk.folder + '/data') as engine:
         assert engine.promise(1, 30 * SIZE, 30)
