@@ -323,6 +323,7 @@ def test_unused_pages_are_used_once_the_disk_is_full(tmp_path: Path) -> None:
         engine.may_use_files = True
         for tid in range(31, 71):
             write(engine, tid, *range(4))
+        assert engine.unused() < 20 * MiB
 
 
 def test_a_file_system_without_holes(engine: Any, path: str, tmp_path: Path) -> None:
