@@ -378,7 +378,8 @@ class SqliteEngine(SqliteLarge, SqliteLoading):
             self._write_shared(self._log.commit)
         if self._touches_large:
             self._after_commit()
-        if self._space.turn > LARGE_COMMIT:
+        # `turn` allows for a page of the oid index per record, which a bulk load does not write.
+        if self._space.turn > LARGE_COMMIT and not self.index_deferred:
             self._large_log += self._space.turn
             if self._large_log > LARGE_LOG_MOST:
                 self._empty_log()
