@@ -11,7 +11,8 @@ class SnapshotReads(ABC):
 
     It omits objects whose last revision below `before` is missing, a deletion, a pointer left by an
     undo, or not of the right types.  It knows nothing of partitions and hidden ranges, and leaves
-    checksums to the client.  Its methods raise EngineError.
+    checksums to the client.  While the oid index is deferred, it omits all objects.  Its methods
+    raise EngineError.
     """
 
     @abstractmethod

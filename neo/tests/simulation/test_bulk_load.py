@@ -100,3 +100,27 @@ def test_nothing_is_deferred_before_the_cluster_is_finalized(sim: Any) -> None:
     rebuild(sim)
     assert not sim.run_for(10, lambda: is_deferred(sim))
     ends_well(sim)
+
+
+def import_batch(sim: Any) -> None:
+    def run() -> Any:
+        work = sim.work('C1')
+        for oid in range(OBJECTS):
+            work.write(OBJECTS * (1000 - len(sim.history.imported)) + oid, 1)
+        yield from work.import_batch(work.soon())
+    done = sim.do('C1', run())
+    sim.wait(done)
+    assert done.error is None
+
+
+@pytest.mark.parametrize('is_read', [False, True])
+def test_an_import_defers_until_it_pauses_or_is_read(sim: Any, is_read: bool) -> None:
+    sim.start().run_for(1)
+    for _ in range(20):
+        import_batch(sim)
+        sim.run_for(.3)
+    assert is_deferred(sim)
+    if is_read:
+        sim.commit('C1', **{'o%d' % oid: 1 for oid in range(100)})
+    assert bool(sim.run_for(2, lambda: not is_deferred(sim))) == is_read
+    ends_well(sim)
