@@ -147,7 +147,7 @@ class Reader(Node):
         self._counts[1] += size
         return ReadSnapshot.Answer(
             rows, b'' if packet.trail_of is None else self._trails.after(packet.trail_of),
-            () if ends is None else [ends[row[0]] for row in rows])
+            () if ends is None else tuple([ends[row[0]] for row in rows]))
 
     def _ends(self, packet: ReadSnapshot, hidden_from: int) -> dict[int, int | None]:
         """Return the next tids by oid, except those that may belong to a hidden transaction."""

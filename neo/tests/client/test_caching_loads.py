@@ -28,7 +28,7 @@ def test_loads_and_prefetches_of_an_old_snapshot_are_cached() -> None:
     assert c.do('load_before', 4, 11).packet.horizon == 15
     c.master.says(Invalidate(16, (3,)))
     _, answer = storage.hears(LoadSome, horizon=15)
-    answer(LoadSome.Answer([loaded(2, 5, 12), loaded(3)], 2))
+    answer(LoadSome.Answer((loaded(2, 5, 12), loaded(3)), 2))
     storage.loads(5)
     assert [c.do('load_before', oid, 11).result[1] for oid in (2, 3, 4)] == [12, 16, None]
 

@@ -141,7 +141,7 @@ def test_an_old_snapshot_is_read_ahead_with_the_end_of_each_revision() -> None:
     planned = t.plan(1, 7, expected=(1, 2, 3, 4))
     assert planned[1][0][1].horizon == 11
     t.master.says(Invalidate(12, (1, 3)))
-    answered = ReadSnapshot.Answer([*map(found, (1, 2, 3, 4))], b'', [8, 9, None, None])
+    answered = ReadSnapshot.Answer(tuple(map(found, (1, 2, 3, 4))), b'', (8, 9, None, None))
     assert t.accept(planned, answered) == (5, 8)
     assert [t.client.at_hand(oid, 7)[2] for oid in (2, 3, 4)] == [9, 12, None]
 
@@ -152,7 +152,7 @@ def test_an_old_snapshot_is_not_believed_without_the_ends() -> None:
     assert snapshot_reads.peek(t.client, planned, [answer(found(1))]) is None
     assert t.accept(planned, answer(found(1))) is None
     t.client.changes.forget(12)
-    assert t.accept(planned, ReadSnapshot.Answer([found(1)], b'', [None])) is None
+    assert t.accept(planned, ReadSnapshot.Answer((found(1),), b'', (None,))) is None
     assert not len(t.client.cache)
     t.client.links.reach('S1').version = 3
     assert t.plan(1, 7) is None

@@ -768,7 +768,7 @@ PRUNED = {'a transaction with a record is pruned'}
 LIKELY = {
     'no base is compared': 2,
     'a partition is withdrawn after the commit': 11,
-    'a reader names no ends at an old snapshot': 9, 'a load ignores its horizon': 4,
+    'a reader names no ends at an old snapshot': 9, 'a load ignores its horizon': 9,
     'a transaction with a record is pruned': 1,
     'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 5,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 11,
