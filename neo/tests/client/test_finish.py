@@ -368,6 +368,27 @@ def test_chunks_that_can_not_be_given():
     assert done.add(c.client, [chunk(8, 5)]).error is error
 
 
+@pytest.mark.parametrize('place', [0, 1])
+@pytest.mark.parametrize('trouble', ['full', 'slow'])
+def test_an_import_needs_its_storages_before_it_is_described(place, trouble):
+    c = Conversation(storages=2)
+    storage, table = c.up()[place], c.table
+    oid = next(oid for oid in range(1 << 16)
+               if c.ids[place] in table.readable[table.placement.of_oid(oid)])
+    done = begun(c, (5, ' ', b'', b'', b'', [record(oid, None, bytes(limits.STORE_BATCH), 5)]))
+    c.act()
+    if trouble == 'full':
+        storage.refuses(Store, ErrorCode.FULL)
+        done.add(c.client, [])
+        assert isinstance(done.error, ClusterFull)
+    else:
+        c.changes_table(table.finalized())
+        giving = done.add(c.client, [record(oid, None, bytes(limits.STORE_WINDOW), 6)])
+        c.act()
+        c.wait(2 * limits.BLIND_GRACE)
+        assert not giving.done and not done.transaction.without
+
+
 def test_large_imports_go_in_batches():
     c = Conversation()
     storage, = c.up()

@@ -54,6 +54,9 @@ class Routed(Protocol):
     parts: dict[str, Part]
     without: tuple[str, ...]
 
+    @property
+    def importing(self) -> object | None: ...
+
 
 class Open(Routed, Protocol[C]):
     """How far a Transaction has got, and how it continues or fails."""
@@ -65,8 +68,6 @@ class Open(Routed, Protocol[C]):
 
     @property
     def operation(self) -> Operation | None: ...
-    @property
-    def importing(self) -> object | None: ...
 
     def waits_for_storages(self) -> bool: ...
     def cells_of(self, client: C, partition: int) -> Sequence[str]: ...
@@ -78,9 +79,12 @@ class Open(Routed, Protocol[C]):
 
 
 def touched(transaction: Routed) -> Iterator[int]:
-    """Yield the partition of everything that is written or checked, with repetitions."""
+    """Yield the partition of everything that is written or checked, with repetitions.  An import
+    lists its oids last: until then, every partition counts."""
     placement = transaction.table.placement
     if not transaction.imports:
+        if transaction.importing is not None:
+            yield from range(placement.partitions)
         imposed = transaction.imposed
         yield placement.of_tid(transaction.ttid if imposed is None else imposed)
     for imported in transaction.imports:
