@@ -1,8 +1,8 @@
 """The folder with the files of blobs: a cache that several processes may share.
 
 A file is either there and whole, or not there: it is made in the temporary directory of its process
-and moved to its place.  What another process has left there is compared once with the size that it
-should have, as a machine may have died before the data were on its disk.  Files that were asked for
+and moved to its place.  What another process has left there is checked once for its size and for
+holes, as a machine may have died before the data were on its disk.  Files that were asked for
 a moment ago are not removed: whoever was given the name of one has yet to open it.
 """
 import fcntl
@@ -159,9 +159,9 @@ class BlobDir:
         return place in self._known and _touch(place)
 
     def is_whole(self, place, size):
-        """Is there one of so many bytes?"""
+        """Is there one of so many bytes, all of which were written?"""
         try:
-            if os.stat(place).st_size != size:
+            if os.stat(place).st_size != size or _has_hole(place, size):
                 return False
         except FileNotFoundError:
             return False
@@ -260,6 +260,15 @@ def _move(source, target):
     with open(source, 'rb') as old, open(target, 'xb', opener=partial(os.open, mode=0o600)) as new:
         shutil.copyfileobj(old, new)
     os.unlink(source)
+
+
+def _has_hole(place, size):
+    """Return whether a part was never written: the size can reach the disk before the data."""
+    try:
+        with open(place, 'rb', 0) as file:
+            return file.seek(0, os.SEEK_HOLE) < size
+    except OSError:                     # it is empty, or the file system does not tell
+        return False
 
 
 def _touch(place):

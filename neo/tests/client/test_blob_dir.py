@@ -46,7 +46,7 @@ def old(folder: BlobDir, oid: int, size: int) -> Path:
     """Write a blob that was last used long ago; the lower its oid, the longer."""
     path = Path(folder.place(bytes(16), oid, 1))
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(bytes(size))
+    path.write_bytes(b'x' * size)
     os.utime(path, (oid, oid))
     return path
 
@@ -223,6 +223,22 @@ def test_a_file_is_trusted_once_its_size_was_checked(tmp_path: Path) -> None:
         for number in range(KNOWN):
             folder._remember(number)
         assert not folder.is_known(one)         # the memory for that is limited
+
+
+@pytest.mark.parametrize('is_allocated', [False, True])
+def test_a_file_with_a_part_that_never_reached_the_disk_is_not_trusted(
+        tmp_path: Path, is_allocated: bool) -> None:
+    part = os.urandom(4096 * KiB)
+    with opened(tmp_path) as folder:
+        path = old(folder, 1, 0)
+        assert folder.is_whole(str(path), 0)
+        with path.open('r+b') as file:
+            if is_allocated:
+                os.posix_fallocate(file.fileno(), 0, 2 * len(part))
+            os.pwrite(file.fileno(), part, len(part))
+            assert not folder.is_whole(str(path), 2 * len(part))
+            file.write(part)
+        assert folder.is_whole(str(path), 2 * len(part))
 
 
 # -- whose directory it is ------------------------------------------------------------------------
