@@ -150,7 +150,7 @@ def test_the_catalog_is_disposable_and_hides_no_change(
 def test_the_catalog_has_pages_that_are_used_again(store: FaultyStore,
                                                    medium: BucketMedium) -> None:
     def add_files(folder: Directory, tids: range, blobs: int = MANY) -> list[Name]:
-        entries = [(REFERENCED, oid, 0, bytes(300), b'', None, 1, b'x') for oid in range(blobs)]
+        entries = [(REFERENCED, oid, 0, b'', b'', None, 1, bytes(285)) for oid in range(blobs)]
         return [add(folder, summary(tid - 1, tid, blobs=blobs), [begun(tid), *entries])
                 for tid in tids]
 
