@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from ...client.core.commit.import_batch import Import
 from ...client.exception import ClusterFull, PrimaryLost, TransactionFailed
 from ...protocol.packets import Abort, EndIdle, Error, Ping, Store
 from ...protocol.types import ErrorCode, TableKey
@@ -93,9 +94,8 @@ def test_who_waits_for_the_cluster_is_not_idle(voted: bool) -> None:
 
 def test_an_import_that_is_not_given_the_rest_fails_with_those_that_follow() -> None:
     c, txn, (storage,) = begun()
-    chunk = 1 << 62
-    first = c.do('import_batch', [(15, ' ', b'', b'', b'', [record(1, None, tid=15)])], None,
-                 {15: (chunk + 1,)})
+    first = c.client.imports.begin(c.client, Import())
+    first.add(c.client, [record(1, None, tid=15)])
     second = c.do('import_batch', [(16, ' ', b'', b'', b'', [record(1, None, tid=16)])], first)
     pass_time(c, 15)
     ended, _, _, _ = asked(c, key=(1, 2), timeout=15)
