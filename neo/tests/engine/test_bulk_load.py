@@ -88,7 +88,7 @@ def test_no_call_scans_the_table(engine: Any) -> None:
             ('unindexed', (7000, 0), (7005, 0), *ALL), ('discard', [(0, 7000)]),
             ('pack', (0, 0), pack, *ALL, 5), ('pack_written', (0, 0), pack, *ALL, 5),
             ('pack_collected', (-1,), pack, *ALL, 5), ('remove_records', (9000, 0), *ALL, 5)]:
-        assert steps(engine, partial(getattr(engine, name), *args)) < 10_000, name
+        assert steps(engine, partial(getattr(engine, str(name)), *args)) < 10_000, name
     engine.build_index(100)             # sorts the last run
     while engine.index_deferred:
         assert steps(engine, partial(engine.build_index, 100)) < 40_000

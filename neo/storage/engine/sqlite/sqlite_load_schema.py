@@ -14,7 +14,7 @@ from functools import cache
 from typing import Any
 
 from ....protocol.types import CHUNKS
-from ..sql.schema import OID_WANTED, STATEMENTS
+from ..sql.schema import OID_WANTED
 from .sqlite_opening import DIALECT, OID_INDEX
 
 Execute = Callable[..., Any]
@@ -96,7 +96,7 @@ def is_supported() -> bool:
             for statement in 'PRAGMA temp_store = MEMORY', 'BEGIN', *DIALECT.create():
                 execute(statement)
             detach_index(execute, 1, 0)
-            execute(STATEMENTS['add_inline'], (2, 3, 0, b'', b''))
+            execute(DIALECT.statements().add_inline, (2, 3, 0, b'', b''))
             execute(INDEX_RECENT)
             attach_index(execute)
             return execute('PRAGMA integrity_check').fetchall() == [('ok',)]

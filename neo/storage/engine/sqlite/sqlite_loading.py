@@ -39,7 +39,9 @@ class State(NamedTuple):
 
 class SqliteLoading(SqliteCompaction):
 
+    path: str
     _connection: Any
+    _undo: Any
     _is_built = False           # the next commit ends the load
     _fences: list[tuple[Key, int]] | None = None        # a heap, with the next one of each run
 
