@@ -4,6 +4,7 @@
     found     a read, a check or a pack meets corrupt data, and lists its place (damage.py)
     ask       all other reachable copies of the partition for their record at that place
     replace   the record, if theirs matches its checksum and is the same on all of them
+    go on     after a large value, with the next corrupt record: a lost file had many
 
 Until then, a reader of that record gets an error, and asks another copy.  A record that the
 continuous check finds missing or outvoted is fetched in the same way, with one attempt.
@@ -14,11 +15,12 @@ from typing import Any
 from ...cluster.nodes.context import Gathering
 from ...cluster.nodes.node import Peer
 from ...protocol.packets import Error, ListRecords, ListTransactions
-from ...protocol.types import ClusterState, Encoding, ErrorCode, StoredMetadata, StoredRecord
+from ...protocol.types import (MAX_TID, ClusterState, Encoding, ErrorCode, StoredMetadata,
+                               StoredRecord)
 from ..base import StorageBase
 from ..commit.transactions import Transactions
 from ..conditions import Conditions, broken_text
-from ..engine.interface import COPIED, UNREADABLE_TTID, BrokenData, Outline
+from ..engine.interface import COPIED, SMALL, UNREADABLE_TTID, BrokenData, Outline
 from ..pack_slices import PackSlices
 from .damage import REPAIR, SOON, Damage, Place
 from .origins import Origins
@@ -210,6 +212,7 @@ class Repair:
         if damage.asked != place:
             return                      # the primary was lost meanwhile
         damage.asked = None
+        damage.schedule()
         there = {peer.id: _of(place, answer) for peer, answer in answers.items() if (
             type(answer) is packet.Answer and wrong_with(answer, packet, node.placement) is None)}
         found = set(there.values()) - {None}
@@ -222,7 +225,18 @@ class Repair:
             self._replace(place, partition, list(found))
         if place in damage.places:
             self._postpone(place, answers)
-        damage.schedule()
+
+    def _examine_following(self, place: Place) -> None:
+        """If another corrupt record follows closely, repair it at once."""
+        node, amounts = self._node, self._node.amounts
+        rest = MAX_TID, node.placement, node.readable, amounts.chunk_rows, amounts.chunk
+        try:
+            _, end = node.engine.records(*place, *rest)
+            if end is not None:         # a page ends before a corrupt record
+                node.engine.records(end.tid, end.after_oid, *rest)
+        except BrokenData as error:
+            self._conditions.broken(error)
+            node.set_timer(REPAIR, node.now)
 
     def _is_confirmed(self, place: Place, packet: Any, there: dict[str, Any]) -> bool:
         """Return whether two copies have this record, and no pack has begun since they read it."""
@@ -272,6 +286,8 @@ class Repair:
         node.log('%s was %s', 'transaction %#x' % tid if oid is None else 'object %#x at %#x' % (
             oid, tid), 'repaired' if found else 'removed: no other copy has it')
         self._forget(place)
+        if size > SMALL:
+            self._examine_following(place)
 
 
 def _is_collected(revision: Outline) -> bool:

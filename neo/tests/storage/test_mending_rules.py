@@ -137,6 +137,22 @@ def test_a_record_that_does_not_match_its_checksum_is_not_put_in(script: Any) ->
     assert (12, 1) in script.engine.broken and without(script) == [(1, 'S3')]
 
 
+def test_the_values_of_a_lost_file_are_repaired_without_pauses(script: Any) -> None:
+    """Only the first one has been read.  Small records lie between them."""
+    for tid in range(14, 24):
+        records = record(tid, data=bytes(100_000)), record(100 + tid)
+        script.commit(script.a, script.m, TTID + tid, tid, *records)
+        for source in script.s2, script.s3:
+            source.add(TTID + tid, tid, *records)
+        script.engine.broken.add((tid, tid))
+    asked(script, 14, 14)
+    for _ in range(10):
+        script.s2.serve()
+        script.s3.serve()
+        script.wait(.001)
+    assert not script.engine.broken and same(script)
+
+
 def test_a_repair_needs_disk_space_for_the_record(script: Any) -> None:
     large = record(9, data=bytes(100_000))
     script.commit(script.a, script.m, TTID + 14, 14, large)
