@@ -69,6 +69,10 @@ class Reserve:
         """Return whether the reserve holds too, so that data may go beside the database."""
         return self._covers(self.kept + self.turn + self._log + self._file)
 
+    def is_mostly_inside(self) -> bool:
+        """Return whether the database has more free space than its file system."""
+        return self._unused() > self._left()
+
     def pended(self, ttid: int, size: int, inline: int, count: int) -> None:
         """Note that this much of a promise is being written; `inline` bytes are moved later."""
         log, file = self._promises.get(ttid, (0, 0))

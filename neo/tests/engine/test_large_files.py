@@ -178,6 +178,8 @@ def test_a_replaced_directory_is_left_alone(engine: Any, path: str) -> None:
     for call in engine.lost_files, lambda: engine.release(100), lambda: write(engine, 2, 1):
         with pytest.raises(EngineError, match='removed or replaced while in use'):
             call()
+    with pytest.raises(EngineError):
+        engine.commit()                 # half of a change
     assert large_bytes(path) // SIZE == 8
 
 
@@ -217,6 +219,21 @@ def test_a_corrupt_page_removes_nothing(engine: Any, path: str, table: str) -> N
         add(engine, 2, 2, records=[record(9)])
         release(engine)
         assert not engine.lost_files() and large_bytes(path) // SIZE == 8
+
+
+@pytest.mark.parametrize('oid', range(8))
+@pytest.mark.parametrize('bit', [0x40, 0x01], ids=['lower', 'higher'])
+def test_a_corrupt_key_cuts_no_file(engine: Any, path: str, oid: int, bit: int) -> None:
+    """It misleads the search for the last value.  The file that a crash has left still goes."""
+    engine.pend(2, [record(1, value(2, 1))])
+    engine.close()
+    key = large_files.key_of(1 + oid // 4, oid % 4 * SIZE)
+    varint = bytes([0x80 | key >> shift & 0x7f for shift in range(57, 7, -7)] + [key & 0xff])
+    contents = Path(path).read_bytes()
+    assert contents.count(varint) == 1
+    Path(path).write_bytes(contents.replace(varint, bytes([varint[0] ^ bit]) + varint[1:]))
+    with opened(path):
+        assert large_bytes(path) // SIZE == 8
 
 
 def test_the_file_alone_is_refused(engine: Any, path: str) -> None:
@@ -326,6 +343,19 @@ def test_unused_pages_are_used_once_the_disk_is_full(tmp_path: Path) -> None:
         assert engine.unused() < 20 * MiB
 
 
+def test_files_do_not_fill_the_disk_while_the_database_has_more_room(tmp_path: Path) -> None:
+    with closing(SmallDisk(tmp_path, 120 * MiB)) as disk, opened(disk.folder + '/data') as engine:
+        engine.may_use_files = False
+        for tid in range(1, 61):
+            write(engine, tid, *range(4))
+        pack_all(engine, Pack(60, 60, 0))
+        engine.commit()
+        engine.may_use_files, free = True, disk.free()
+        for tid in range(61, 71):
+            write(engine, tid, *range(4))
+        assert disk.free() > free - 5 * MiB
+
+
 def test_a_file_system_without_holes(engine: Any, path: str, tmp_path: Path) -> None:
     """New values stay in SQLite, and a file that was copied there goes with its last value."""
     engine.close()
@@ -342,3 +372,18 @@ def test_a_file_system_without_holes(engine: Any, path: str, tmp_path: Path) -> 
             assert intact(engine) == 8 and len(large_paths(copy)) == 1
     finally:
         subprocess.run(['umount', '-l', mounted])
+
+
+def test_a_database_file_that_is_mounted_alone_keeps_its_values(path: str) -> None:
+    """As in a container, whose own directories are discarded with it."""
+    with opened(path):
+        Path(mounted := path + '.mounted').touch()
+    if subprocess.run(['mount', '--bind', path, mounted]).returncode:
+        pytest.skip('no file system can be mounted here')
+    try:
+        with opened(mounted) as engine:
+            write(engine, 1, 1)
+    finally:
+        subprocess.run(['umount', '-l', mounted])
+    with opened(path) as engine:
+        assert intact(engine) == 1

@@ -17,7 +17,6 @@ from typing import NamedTuple
 
 from ....disk import fsync_path
 from ....protocol.limits import KiB, MiB
-from ..interface import EngineError
 from .sqlite_files import lock_log
 
 SUFFIX = '-large'
@@ -80,6 +79,18 @@ def _is_at(descriptor: int, path: str) -> bool:
         return False
 
 
+def _mount_of(path: str) -> list[str]:
+    """Identify the mount, if /proc tells it.  Bind mounts of one file system share `st_dev`."""
+    descriptor = os.open(path, os.O_PATH)   # closing another kind would release SQLite's locks
+    try:
+        with open('/proc/self/fdinfo/%d' % descriptor) as lines:
+            return [line for line in lines if line.startswith('mnt_id:')]
+    except (FileNotFoundError, PermissionError):
+        return []
+    finally:
+        os.close(descriptor)
+
+
 @contextmanager
 def _harmless() -> Iterator[None]:
     try:
@@ -137,9 +148,10 @@ class LargeFiles(LargeDirectory):
     def __init__(self, database: str, syncs: bool) -> None:
         super().__init__(database)
         self.last = 0                       # the highest number that a file has had
-        self._syncs = syncs
+        self._database, self._syncs = database, syncs
         self._stamp: int | None = None      # descriptor
         self._stamped = b''                 # its contents
+        self._durable_stamp: Stamp | None = None
         self._spare: int | None = None      # descriptor that `read` can give up
         self._durable_group = ''            # the subdirectory whose name was synced last
         self._file: int | None = None       # descriptor of the last file, while it gets values
@@ -195,19 +207,20 @@ class LargeFiles(LargeDirectory):
         return stamp if stamp.packed() == self._stamped else None
 
     def write_stamp(self, stamp: Stamp, durably: bool) -> None:
-        if self._stamp is not None:
+        if self._stamp is not None and stamp != self._durable_stamp:
             os.pwrite(self._stamp, stamp.packed(), 0)
             self._stamped = stamp.packed()
             if durably:
                 self._fsync(self._stamp)
+                self._durable_stamp = stamp
 
     def check_stamp(self) -> None:
-        """Raise EngineError if the path leads to another directory by now."""
+        """Raise OSError if the path leads to another directory by now."""
         if self._stamp is not None and not (
                 _is_at(self._stamp, self.stamp_path)
                 and os.pread(self._stamp, STAMP_SIZE, 0) == self._stamped):
-            raise EngineError('%s was removed or replaced while in use. That directory is part of'
-                              ' the database: put it back' % self.stamp_path)
+            raise OSError(errno.ESTALE, '%s was removed or replaced while in use. That directory is'
+                          ' part of the database: put it back' % self.stamp_path)
 
     # -- writing ----------------------------------------------------------------------------
     def append(self, data: bytes, stamp: Stamp) -> int:
@@ -233,6 +246,8 @@ class LargeFiles(LargeDirectory):
 
     def _create(self, stamp: Stamp) -> int:
         """Create the next file.  Its name is durable before it gets a value."""
+        if _mount_of(self._database) != _mount_of(os.path.dirname(self.path)):
+            raise NotDone('the database file is mounted without its directory')
         if self._stamp is None:
             os.makedirs(self.path, 0o700, exist_ok=True)
             self.open_stamp(os.O_CREAT | os.O_EXCL)
@@ -295,12 +310,12 @@ class LargeFiles(LargeDirectory):
             with suppress(OSError):
                 os.rmdir(os.path.dirname(path))
 
-    def trim(self, end: int) -> None:
-        """Remove all that follows this offset of the last file."""
-        for number in self.numbers(above=self.last if end else self.last - 1):
+    def trim(self, end: int | None) -> None:
+        """Remove all that follows this offset of the last file; with None, only later files."""
+        for number in self.numbers(above=self.last - 1 if end == 0 else self.last):
             self.remove(number)
         with _harmless(), suppress(FileNotFoundError), open(
                 self.path_of(self.last), 'r+b', 0) as file:
-            if file.seek(0, os.SEEK_END) > end:
+            if end is not None and file.seek(0, os.SEEK_END) > end:
                 file.truncate(end)
             self._fsync(file.fileno())

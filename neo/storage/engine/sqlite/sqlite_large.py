@@ -41,6 +41,7 @@ HAS_TABLES = "SELECT 1 FROM sqlite_master WHERE name = 'extent'"
 ADD = 'INSERT INTO extent VALUES (?, ?, ?)'
 EXTENT = 'SELECT id, size, checksum FROM extent WHERE id = ?'
 BELOW = 'SELECT id, size, checksum FROM extent WHERE id < ? ORDER BY id DESC LIMIT 1'
+FROM = 'SELECT id, size, checksum FROM extent WHERE id >= ? ORDER BY id LIMIT 1'
 DROP = 'DELETE FROM extent WHERE id = ?'
 ADD_DROPPED = 'INSERT INTO dropped_extent VALUES (?, ?, ?, ?)'
 LAST_DROPPED = 'SELECT MAX(number) FROM dropped_extent'
@@ -137,20 +138,24 @@ class SqliteLarge(SqlEngine):
                 self._dropped = self._releasable = self._execute(LAST_DROPPED).fetchone()[0] or 0
                 self.has_dropped = self._dropped > 0
                 end = self._end_of(self._large_files.last)
-            if end is not None:
-                self._large_files.trim(end)
+            self._large_files.trim(end)
         except (sqlite3.DatabaseError, NotDone) as error:
             if not isinstance(error, NotDone) and not self._survives(error):
                 raise
             self._warn_once('unused space cannot be released: %s' % error)
 
     def _end_of(self, number: int) -> int | None:
-        """Return where the last value of a file ends: 0 if it has none, None if that is unknown."""
-        row = self._execute(BELOW, (key_of(number + 1),)).fetchone()
+        """Return where the last value of a file ends: 0 if it has none, None if that is unknown.
+        Any corrupt key can mislead SQLite's search, so the rows on both sides are verified."""
+        limit = key_of(number + 1)
+        following = self._execute(FROM, (limit,)).fetchone()
+        if following and (size_in(following) is None or following[0] < limit):
+            return None
+        row = self._execute(BELOW, (limit,)).fetchone()
         if row is None:
             return 0
         size, (found, offset) = size_in(row), address_of(row[0])
-        if size is None:
+        if size is None or found > number:
             return None
         return offset + size if found == number else 0
 
@@ -223,12 +228,18 @@ class SqliteLarge(SqlEngine):
         if self.may_use_files and len(data) >= SMALLEST:
             self._touches_large = True
             self._offered += len(data)
-            if self._offered >= WORTH_A_SYNC and self._space.is_ample():
+            if self._offered >= WORTH_A_SYNC and self._has_room_beside():
                 try:
                     return self._add_extent(data)
                 except NotDone as error:
                     self._warn_once('%s; large values go into the database file instead' % error)
         return super()._add_large(data)
+
+    def _has_room_beside(self) -> bool:
+        """Files must not fill the disk while the pages that a pack has freed stay unused."""
+        if not self._appended and self._space.is_mostly_inside():
+            return False
+        return self._space.is_ample()
 
     def _add_extent(self, data: bytes) -> int:
         size = len(data)
