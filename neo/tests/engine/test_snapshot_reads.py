@@ -80,6 +80,16 @@ def test_the_ends_of_revisions(engine: Any, reads: Any) -> None:
     assert reads.ends([3], 2, 3) == [(3, None)] and reads.ends([], 2, 3) == []
 
 
+@pytest.mark.parametrize('engine', ['mysql'], indirect=True)
+def test_mysql_finds_an_end_without_reading_the_earlier_history(engine: Any, reads: Any) -> None:
+    for tid in range(1, 101):
+        add(engine, tid, tid, records=[record(1)])
+    engine.commit()
+    assert reads.ends(range(1, 1002), 99, 101) == [(1, 99), *[(it, None) for it in range(2, 1002)]]
+    (_, scanned), = reads._server.execute("SHOW SESSION STATUS LIKE 'Handler_read_next'")
+    assert int(scanned) < 50
+
+
 def test_only_commits_are_seen(engine: Any, reads: Any) -> None:
     add(engine, 1, 1, records=[record(1), record(2)])
     assert reads.one(1, MAX_ID) == []
@@ -170,7 +180,7 @@ def test_mysql_reconnects_but_only_serves_beside_its_storage(mariadb: Any) -> No
         assert reads.one(1, 2) == [row(1, 1)]
         engine.close()
         with closing(open_engine('MySQL', database)):
-            assert reads.one(1, 2) == reads.small([1], 2) == []
+            assert reads.one(1, 2) == reads.small([1], 2) == reads.ends([1], 1, 2) == []
         admin.execute('DROP TABLE large')
         with pytest.raises(EngineError, match='large'):
             reads.one(1, 2)

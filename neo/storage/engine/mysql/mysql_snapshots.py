@@ -26,9 +26,10 @@ SMALL = ('SELECT oid, tid, encoding, checksum, data'
          f" FROM (SELECT o, (SELECT tid FROM {_LAST % 'o'}) AS last"
          " FROM JSON_TABLE(%s, '$[*]' COLUMNS (o BIGINT PATH '$')) AS wanted) AS found"
          f' STRAIGHT_JOIN {BY_OID} ON oid = o AND tid = last WHERE data IS NOT NULL AND {_VALID}')
-ENDS = (f'SELECT o, (SELECT tid FROM {BY_OID} WHERE oid = o AND tid >= %s AND tid < %s'
-        " ORDER BY oid, tid LIMIT 1) FROM JSON_TABLE(%s, '$[*]' COLUMNS (o BIGINT PATH '$'))"
-        ' AS wanted WHERE IS_USED_LOCK(%s) = %s')
+# Only a literal list makes a server skip the earlier history.  The row of NULLs confirms the lock.
+ENDS = (f'SELECT oid, MIN(tid) FROM {BY_OID} WHERE oid IN %s AND tid >= %s AND tid < %s'
+        ' GROUP BY oid UNION ALL SELECT NULL, NULL FROM DUAL WHERE IS_USED_LOCK(%s) = %s')
+LISTED = 500            # oids; from 1000 on, MariaDB makes a subquery of them and scans the table
 
 
 class MysqlSnapshots(SnapshotReads):
@@ -47,7 +48,13 @@ class MysqlSnapshots(SnapshotReads):
         return self._ask(SMALL, (before, str(list(oids)), *self._lock))
 
     def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
-        return self._ask(ENDS, (before, horizon, str(list(oids)), *self._lock))
+        ends: list[End] = []
+        for start in range(0, len(oids), LISTED):
+            some = tuple(oids[start:start + LISTED])
+            found = dict(self._ask(ENDS, (some, before, horizon, *self._lock)))
+            if None in found:
+                ends += [(oid, found.get(oid)) for oid in some]
+        return ends
 
     def _ask(self, statement: str, values: tuple[Any, ...]) -> list[Any]:
         """Connect again once if necessary: the server closes idle connections."""
