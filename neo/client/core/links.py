@@ -2,6 +2,7 @@
 import logging
 from collections import deque
 from functools import partial
+from math import inf
 from typing import Protocol
 
 from ...cluster.addresses import readable
@@ -95,6 +96,7 @@ class Links:
         self._ranked_by = None          # what this order was computed from
         self._orphans = {}              # id -> ttids aborted while it was not connected
         self.mute = {}                  # id -> since when: nothing was heard, and a read has waited
+        self.awake_since = lambda: -inf         # the end of this process's last pause
         self.unreachable = UnreachableReport()
 
     def reach(self, id):
@@ -117,6 +119,10 @@ class Links:
             if slow:
                 order = [sorted(ids, key=lambda id: slow.get(id, 0)) for ids in order]
         self._ranked = table, order
+
+    def elapsed(self, client, peer, since, expected):
+        """As `waited`, for a time that may include a pause of this process."""
+        self.waited(client, peer, max(since, self.awake_since()), expected)
 
     def waited(self, client, peer, since, expected=0.0):
         """Record that a read has waited for this storage until now; avoid it if it is slow."""

@@ -87,6 +87,7 @@ class Access:
                                tell, certificates=protection)
         readers = threads.attached = ReadConnections(core, threads, protection, self._log)
         core.prefetches.readers = BackgroundReads(readers, threads)
+        core.links.awake_since = threads.awake_since
         return Session(core, threads, readers)
 
     def later(self, function):

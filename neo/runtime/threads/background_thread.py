@@ -24,6 +24,7 @@ from .polling import NAP, Reading
 
 IDLE = 0.010                    # the first pause …
 LONG = 0.100                    # … and the longest one
+OVERDUE = 0.3                   # a round that takes this long shows that the process stood still
 LOGGER = logging.getLogger('neo.client')
 
 
@@ -42,6 +43,13 @@ class Background(Reading):
         # The owner of sockets outside the driver.  This thread calls its `sweep` at least every
         # NAP, and its `hang_up` and `close` are called with those of the driver.
         self.attached: Any = None
+        self._round_began = self._awake_since = 0.0
+
+    def awake_since(self) -> float:
+        """Return since when this process has certainly been running: not stopped, collecting
+        garbage, or held by one greenlet.  This is precise while an application thread reads."""
+        now = clock.now()
+        return now if now - self._round_began > OVERDUE else self._awake_since
 
     def _start_background(self) -> None:
         """Start the thread, again if necessary.  An asynchronous exception meant for this thread
@@ -68,6 +76,7 @@ class Background(Reading):
         rest = IDLE
         try:
             while self.end is None and not is_exiting():
+                self._awake_since, self._round_began = self.awake_since(), clock.now()
                 self._deliver()
                 if only_forks():
                     self._do_in_background(self._shut, 1, 'this process only forks others')

@@ -33,6 +33,7 @@ class Prefetching(Thread):
 
     def answers(self, answer: Any) -> tuple[Any, ...]:
         packet, then = self.asked.pop(0)
+        self.client.now = self.now
         then(answer)
         self.do('prefetch', [], 11)     # carries out the effects
         return packet.oid, packet.others

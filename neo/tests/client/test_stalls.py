@@ -8,6 +8,7 @@ from ...protocol.types import MAX_ID
 from .test_copies import passes
 from .test_preference import chosen, replicated
 from .test_prefetch import loaded, tells
+from .test_prefetch_by_readers import Prefetching
 from .test_snapshot_reads import Thread, answer, found, sent
 
 
@@ -72,6 +73,38 @@ def test_the_wait_for_a_prefetch_counts() -> None:
     tells(near, loaded(1))
     assert chosen(c) == ['S2'] * 6
     assert [it.where for it in c.client.slow.drain()] == ['with others, while S1 stalled']
+
+
+def test_guesses_that_arrive_first_do_not_hide_the_stall_of_a_load() -> None:
+    c, near, _ = copies()
+    c.do('load_with', [2], 1, 11)
+    c.wait(1.5)
+    tells(near, loaded(2))
+    near.loads(5, oid=1)
+    assert chosen(c) == ['S2'] * 6
+
+
+def test_a_load_behind_steady_answers_is_not_stalled() -> None:
+    c, near, _ = copies()
+    for oid in range(2, 10):
+        c.do('prefetch', [oid], 11)
+    c.load(1)
+    for oid in range(2, 10):
+        c.wait(0.2)
+        tells(near, loaded(oid))
+    near.loads(5, oid=1)
+    assert not warnings(c)
+
+
+def test_the_transfer_of_large_prefetched_objects_is_not_a_stall() -> None:
+    t = Prefetching()
+    t.do('prefetch', [1, 2, 3], 11)
+    t.answers(answer())
+    for oid in 1, 2, 3:
+        t.load(oid)
+        t.wait(0.5)
+        t.answers(answer(found(oid)._replace(data=bytes(limits.MiB))))
+    assert not warnings(t)
 
 
 def test_a_slow_storage_is_named_and_gets_guesses_only_with_a_needed_object() -> None:

@@ -1,4 +1,5 @@
 """Loads and prefetches while storages or their readers stall."""
+import ctypes
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +10,7 @@ from ZODB.utils import p64, z64
 
 from ...client.core.reads.failover import Read
 from ...protocol import limits
-from ...runtime.system import greenlets
+from ...runtime.system import clock, greenlets
 from ...runtime.threads.blocking import SLICE
 from ..counting import calls_of
 from ..daemons import Cluster, wait_for
@@ -65,6 +66,26 @@ def test_loads_give_up_the_guesses_of_a_stalled_storage(cluster: Cluster, caplog
             assert asker.peer(oid) is stalled or load(asker, oid) == data_of(oid)
     wait_for(lambda: stalled.data.describe() + ' is slow' in caplog.text, 'it is named')
     assert asker.reads(1)
+
+
+@pytest.mark.parametrize('paused', ['client', 'storage'])
+def test_an_ordinary_load_blames_the_storage_only_for_its_own_pause(cluster: Cluster,
+                                                                    paused: str) -> None:
+    fill(cluster.client())
+    asker = Asker(cluster.client())
+    link, threads = asker.peer().data, asker.session.threads
+    link.readers = None                 # as with `readers = 0`
+    with ThreadPoolExecutor(1) as pool:
+        with frozen(cluster.storages[0].pid), calls_of(Read.resume) as sent:
+            loading = pool.submit(load, asker, 0)
+            wait_for(lambda: sent, 'the load has begun')
+            began = threads.call(clock.now)
+            if paused == 'client':
+                ctypes.PyDLL(None).usleep(1_200_000)    # holds the GIL, as a garbage collection
+            else:
+                wait_for(lambda: clock.now() > max(began, threads.awake_since()) + 1.2, 'it stalls')
+        assert loading.result() == data_of(0)
+    assert bool(link.stalls.slow_until) == (paused == 'storage')
 
 
 def test_a_prefetch_needs_only_a_reader(cluster: Cluster) -> None:

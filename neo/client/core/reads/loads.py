@@ -8,8 +8,7 @@ from ....protocol.types import CHUNKS
 from ...exception import NoObject
 from .changes import HORIZONS
 from .failover import Read
-
-SLOWEST_LINK = limits.MiB       # per second: a transfer at this rate is not a stall
+from .stalls import SLOWEST_LINK
 
 
 class LoadObject(Read):
@@ -76,14 +75,15 @@ class LoadObject(Read):
         if self.broken:
             self._report(client, tid)   # now it is known which revision that is
         self.spent = answer.spent
-        is_pipelined = self.internal or oid >= CHUNKS   # the next one's wait begins only now
-        if is_pipelined or client.now - self.asked >= limits.READ_STALL:
-            self.count_wait(client, len(data) / SLOWEST_LINK)
+        if self.internal:
+            self.peer.data.stalls.progress(self.asked, client.now, len(data) / SLOWEST_LINK)
+        elif oid >= CHUNKS or client.now - self.asked >= limits.READ_STALL:
+            self.count_wait(client, len(data) / SLOWEST_LINK)   # the next chunk's wait begins now
         self.succeed(client, (tid, next_tid, encoding, checksum, data, data_tid))
 
     def count_wait(self, client, expected=0.0):
         if self.packet.before <= client.heard + 1:      # else it may wait for a commit elsewhere
-            client.links.waited(client, self.peer, self.asked, expected)
+            client.links.elapsed(client, self.peer, self.asked, expected)
 
     def came(self, client):
         """What was to bring it has ended."""

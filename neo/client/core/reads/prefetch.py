@@ -15,6 +15,7 @@ from .cache import OVERHEAD, Cache
 from .changes import HORIZONS, Changes
 from .failover import Fetcher
 from .loads import LoadObject, keep, make_sense
+from .stalls import SLOWEST_LINK
 
 PER_OBJECT = 0.001      # seconds that a storage may work on each object without stalling
 
@@ -101,7 +102,7 @@ class Fetch(Operation):
     """A background load of many objects from one storage.  Loads of these objects wait for it."""
 
     __slots__ = ('oids', 'before', 'wanted', 'is_large', 'known', 'peer', 'asked', 'waiting',
-                 'readers', 'table')
+                 'readers', 'table', 'received')
 
     internal = True
 
@@ -112,6 +113,7 @@ class Fetch(Operation):
         self.is_large = is_large        # one object, which a reader has omitted from a batch
         self.waiting: list[LoadObject] = []
         self.readers: Readers | None = None     # if one of them was asked
+        self.received = 0               # bytes
 
     def send(self, client: Prefetcher, peer: Peer, by_reader: bool = True) -> None:
         self.known = min(self.before, client.heard + 1)
@@ -144,8 +146,11 @@ class Fetch(Operation):
             self.succeed(client)        # other storages may serve the waiting loads
 
     def finished(self, client: Prefetcher) -> None:
-        since = self.waiting[0].since if self.waiting else client.now
-        client.links.waited(client, self.peer, since, len(self.oids) * PER_OBJECT)
+        expected = len(self.oids) * PER_OBJECT + self.received / SLOWEST_LINK
+        if self.waiting:
+            client.links.elapsed(client, self.peer, self.waiting[0].since, expected)
+        else:
+            self.peer.data.stalls.progress(self.asked, client.now, expected)
         coming = client.prefetches.coming
         for oid in self.oids:
             if coming.get(oid) is self:
@@ -170,17 +175,21 @@ class Fetch(Operation):
             self.succeed(client)
             client.prefetches.fetch(client, self.oids, self.before, self.wanted, by_reader=False)
             return
-        keep(client, loaded, self.known, self.wanted)
+        self._keep(client, loaded)
         omitted = [oid for oid in self.oids if oid not in came] if self.wanted else []
         if self.is_large:
             load_each(client, omitted, self.before)
         elif omitted and client.table is self.table:    # else the storage may lack later commits
-            self._ask_again(client, omitted, sum([len(it[-1]) for it in loaded]))
+            self._ask_again(client, omitted)
         self.succeed(client)
 
-    def _ask_again(self, client: Prefetcher, omitted: list[int], received: int) -> None:
+    def _keep(self, client: Prefetcher, loaded: Sequence[tuple[Any, ...]]) -> None:
+        self.received = sum([len(it[-1]) for it in loaded])
+        keep(client, loaded, self.known, self.wanted)
+
+    def _ask_again(self, client: Prefetcher, omitted: list[int]) -> None:
         """Request what a reader had no room for, or else each omitted object by itself."""
-        if received >= limits.LARGEST_READ:
+        if self.received >= limits.LARGEST_READ:
             Fetch(omitted, self.before).send(client, self.peer)
             return
         awaited = {load.id for load in self.waiting}
@@ -196,7 +205,7 @@ class Fetch(Operation):
                 and 0 < answer.looked_at <= len(self.oids)):
             self.succeed(client)
             raise ProtocolError('unexpected answer to LoadSome')
-        keep(client, answer.records, self.known, self.wanted)
+        self._keep(client, answer.records)
         self.succeed(client)
         if not self.wanted:
             return

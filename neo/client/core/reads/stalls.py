@@ -5,6 +5,7 @@ from ....protocol import limits
 
 TOLERATED = 1.0         # seconds of stalls that make a storage slow …
 FORGIVEN = 0.02         # … after subtracting this share of the time between them
+SLOWEST_LINK = limits.MiB       # per second: a transfer at this rate is not a stall
 
 
 class Stalls:
@@ -17,6 +18,12 @@ class Stalls:
         self._seconds = 0.0
         self._pause = 0.0
         self._remembered_until = -inf   # a relapse before then doubles the pause
+
+    def progress(self, asked: float, now: float, expected: float) -> None:
+        """Note an answer for which nobody has waited.  Reads behind it begin their wait now,
+        unless it is late: then they count its stall."""
+        due = max(asked, self._counted_until) + expected
+        self._counted_until = now if now - due < limits.READ_STALL else due
 
     def add(self, since: float, now: float, expected: float) -> float:
         """Count a wait, of which `expected` seconds were work.  Overlapping waits count once.
