@@ -9,6 +9,7 @@ from ....protocol.limits import LARGEST_READ
 from ....protocol.types import Encoding
 from ..interface import EngineError
 from ..snapshot_reads import End, Row, SnapshotReads
+from ..sql.sql_packs import OBJECTS
 from .mysql_dialect import BY_OID
 from .mysql_server import PART, Address, Server
 
@@ -29,7 +30,6 @@ SMALL = ('SELECT oid, tid, encoding, checksum, data'
 # Only a literal list makes a server skip the earlier history.  The row of NULLs confirms the lock.
 ENDS = (f'SELECT oid, MIN(tid) FROM {BY_OID} WHERE oid IN %s AND tid >= %s AND tid < %s'
         ' GROUP BY oid UNION ALL SELECT NULL, NULL FROM DUAL WHERE IS_USED_LOCK(%s) = %s')
-LISTED = 500            # oids; from 1000 on, MariaDB makes a subquery of them and scans the table
 
 
 class MysqlSnapshots(SnapshotReads):
@@ -49,8 +49,8 @@ class MysqlSnapshots(SnapshotReads):
 
     def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
         ends: list[End] = []
-        for start in range(0, len(oids), LISTED):
-            some = tuple(oids[start:start + LISTED])
+        for start in range(0, len(oids), OBJECTS):
+            some = tuple(oids[start:start + OBJECTS])
             found = dict(self._ask(ENDS, (some, before, horizon, *self._lock)))
             if None in found:
                 ends += [(oid, found.get(oid)) for oid in some]
