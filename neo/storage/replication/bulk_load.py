@@ -40,9 +40,8 @@ class BulkLoad:
 
     def imported(self, tid: int) -> None:
         node = self._node
-        if node.table.follows and tid > tid_at(node.now - CAUGHT_UP):
-            self.finish()
-        else:
+        is_caught_up = node.table.follows and tid > tid_at(node.now - CAUGHT_UP)
+        if not is_caught_up:
             self.wrote()
 
     def wrote(self) -> None:
@@ -106,7 +105,8 @@ class BulkLoad:
         try:
             has_more = node.engine.build_index(amount)
         except BrokenData as error:
-            self._wait('%s. If this persists, replace this storage with an empty one' % error)
+            self._wait('%s. Restart this storage. If that does not help, replace it with an empty'
+                       ' one' % error)
             return
         if has_more is None:
             self._wait('the disk is full')

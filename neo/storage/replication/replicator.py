@@ -268,15 +268,21 @@ class Filling:
         if job.ended:
             self._end(node, job)
             self._start(node)
-            if not any([type(other) is Transfer for other in self.jobs]):
-                self._bulk.finish()
-                self._report_packing(node)
+            if not self._is_transferring():
+                self._build_index(node)
         else:
             self.jobs.append(job)
             self._bulk.wrote()
             self._report_progress()
         for job in self.jobs:
             job.ask(node)
+
+    def _is_transferring(self) -> bool:
+        return any([type(job) is Transfer for job in self.jobs])
+
+    def _build_index(self, node: StorageBase) -> None:
+        self._bulk.finish()
+        self._report_packing(node)
 
     def _commit(self, node: StorageBase, size: int) -> None:
         self._uncommitted += size
@@ -337,11 +343,15 @@ class Filling:
         self._packing.resume()
         self._report_packing(node)
         self._damage.retry(job.rows)
-        self.tell(node)
+        if not node.engine.index_deferred:      # else another transfer may continue the load
+            self.tell(node)
 
     def tell(self, node: StorageBase) -> None:
         """Report the partitions that are equal to the other copies, and have no unchecked write."""
-        if self.cells.orders and self.cells.copied and not node.engine.index_deferred:
+        if self.cells.orders and self.cells.copied:
+            is_deferred = node.engine.index_deferred
+            if is_deferred and (self._bulk.is_building or self._is_transferring()):
+                return
             blind = self._transactions.written_blindly()
             if not blind.isdisjoint(self.cells.current()):
                 self._blind.schedule()
@@ -352,6 +362,9 @@ class Filling:
                 awaits_pack = partition in self.cells.behind or self._packing.lacks([partition])
                 if not (awaits_pack or self.repair.holds_back(partition)):
                     by_tid.setdefault(upto, []).append(partition)
+            if by_tid and is_deferred:  # by an import, which may last for hours
+                self._build_index(node)
+                return
             if by_tid:
                 node.durable()          # what makes them readable relies on it
             for upto, partitions in by_tid.items():

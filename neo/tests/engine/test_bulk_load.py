@@ -163,3 +163,18 @@ def test_a_corrupt_run_never_becomes_an_incomplete_index(engine: Any) -> None:
 def test_a_small_burst_is_not_worth_passing_a_large_index(engine: Any) -> None:
     write(engine, 500)
     assert not engine.defer_index(5, 4)
+
+
+def test_a_corrupt_page_of_unsorted_rows_harms_only_those_rows(engine: Any) -> None:
+    defer(engine, 10_000)
+    write(engine, 1000)
+    engine.close()
+    break_page(engine.path, 'obj', 0)
+    with closing(opened(engine.path)) as engine:
+        assert engine.load(0, MAX_ID)[0] == 1000
+        while engine.index_deferred:
+            engine.build_index(1000)
+            engine.commit()
+        assert len(engine.revisions((0, 0), MAX_ID, 5000)) == 2000
+        with pytest.raises(BrokenData):
+            engine.load(0, 2)

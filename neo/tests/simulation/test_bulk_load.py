@@ -1,5 +1,6 @@
 """Rebuilds and imports that defer the oid index, on real SQLite files."""
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +10,7 @@ from neo.protocol.limits import AMOUNTS
 from neo.protocol.versions import OLDEST, PRESENT
 from neo.simulation.disk import SqliteDisk
 from neo.simulation.simulation import Simulation
+from neo.simulation.two_sites import START, TwoSites
 
 from .clusters import Neoctl, disk, letters
 
@@ -124,3 +126,49 @@ def test_an_import_defers_until_it_pauses_or_is_read(sim: Any, is_read: bool) ->
         sim.commit('C1', **{'o%d' % oid: 1 for oid in range(100)})
     assert bool(sim.run_for(2, lambda: not is_deferred(sim))) == is_read
     ends_well(sim)
+
+
+def test_an_import_does_not_keep_replicated_partitions_unreadable(sim: Any) -> None:
+    """They wait for a long transaction at first, and another load begins meanwhile."""
+    def long_transaction() -> Any:
+        work = sim.work('C1')
+        for oid in range(100, 100 + OBJECTS):
+            work.write(oid, 1)
+        yield from work.vote((yield work.client.begin()))
+    rebuild(sim)
+    sim.world.node('S3').fill_rate = 3000
+    assert sim.run_for(10, lambda: is_deferred(sim))
+    sim.wait(sim.do('C1', long_transaction()))
+    assert sim.run_for(30, lambda: not is_deferred(sim))
+    assert 'O' in letters(sim)
+    for _ in range(30):
+        import_batch(sim)
+        sim.run_for(.2)
+    assert 'O' not in letters(sim)
+
+
+class FinalizedSites(TwoSites):
+
+    def _configure(self, sim: Any, name: str) -> None:
+        sim.cluster_version = PRESENT
+
+
+def test_a_standby_that_keeps_up_rebuilds_a_storage_in_one_load(tmp_path: Path) -> None:
+    with closing(FinalizedSites(
+            1, storages=2, replicas=1, masters=1, stateful=(),
+            amounts=AMOUNTS._replace(fill_rows=5, bulk_run=16),
+            disk=lambda rnd, name: SqliteDisk(rnd, str(tmp_path / name)))) as sites:
+        sim: Any = sites.b.sim
+        name = sim.storage_names[1]
+        sites.b.order(START)
+        sim.kill(name)
+        sites.a.writes = True
+        assert not sim.run_for(8, lambda: disk(sim, sim.storage_names[0]).engine.index_deferred)
+        sim.restart(name)
+        node = sim.world.node(name)
+        node.fill_rate = 3000
+        assert sim.run_for(10, lambda: node.bulk.is_building)
+        assert not node.filling.jobs
+    for sim in sites.a.sim, sites.b.sim:
+        for name in sim.storage_names:
+            disk(sim, name).close()

@@ -119,6 +119,8 @@ SET_MARK = 'UPDATE load_state SET mark = ?'
 ADD_RUN = 'INSERT OR IGNORE INTO load_runs VALUES (?)'
 SORT_RUN = (f'INSERT OR IGNORE INTO load_keys SELECT ?, oid, tid, rowid FROM {_RECENT}'
             ' AND rowid <= ? ORDER BY oid, tid')
+# This reads no row, but the whole tid index.
+RESCUE_RUN = SORT_RUN.replace('NOT INDEXED', 'INDEXED BY obj_tid_oid')
 COUNT_RECENT = (f'UPDATE load_state SET objects = objects + (SELECT COUNT(DISTINCT oid)'
                 f' FROM {_RECENT} AND oid < {CHUNKS}'
                 ' AND NOT EXISTS (SELECT 1 FROM load_index WHERE oid = obj.oid))')

@@ -50,6 +50,14 @@ class SqliteLoading(SqliteCompaction):
             self._undo()        # no later rollback may take the temporary tables away
             load.create_recent(self._execute)
             self._use_statements(True)
+            try:
+                self.last_oid()
+            except BrokenData:  # one corrupt page of recent rows would fail every read by oid
+                state = self._state()
+                if state.stage != load.LOADING:
+                    raise
+                self._change()
+                self._sort_runs(state, state.last_row, load.RESCUE_RUN)
 
     def _use_statements(self, is_deferred: bool) -> None:
         self.index_deferred = is_deferred
@@ -105,14 +113,14 @@ class SqliteLoading(SqliteCompaction):
             self._write(load.INDEX_RECENT, ())
             self._set_mark(state.last_row)
 
-    def _sort_runs(self, state: State, last_row: int) -> None:
+    def _sort_runs(self, state: State, last_row: int, sort: str = load.SORT_RUN) -> None:
         mark = state.mark
         while mark < last_row:
             run = (mark + 1) // state.run_size
             mark = min(last_row, (run + 1) * state.run_size - 1)
             self._space.wrote(2 * KEY_SIZE * state.run_size)    # to the log and to the file
             self._write(load.ADD_RUN, (run,))
-            self._write(load.SORT_RUN, (run, mark))
+            self._write(sort, (run, mark))
             self._set_mark(mark)
 
     def _set_mark(self, mark: int) -> None:
