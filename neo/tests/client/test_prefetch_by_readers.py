@@ -98,6 +98,14 @@ def test_an_omitted_object_is_requested_alone_and_then_from_the_storage() -> Non
     t.storage.hears(Load, oid=2)
 
 
+def test_a_copy_is_not_asked_again_after_the_table_has_changed() -> None:
+    t = Prefetching()
+    fetch(t, [1, 2])
+    t.changes_table(t.table.finalized())
+    t.answers(answer(found(1)))
+    assert not t.asked and not t.client.prefetches.coming
+
+
 def test_without_readers_the_storage_gets_the_guesses_and_may_omit_them() -> None:
     t = Prefetching()
     t.walk.expected = array('q', (1, 2, 3)).tobytes()

@@ -122,5 +122,28 @@ def test_nothing_is_lost_and_nothing_leaks(tmp_path: Path, fault: str, settings:
     assert done.returncode == 0 and cases > 30, 'case %d: %s' % (cases, done.stderr[-3000:])
 
 
+def check_syncs() -> None:
+    def unsynced() -> set[str]:
+        return {path.stem for path in Path(os.environ['LOSSY_DISK']).rglob('*.dirty')}
+    engine = SqliteEngine('file:%s/%s?synchronous=NORMAL' % (os.environ['LOSSY_FILES'], NAME), 0)
+    engine.may_use_files = True
+    large = bytes(sqlite_large.WORTH_A_SYNC)
+    large_files.FILE_SIZE = 2 * len(large)
+    add(engine, 1, 1, records=[record(oid, large) for oid in range(3)])
+    engine.pend(2, [record(9)])
+    engine.commit()
+    assert not unsynced()
+    engine.discard([(0, 1)])
+    engine.commit()
+    assert unsynced() == {'stamp'}
+    engine.release(1000)
+    assert not unsynced()
+
+
+def test_commits_and_releases_sync_all_that_they_rely_on(tmp_path: Path) -> None:
+    subprocess.run([sys.executable, '-c', 'import %s as it; it.check_syncs()' % __name__],
+                   env=LossyDisk(tmp_path).environment(), check=True)
+
+
 if __name__ == '__main__':
     main(*sys.argv[1:])

@@ -142,8 +142,10 @@ def test_an_import_does_not_keep_replicated_partitions_unreadable(sim: Any) -> N
     assert sim.run_for(30, lambda: not is_deferred(sim))
     assert 'O' in letters(sim)
     for _ in range(30):
+        reports = sim.world.counts['Filled']
         import_batch(sim)
         sim.run_for(.2)
+        assert sim.world.counts['Filled'] == reports or not is_deferred(sim)
     assert 'O' not in letters(sim)
 
 

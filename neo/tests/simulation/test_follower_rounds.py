@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
-from neo.client.writing.bulk import BATCH_BYTES, BATCH_RECORDS
+from neo.client.writing.bulk import BATCH_BYTES, BATCH_RECORDS, BulkWriter
 from neo.cluster.ids import tid_at, time_of
 from neo.protocol.checksum import checksum
 from neo.protocol.packets import Follow, SetPackGc
@@ -193,6 +193,14 @@ def test_a_batch_waits_for_its_storages(host: ByHand) -> None:
         add(batch, 1, 5, 600)
         waits = host.here.session.call(batch._batch._send, ())
         assert not waits.done and len(core.imports.queue[0].records) == 3
+
+
+def test_no_batch_follows_a_failed_one_while_an_older_one_continues(host: ByHand) -> None:
+    writer = BulkWriter[None](host.here.session, past=None, future=True)
+    writer.begin(None).flush()
+    writer.begin(None).fail(TransactionFailed('given up'))
+    with pytest.raises(TransactionFailed, match='an earlier import has failed'):
+        writer.begin(None).flush()
 
 
 def test_tids_ahead_of_the_clock_are_copied(host: ByHand) -> None:

@@ -197,9 +197,9 @@ def test_what_recovery_drops_is_committed_before_readers_serve(script: WithReade
     assert read(script.reading(term=2), 1) in ([], [(1, 100)])
 
 
-def truncated(script: WithReader) -> Any:
-    """Truncate a revision of object 1 at tid 200 away, and return a read connection."""
-    script.commit(script.a, script.m, TTID + 1, 200, record(1, 100))
+def truncated(script: WithReader, tid: int = 200) -> Any:
+    """Truncate a revision of object 1 at this tid away, and return a read connection."""
+    script.commit(script.a, script.m, TTID + 1, tid, record(1, 100))
     script.m.ask(RequestTerm(2, CANDIDATE))
     script.write_table(script.m, table(2, 2))
     script.m.ask(Settle(()))
@@ -224,7 +224,7 @@ def test_a_truncated_revision_is_not_the_end_of_another(script: WithReader) -> N
     def ends(horizon: int) -> dict[int, int | None]:
         answer = party.ask(ReadSnapshot(101, 1, (2,), None, horizon))
         return {it[0]: end for it, end in zip(answer.records, answer.ends, strict=True)}
-    party = truncated(script)
+    party = truncated(script, 101)      # the first hidden tid
     assert ends(301) == {2: None}
     script.slices()
     script.wait(limits.LAZY_COMMIT)

@@ -2,6 +2,7 @@
 from neo.protocol.checksum import NO_DATA, record_checksum
 from neo.protocol.packets import FindEarlier, PrepareUndo
 from neo.protocol.types import CHUNKS, Encoding, ErrorCode, Record
+from neo.storage.undo import COMPARED
 
 from .script import TTID, record
 
@@ -50,6 +51,14 @@ def test_equal_checksums_are_not_equal_data(script):
     commit(script, 1, undone)
     commit(script, 2, later)
     assert prepare(script, 100, 1).objects == ((1, 200, False, None),)
+
+
+def test_revisions_that_are_not_compared_do_not_count_as_equal(script):
+    data, oids = bytes(COMPARED // 2), (1, 2, 3)
+    commit(script, 1, *[record(oid, 0, data) for oid in oids])
+    commit(script, 2, *[pointer(oid, 100, 100) for oid in oids])
+    assert prepare(script, 100, *oids).objects == (
+        (1, 200, True, None), (2, 200, True, None), (3, 200, False, None))
 
 
 def test_what_can_not_be_undone(script):
