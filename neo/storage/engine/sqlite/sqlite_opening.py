@@ -180,8 +180,9 @@ def create_file(path: str) -> None:
                           % (path, aside))
     large = LargeDirectory(path)
     if large.numbers():
-        raise EngineError('%s exists without its database: restore the database file, or delete'
-                          ' that directory to start with an empty one' % large.path)
+        raise EngineError('%s exists without its database: restore the database file. If you have'
+                          ' moved the file, move this directory too: it holds the blobs. See'
+                          ' "Large values" in docs/troubleshooting.md' % large.path)
     large.delete()
     descriptor, new = tempfile.mkstemp('.new', name + '.', folder)     # its mode is 0600
     os.close(descriptor)
