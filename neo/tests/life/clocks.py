@@ -10,6 +10,7 @@ from typing import Any
 from ...runtime.system import clock
 from .. import hasty
 from ..forkserver import Fork
+from . import eager
 
 DAY = 86400
 
@@ -30,8 +31,8 @@ class Clock:
 
     def spawn(self, module: str, arguments: list[str], directory: str, output: str) -> Fork:
         """Start a process that reads this clock, as it is set now."""
-        return Fork(__name__, [str(self.ahead), hasty.module_for(module), *arguments], directory,
-                    output)
+        module = eager.module_for(hasty.module_for(module))
+        return Fork(__name__, [str(self.ahead), module, *arguments], directory, output)
 
 
 def main() -> Any:

@@ -8,6 +8,7 @@ from ZODB.POSException import ReadOnlyError
 
 from neo.cluster.ids import time_of
 
+from ..database_files import large_paths
 from . import operations  # noqa: F401
 from .clocks import DAY
 from .life import OPERATIONS, Life
@@ -104,6 +105,17 @@ def test_a_forced_start_just_after_a_restore_keeps_it(life: Life) -> None:
     life.names = ['commit']
     life.do('forced_start')
     assert site.head is head
+
+
+def test_a_life_reaches_large_files_and_a_deferred_index(life: Life) -> None:
+    cluster = life.live.cluster
+    if not life.live.is_finalized:
+        life.do('finalize')
+    for name in *['blob'] * 12, 'replace_disk':
+        life.do(name)
+    life.check()
+    assert all(map(large_paths, cluster.databases))
+    assert any('deferring the oid index' in storage.log() for storage in cluster.storages)
 
 
 def test_clocks_reach_the_daemons(life: Life) -> None:

@@ -40,6 +40,7 @@ def install(lab: Lab) -> None:
     with open_site(lab) as site:
         site.install()
         site.expect('db1', SUMMARY, r'may_lose +any 1 storage, any 1 machine')
+        site.expect('db1', 'ls /var/lib/neo/main/*.sqlite-large/0000', r'\d{7}')
         site.follow('install', 'Change settings')
         for host in HOSTS:
             lab.machines[host].run('grep -r admin@example.com /etc/neo')
