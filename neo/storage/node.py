@@ -101,7 +101,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self.throttle, self.scans = Throttle(), Throttle(SCAN, background_share)
 
         self._timers = {
-            SPACE: self.space.refresh, LEFTOVERS: self.cleanup.next_pass, REPAIR: self.repair.timer,
+            SPACE: self._watch_space, LEFTOVERS: self.cleanup.next_pass, REPAIR: self.repair.timer,
             BLIND: self.blind.timer, UNCLAIMED: self.reservations.expire, BULK: self.bulk.timer,
             SILENCE: self.silence.check, digests.COMPARED: self.compared.timer}
         self._slices = {PREPARE: self.preparing.slice, LEFTOVERS: self.cleanup.slice,
@@ -124,9 +124,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
             self.lazily()
         self.tidy()
         self.bulk.finish()              # the load of an earlier process
-        if self.engine.has_dropped:
-            self.want_slices(RELEASE)
-        self.space.refresh()
+        self._watch_space()
         self.masters.connect(self)
 
     def connected(self, peer):
@@ -271,6 +269,11 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
             self.stopwatch.commit()
         else:
             self.readers.commit(self.stopwatch.commit)
+
+    def _watch_space(self):
+        self.space.refresh()
+        if self.engine.has_dropped:
+            self.want_slices(RELEASE)
 
     def disk(self):
         seen = self.space.seen

@@ -12,7 +12,7 @@ from ..protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, LastRevi
                               RecordPosition, RowTid)
 from . import blob_scan
 from .engine.columns import split
-from .engine.interface import BrokenData
+from .engine.interface import BrokenData, Unreadable
 from .serve_clients import available, park
 
 CLIENT, STORAGE = NodeKind.CLIENT, NodeKind.STORAGE
@@ -194,6 +194,9 @@ def list_records(node, peer, packet, request_id):
             *chunk, MAX_ID if peer.kind == STORAGE else MAX_OID, not by_columns)
     except BrokenData as error:
         refusal = node.conditions.broken(error)
+        if isinstance(error, Unreadable) and peer.kind == STORAGE:
+            # It would skip a corrupt record, and let this copy be dropped.
+            raise Refused(ErrorCode.NOT_READY, str(error)) from error
         if not packet.around or error.position is None:
             raise refusal from error
         node.answer(peer, request_id, ListRecords.Answer([], RecordPosition(*error.position), True))

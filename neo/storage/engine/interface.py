@@ -59,6 +59,11 @@ class BrokenData(EngineError):
         self.position = position
 
 
+class Unreadable(BrokenData):
+    """The file of a value cannot be read now.  The value may be intact, so only an intact copy
+    may replace it."""
+
+
 class Engine(ABC):
 
     wants_calls = False     # is `space` to be asked for now and then, whatever it says?
@@ -166,7 +171,8 @@ class Engine(ABC):
 
     def lost_files(self):
         """Look for a few more of the files with large values; return the paths of all that are
-        known to be missing, unreadable or too short."""
+        known to be missing, unreadable or too short.  Call it periodically: it also sets
+        `has_dropped` when a failed release is due again."""
         return []
 
     # -- named values ---------------------------------------------------------------------

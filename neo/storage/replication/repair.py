@@ -20,7 +20,7 @@ from ...protocol.types import (MAX_TID, ClusterState, Encoding, ErrorCode, Store
 from ..base import StorageBase
 from ..commit.transactions import Transactions
 from ..conditions import Conditions, broken_text
-from ..engine.interface import COPIED, SMALL, UNREADABLE_TTID, BrokenData, Outline
+from ..engine.interface import COPIED, SMALL, UNREADABLE_TTID, BrokenData, Outline, Unreadable
 from ..pack_slices import PackSlices
 from .damage import REPAIR, SOON, Damage, Place
 from .origins import Origins
@@ -56,10 +56,12 @@ class Repair:
 
     def stand_in(self, tid: int, oid: int | None = None) -> StoredRecord | StoredMetadata:
         """Return what to store for a record or metadata that is corrupt in the source: the local
-        one if it is intact, otherwise one that is corrupt too."""
+        one if it is intact, otherwise one that is corrupt too.  Raise Unreadable."""
         try:
             found = self._read((tid, oid))
-        except BrokenData:
+        except BrokenData as error:
+            if isinstance(error, Unreadable) and error.position == (tid, oid):
+                raise
             found = []
         if found and (oid is None or found[0].oid == oid):
             return found[0]
@@ -136,7 +138,7 @@ class Repair:
                 damage.places[place] = node.now + LATER     # it is being replicated
             elif place not in damage.outvoted and not self._is_corrupt(place):
                 self._forget(place)
-            elif self._was_packed(place, partition):
+            elif self._was_packed(place, partition) and not self._may_return(place):
                 damage.places[place] = node.now + LATER     # in case it cannot be removed now
                 self._replace(place, partition, [])
             elif self._ask(place, partition):
@@ -152,6 +154,14 @@ class Repair:
             self._read(place)
         except BrokenData as error:
             return error.position in (None, place)
+        return False
+
+    def _may_return(self, place: Place) -> bool:
+        """Return whether only its file is unreadable.  A pack leaves such a record for an undo."""
+        try:
+            self._read(place)
+        except BrokenData as error:
+            return isinstance(error, Unreadable)
         return False
 
     def _was_packed(self, place: Place, partition: int) -> bool:

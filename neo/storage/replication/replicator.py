@@ -19,7 +19,7 @@ from ...protocol.types import ClusterState
 from ..base import StorageBase
 from ..commit.transactions import Transactions
 from ..conditions import Conditions
-from ..engine.interface import COMMIT_ABOVE, BrokenData
+from ..engine.interface import COMMIT_ABOVE, BrokenData, Unreadable
 from ..pack_slices import PACK, PackSlices
 from .blind_writes import Blind
 from .bulk_load import BULK, BulkLoad
@@ -252,6 +252,10 @@ class Filling:
             size = job.write(node)
         except NoSpace as error:
             self._no_space(node, *error.args)
+            return
+        except Unreadable as error:
+            self._wait(node, 'replication waits for a record that is corrupt in its source: %s'
+                       % error)
             return
         except BrokenData as error:
             self._conditions.broken(error)      # perhaps that was the disk, for a moment

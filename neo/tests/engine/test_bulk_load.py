@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.placement import UNPARTITIONED
-from neo.protocol.types import MAX_ID, Pack
+from neo.protocol.types import MAX_ID, Encoding, Pack
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
@@ -102,8 +102,7 @@ def test_every_statement_has_an_index(engine: Any) -> None:
             row[3].startswith(plan) for row in _plan(engine, text))}
     scans = needing(b'SCAN obj')
     defer(engine, 10)
-    # `blobs` is for the databases of NEO 2.1, which never defer.
-    assert needing(b'SCAN obj') - scans <= {'blobs'}
+    assert needing(b'SCAN obj') <= scans
 
 
 def _plan(engine: Any, statement: str) -> Any:
@@ -178,3 +177,37 @@ def test_a_corrupt_page_of_unsorted_rows_harms_only_those_rows(engine: Any) -> N
         assert len(engine.revisions((0, 0), MAX_ID, 5000)) == 2000
         with pytest.raises(BrokenData):
             engine.load(0, 2)
+
+
+@pytest.mark.parametrize('stage', ['no load', 'loading', 'merging'])
+def test_a_corrupt_last_page_does_not_prevent_the_start(engine: Any, stage: str) -> None:
+    if stage != 'no load':
+        defer(engine, 700)
+    write(engine, 1000)
+    if stage == 'merging':
+        engine.build_index(100)
+        engine.commit()
+    (leaves,), = engine._execute(
+        "SELECT COUNT(*) FROM dbstat WHERE name = 'obj' AND pagetype = 'leaf'")
+    engine.close()
+    break_page(engine.path, 'obj', leaves - 1)
+    with closing(opened(engine.path)) as engine:
+        assert engine.load(Random(1).randrange(1, OBJECTS), MAX_ID)[0] == 1
+        assert len(engine.revisions((0, 0), MAX_ID, 5000)) == 2000
+
+
+def test_a_database_without_the_index_of_blobs_defers_too(engine: Any) -> None:
+    """As NEO 2.1 and 2.0 created them."""
+    engine._change()
+    engine._execute('DROP INDEX obj_blobs')
+    engine.commit()
+    engine.close()
+    with closing(opened(engine.path)) as engine:
+        for tid in range(1, 5):         # into the index, a run, and the recent rows
+            add(engine, tid, tid, records=[
+                record(tid)._replace(encoding=Encoding.BLOB), record(10 + tid)])
+            engine.commit()
+            if tid == 1:
+                defer(engine, 6)
+        assert engine.possible_blobs(0, *ALL, 9) == ([1, 2, 3, 4], None)
+        assert engine.possible_blobs(2, *ALL, 2) == ([2, 3], 4)

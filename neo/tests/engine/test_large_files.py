@@ -291,15 +291,37 @@ def test_reset(engine: Any, path: str) -> None:
     assert not os.listdir(os.path.dirname(path))
 
 
-def test_without_free_descriptors(engine: Any) -> None:
+def test_a_failed_release_is_tried_again(engine: Any, path: str) -> None:
+    file = large_paths(path)[0]
+    aside = file.rename(path + '-aside')
+    file.symlink_to(file)
+    engine.discard([(1, 1)])
+    release(engine)
+    assert not engine.has_dropped
+    aside.rename(file)
+    for _ in range(20):
+        engine.lost_files()
+    assert engine.has_dropped
+    release(engine)
+    assert intact(engine) == large_bytes(path) // SIZE == 7
+
+
+@pytest.mark.parametrize('synchronous', ['NORMAL', 'EXTRA'])
+def test_without_free_descriptors(path: str, synchronous: str) -> None:
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with ExitStack() as stack:
+    engine = SqliteEngine('file:%s?synchronous=%s' % (path, synchronous), 0, shared=True)
+    with closing(engine), ExitStack() as stack:
+        engine.may_use_files = True
+        write(engine, 1, 0)
         stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
         highest = max(map(int, os.listdir('/proc/self/fd')))
         resource.setrlimit(resource.RLIMIT_NOFILE, (highest + 1, limits[1]))
         with suppress(OSError):
             while True:
                 stack.enter_context(open(os.devnull))
+        write(engine, 2, 1)
+        assert intact(engine) == 2
+        write(engine, 3, *range(6))     # needs another file
         assert intact(engine) == 8
 
 

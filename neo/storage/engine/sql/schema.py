@@ -66,6 +66,7 @@ POINTING = '(data IS NULL AND large IS NULL OR data_tid IS NOT NULL)'
 COLLECTED = 'encoding = %d' % Encoding.COLLECTED
 AMONG = 'oid IN (SELECT value FROM JSON_EACH(?))'
 BLOB = 'encoding = %d' % Encoding.BLOB
+MAYBE_BLOB = f'(encoding NOT BETWEEN 0 AND {Encoding.ZSTD:d} OR {POINTING})'
 
 # Parameters are `?`.  Bounds are inclusive above, so that each fits into 63 bits.
 STATEMENTS = dict(
@@ -198,7 +199,7 @@ STATEMENTS = dict(
     put_index_block='REPLACE INTO large (id, data) VALUES (?, ?)',
     # An encoding that is corrupt may have been that of a blob.
     blobs='SELECT DISTINCT oid FROM obj WHERE oid >= ? AND oid < ?'
-          f' AND (encoding NOT BETWEEN 0 AND {Encoding.ZSTD:d} OR {POINTING}) ORDER BY oid LIMIT ?',
+          f' AND {MAYBE_BLOB} ORDER BY oid LIMIT ?',
     # The inner part reads an index only, however many revisions there are.
     objects=f'SELECT o, t, {_revision} FROM (SELECT oid AS o, MAX(tid) AS t FROM obj'
             f" WHERE oid >= ? AND oid < ? AND tid < ? AND {OID_WANTED}"

@@ -9,7 +9,7 @@ from ....protocol.checksum import NO_DATA, matches
 from ....protocol.limits import SCAN_ROWS
 from ....protocol.types import MAX_ID, Encoding, Loaded, RecordPosition, Revision, StoredRecord
 from ..columns import SUM
-from ..interface import SMALL, BrokenData, Engine, Outline
+from ..interface import SMALL, BrokenData, Engine, Outline, Unreadable
 from ..rows import KEYS, as_json, parts, read_metadata
 
 _new = tuple.__new__        # of a named tuple, in half of the time
@@ -67,7 +67,11 @@ class SqlReads(Engine):
                 if found is not None:
                     at, encoding, sum, data, large = found
             if large is not None:
-                data = self._large(large)
+                try:
+                    data = self._large(large)
+                except Unreadable as error:
+                    raise Unreadable('object %#x at %#x: %s' % (oid, tid, error),
+                                     (tid, oid)) from error
         try:
             if (matches(data, sum) and type(encoding) is int
                     and (data_tid is None or type(data_tid) is int)):

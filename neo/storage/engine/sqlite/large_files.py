@@ -11,14 +11,15 @@ import fcntl
 import glob
 import os
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from ....disk import fsync_path
 from ....protocol.limits import KiB, MiB
 from .sqlite_files import lock_log
 
+T = TypeVar('T')
 SUFFIX = '-large'
 FIRST_KEY = 1 << 62         # lower keys are rows of the table `large`
 OFFSETS = 1 << 30           # keys per file
@@ -152,7 +153,7 @@ class LargeFiles(LargeDirectory):
         self._stamp: int | None = None      # descriptor
         self._stamped = b''                 # its contents
         self._durable_stamp: Stamp | None = None
-        self._spare: int | None = None      # descriptor that `read` can give up
+        self._spare: int | None = None      # for `with_descriptor` to give up
         self._durable_group = ''            # the subdirectory whose name was synced last
         self._file: int | None = None       # descriptor of the last file, while it gets values
         self._end = self._sent = self._synced = 0       # offsets in it
@@ -165,16 +166,19 @@ class LargeFiles(LargeDirectory):
         self._stamp = self._spare = None
 
     def read(self, key: int, size: int) -> bytes:
-        """A value must not count as corrupt because connections have taken all descriptors."""
+        return self.with_descriptor(super().read, key, size)
+
+    def with_descriptor(self, call: Callable[..., T], *args: object) -> T:
+        """Make a call that briefly opens a file, even if connections have taken all descriptors."""
         try:
-            return super().read(key, size)
+            return call(*args)
         except OSError as error:
             if error.errno != errno.EMFILE or self._spare is None or self._stamp is None:
                 raise
         os.close(self._spare)
         self._spare = None
         try:
-            return super().read(key, size)
+            return call(*args)
         finally:
             self._spare = os.dup(self._stamp)
 
@@ -252,6 +256,8 @@ class LargeFiles(LargeDirectory):
             os.makedirs(self.path, 0o700, exist_ok=True)
             self.open_stamp(os.O_CREAT | os.O_EXCL)
         assert self._stamp is not None
+        if self._spare is None:
+            self._spare = os.dup(self._stamp)
         if os.stat(self.path).st_dev != os.stat(os.path.dirname(self.path)).st_dev:
             raise NotDone('it is on another file system, where no space is reserved')
         _punch(self._stamp, BLOCK, BLOCK)   # raises if the space of values could not be released

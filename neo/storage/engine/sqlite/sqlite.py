@@ -152,6 +152,7 @@ class SqliteEngine(SqliteLarge, SqliteLoading):
             self._indexes_blobs = bool(self._execute(sql.indexes_blobs).fetchall())
             self._files = Files(self.path, settings['journal_mode'] == 'WAL',
                                 partial(version_of, self.path))
+            self._end_damaged_load()
             for name in left_behind(self.path):
                 LOGGER.warning('%s was set aside when %s was replaced while in use, and may have'
                                ' later commits. Delete it once it is no longer needed',

@@ -19,7 +19,7 @@ from typing import Any
 from ....disk import fsync_path
 from ....protocol.limits import KiB
 from .. import rows
-from ..interface import BrokenData, EngineError
+from ..interface import BrokenData, EngineError, Unreadable
 from ..sql.sql import SqlEngine
 from ..sql.sql_writes import ROW_OF_DATA
 from .large_files import FIRST_KEY, LargeFiles, NotDone, Stamp, address_of, key_of, padded
@@ -30,6 +30,7 @@ WORTH_A_SYNC = 128 * KiB    # of such values in one commit
 FILE_COST = 20              # rows that take as long as releasing anything in one more file
 URGENT = 2000               # rows of releasing that a write waits for on a full disk
 PATROL = 100                # files that one call of `lost_files` looks for
+RETRY = 12                  # calls of `lost_files` until a failed release is tried again
 STATE = 'large files'       # the named value: identity, generation, last file, bytes
 HELP = 'See "Large values" in docs/troubleshooting.md'
 
@@ -77,6 +78,7 @@ class SqliteLarge(SqlEngine):
         self._has_extents = False           # the tables exist
         # Numbers in `dropped_extent`: the last one, the last durable one, the last one released.
         self._dropped = self._releasable = self._released = 0
+        self._retry_in = 0
         self._lost_files: set[int] = set()
         self._patrolled = 0                 # `lost_files` continues below this file
         self._warned: set[str] = set()
@@ -163,25 +165,21 @@ class SqliteLarge(SqlEngine):
     def _large(self, key: int) -> bytes:
         if not is_in_file(key):
             return super()._large(key)
+        size = self._large_size(key)
         try:
-            return self._read_extent(key)
+            return b'' if size is None else self._large_files.read(key, size)
         except OSError as error:
-            self._warn_once('a value cannot be read: %s' % error.strerror)
-            return b''
+            raise Unreadable('%s cannot be read: %s. %s' % (
+                self._large_files.path_of(address_of(key)[0]), error.strerror, HELP)) from error
 
     def _large_to_keep(self, key: int) -> bytes:
         """Fail as on a corrupt page, so that the original stays: its file may come back."""
         try:
-            return self._read_extent(key) if is_in_file(key) else super()._large(key)
-        except OSError as error:
-            failure = sqlite3.OperationalError('%s: %s' % (
-                self._large_files.path_of(address_of(key)[0]), error.strerror))
+            return self._large(key)
+        except Unreadable as error:
+            failure = sqlite3.OperationalError(str(error))
             failure.sqlite_errorcode = sqlite3.SQLITE_IOERR
             raise failure from error
-
-    def _read_extent(self, key: int) -> bytes:
-        size = self._large_size(key)
-        return b'' if size is None else self._large_files.read(key, size)
 
     def _large_size(self, key: int) -> int | None:
         if is_in_file(key) and self._has_extents:
@@ -193,6 +191,10 @@ class SqliteLarge(SqlEngine):
         if not self._has_extents:
             return []
         files.check_stamp()
+        if self._retry_in and not self.has_dropped:
+            self._retry_in -= 1
+            if not self._retry_in:
+                self._released, self.has_dropped = 0, True
         if not self.needs_cleaning:         # else a crash may have cut off values of nobody
             try:
                 suspects = {*sorted(self._lost_files)[:PATROL], *self._next_files()}
@@ -323,12 +325,15 @@ class SqliteLarge(SqlEngine):
     def _sync_commits(self) -> None:
         """With these settings, a power failure could undo a commit that the directory relies on."""
         if self._synchronous in ('NORMAL', 'FULL'):
-            try:
-                fsync_path(self.path + '-wal')
-            except FileNotFoundError:
-                with suppress(FileNotFoundError):
-                    fsync_path(self.path + '-journal')
-                fsync_path(os.path.dirname(self.path))
+            self._large_files.with_descriptor(self._sync_log)
+
+    def _sync_log(self) -> None:
+        try:
+            fsync_path(self.path + '-wal')
+        except FileNotFoundError:
+            with suppress(FileNotFoundError):
+                fsync_path(self.path + '-journal')
+            fsync_path(os.path.dirname(self.path))
 
     # -- releasing space --------------------------------------------------------------------
     def promise(self, ttid: int, size: int, count: int, frees: bool = False) -> bool:
@@ -347,7 +352,7 @@ class SqliteLarge(SqlEngine):
             try:
                 self._carefully(self._release, amount)
             except BrokenData as error:
-                self._released = self._releasable       # the next process tries again
+                self._released, self._retry_in = self._releasable, RETRY
                 self._warn_once('unused space cannot be released: %s' % error)
         self.has_dropped = self._released < self._dropped
         return self._released < self._releasable
@@ -359,7 +364,8 @@ class SqliteLarge(SqlEngine):
                     self._large_files.remove(file)
                 else:
                     self._large_files.punch(file, [it for it in extents.values() if it[1]])
-            except NotDone as error:                    # the next process tries again
+            except NotDone as error:
+                self._retry_in = RETRY
                 self._warn_once('unused space cannot be released: %s' % error)
             else:
                 self._write_many(RELEASED, [(number,) for number in extents])

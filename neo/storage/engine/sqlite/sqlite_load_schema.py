@@ -14,7 +14,7 @@ from functools import cache
 from typing import Any
 
 from ....protocol.types import CHUNKS
-from ..sql.schema import OID_WANTED
+from ..sql.schema import MAYBE_BLOB, OID_WANTED
 from .sqlite_opening import DIALECT, OID_INDEX
 
 Execute = Callable[..., Any]
@@ -108,7 +108,7 @@ def is_supported() -> bool:
 _RECENT = 'obj NOT INDEXED WHERE rowid > (SELECT mark FROM load_state)'
 
 IS_DEFERRED = "SELECT 1 FROM sqlite_master WHERE name = 'load_state'"
-STATE = f'SELECT *, {_LAST_ROW} FROM load_state'
+STATE = f'SELECT *, CASE WHEN ?1 THEN ?1 ELSE {_LAST_ROW} END FROM load_state'
 SET_STAGE = 'UPDATE load_state SET stage = ?'
 RUNS = 'SELECT number FROM load_runs'
 SEE_RECENT = ('INSERT OR IGNORE INTO load_recent SELECT oid, tid, rowid FROM obj NOT INDEXED'
@@ -119,7 +119,8 @@ SET_MARK = 'UPDATE load_state SET mark = ?'
 ADD_RUN = 'INSERT OR IGNORE INTO load_runs VALUES (?)'
 SORT_RUN = (f'INSERT OR IGNORE INTO load_keys SELECT ?, oid, tid, rowid FROM {_RECENT}'
             ' AND rowid <= ? ORDER BY oid, tid')
-# This reads no row, but the whole tid index.
+# These read no row, but the whole tid index.
+RESCUE_LAST_ROW = 'SELECT MAX(+rowid) FROM obj INDEXED BY obj_tid_oid'
 RESCUE_RUN = SORT_RUN.replace('NOT INDEXED', 'INDEXED BY obj_tid_oid')
 COUNT_RECENT = (f'UPDATE load_state SET objects = objects + (SELECT COUNT(DISTINCT oid)'
                 f' FROM {_RECENT} AND oid < {CHUNKS}'
@@ -198,6 +199,8 @@ LOOKUPS = dict(
     serials_end='SELECT oid FROM (%s) ORDER BY oid LIMIT 1 OFFSET ?3'
                 % _keys('oid >= ?1 AND oid < ?2', 'ORDER BY oid, tid LIMIT ?3 + 1'),
     serials=_SERIALS,
+    blobs=f"SELECT DISTINCT oid FROM ({_keys('oid >= ?1 AND oid < ?2')}) CROSS JOIN obj"
+          f' USING (oid, tid) WHERE {MAYBE_BLOB} ORDER BY oid LIMIT ?3',
     objects=f'SELECT o, t, {_REVISION} FROM ({_SERIALS} LIMIT ?)'
             ' CROSS JOIN obj ON oid = o AND tid = t',
     unindexed='SELECT tid, oid FROM obj AS found INDEXED BY obj_tid_oid'

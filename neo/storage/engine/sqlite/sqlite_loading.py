@@ -6,11 +6,12 @@
 
 All state is in the database, so a rollback or a crash leaves it consistent with the rows.
 """
+import sqlite3
 from contextlib import suppress
 from heapq import heappop, heappush
 from typing import Any, NamedTuple
 
-from ..interface import MERGED, BrokenData
+from ..interface import MERGED, BrokenData, EngineError
 from ..sql.sql_writes import EVERYTHING
 from . import sqlite_load_schema as load
 from .sqlite_compaction import SqliteCompaction
@@ -43,6 +44,7 @@ class SqliteLoading(SqliteCompaction):
     _connection: Any
     _undo: Any
     _is_built = False           # the next commit ends the load
+    _corrupt_end = 0            # while opening: the last rowid, if its page is corrupt
     _fences: list[tuple[Key, int]] | None = None        # a heap, with the next one of each run
 
     def _resume_load(self) -> None:
@@ -53,11 +55,25 @@ class SqliteLoading(SqliteCompaction):
             try:
                 self.last_oid()
             except BrokenData:  # one corrupt page of recent rows would fail every read by oid
+                try:
+                    self._state()
+                except sqlite3.Error as error:
+                    if not self._survives(error):
+                        raise
+                    self._corrupt_end, = self._execute(load.RESCUE_LAST_ROW).fetchone()
                 state = self._state()
-                if state.stage != load.LOADING:
+                if state.stage != load.LOADING and state.mark < state.last_row:
                     raise
                 self._change()
                 self._sort_runs(state, state.last_row, load.RESCUE_RUN)
+
+    def _end_damaged_load(self) -> None:
+        """Without the last page of `obj`, new rows would go unnoticed: end the load before any."""
+        while self._corrupt_end and self.index_deferred:
+            if self.build_index(LARGEST_SLICE) is None:
+                raise EngineError('%s: the oid index cannot be built: the disk is full' % self.path)
+            self.commit()
+        self._corrupt_end = 0
 
     def _use_statements(self, is_deferred: bool) -> None:
         self.index_deferred = is_deferred
@@ -69,19 +85,18 @@ class SqliteLoading(SqliteCompaction):
 
     def _execute_deferred(self, statement: str, values: Any = ()) -> Any:
         execute = self._connection.execute
-        if statement in LOOKUPS or statement in OWN_READS:
+        if (statement in LOOKUPS or statement in OWN_READS) and not self._corrupt_end:
             self.lookups += statement in LOOKUPS
             for update in load.SEE_RECENT:
                 execute(update)
         return execute(statement, values)
 
     def _state(self) -> State:
-        return State(*self._execute(load.STATE).fetchone())
+        return State(*self._execute(load.STATE, (self._corrupt_end,)).fetchone())
 
     # -- commits ----------------------------------------------------------------------------
     def defer_index(self, rewrites: int, run_size: int) -> bool:
-        # Without the index of blobs, they are searched along the oid index.
-        if self.index_deferred or not self._indexes_blobs or not load.is_supported():
+        if self.index_deferred or not load.is_supported():
             return False
         rows, = self._execute(self._sql.last_row).fetchone()
         if rewrites * WORTHWHILE < (rows or 0):
