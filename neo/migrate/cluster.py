@@ -14,7 +14,7 @@ from ..client.core.client import Client
 from ..client.core.primary_requests import Question
 from ..client.exception import NEOStorageError, RequestRefused
 from ..client.Storage import Storage
-from ..client.writing.imports import imports_of
+from ..client.writing.imports import Imports, imports_of
 from ..cluster.table.facts import Facts
 from ..cluster.table.policies import POLICIES
 from ..protocol.packets import ReportMigration
@@ -44,11 +44,14 @@ class NEOSide(StorageSide):
     def __init__(self, name: str, storage: Storage, unavailable: Callable[[Exception], None],
                  future: bool = False) -> None:
         super().__init__(name, storage)
-        self.imports = imports_of(storage)
         if future:                      # transactions may be far ahead of the clock
             self.imports.future = True
         self._unavailable = unavailable
         self._adopted = 0               # the last transaction when it last adopted a pack
+
+    @property
+    def imports(self) -> Imports:
+        return imports_of(self.storage)
 
     def survey(self, update: Callable[[int, int], None]) -> None:
         """Count the transactions.  Any cluster id is valid, but the destination may not take

@@ -16,6 +16,7 @@ PLACEMENTS = [Placement(1), Placement(12), Placement(1, RUN), Placement(5, 3), P
               Placement(10_000, RUN)]
 # Remainders of ids that are not partitions: file, divisor.
 OTHER_REMAINDERS = {
+    ('backup/store/entries.py', '8'),
     ('backup/store/entries.py', 'PAGE'), ('client/blobs/directory.py', 'FOLDERS'),
     ('simulation/strangers.py', 'NEAR'), ('storage/trails.py', 'slots'),
     ('storage/trails.py', 'len(self._index)'), ('master/members.py', 'self.width')}
