@@ -12,6 +12,7 @@ from ..runtime.ask import NoAnswer
 from .truncation import masters
 
 DAY = 86400
+COUNTED = 'blob chunks count as objects, but the bytes exclude the contents of blobs'
 READ_BY_PEOPLE = logging.Formatter('%(message)s')
 
 
@@ -38,9 +39,10 @@ def lines(garbage, dry_run):
     """What is printed at the end."""
     if garbage is None:
         return ['packed']
+    notes = [COUNTED] if garbage.objects else []
     if not dry_run:
-        return ['packed: %d unreferenced objects removed, %d bytes' % garbage[:2]]
-    return ['%d objects are unreferenced, %d bytes%s' % (
+        return [*notes, 'packed: %d unreferenced objects removed, %d bytes' % garbage[:2]]
+    return [*notes, '%d objects are unreferenced, %d bytes%s' % (
         *garbage[:2], ', such as ' * bool(garbage.oids) + ' '.join(
             ['%#x' % oid for oid in garbage.oids]))]
 

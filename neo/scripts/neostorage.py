@@ -36,6 +36,8 @@ def check(options):
     if cluster not in (None, options.cluster):
         raise UsageError('--database: %s belongs to cluster %s, not to %s'
                          % (shown, cluster, options.cluster))
+    if options.check_config and not options.reset:
+        engine.check_complete(options.adapter, options.database)
     if resetting:
         engine.reset(options.adapter, options.database)
         print('neostorage: reset complete: no database remains at %s' % shown)

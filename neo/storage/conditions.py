@@ -1,6 +1,7 @@
 """What is wrong with a storage, in words for the operator: its log, and `neoctl`."""
 import logging
 
+from ..cluster.monitoring.summary import LOST_FILES
 from ..cluster.nodes.node import Refused
 from ..protocol.limits import MAX_MESSAGE
 from ..protocol.packets import ConditionChanged
@@ -25,7 +26,9 @@ class Conditions:
 
     @property
     def text(self):
-        return '; '.join(self._texts.values())[:MAX_MESSAGE]
+        # `may-stop` looks for the lost files, so they must not be cut off.
+        names = sorted(self._texts, key=lambda name: name != FILES)
+        return '; '.join([self._texts[name] for name in names])[:MAX_MESSAGE]
 
     def change(self, name, text, is_news=True):
         """`text` says what is wrong with `name`; an empty one: nothing is any more."""
@@ -67,8 +70,8 @@ class Conditions:
     def lost_files(self, paths):
         """Report the files of large values that are lost, before any read has met them."""
         text = '' if not paths else (
-            'files of large values are missing, unreadable or too short (%d, such as %s). Put them'
-            ' back, or repair them from other copies: `neoctl check :`' % (len(paths), paths[0]))
+            '%s (%d, such as %s). Put them back, or repair them from other copies: `neoctl check :`'
+            % (LOST_FILES, len(paths), paths[0]))
         if text != self._texts.get(FILES, ''):
             self.change(FILES, text, FILES not in self._texts)
 

@@ -42,6 +42,10 @@ PICKLES = frozenset(map(int, blob_record.PICKLES))
 # Called with a blob's record and size.  Returns its digest if its bytes need not be read.
 Known = Callable[[StoredRecord, int], bytes | None]
 
+REPLACE_BLOB = ('--lost-blobs cannot skip a blob that the storages hold. If no intact copy can be'
+                ' brought back, replace or delete the blob in the application, and discard the'
+                ' history with `neoctl pack`')
+
 
 class State(NamedTuple):
     """The state of a cluster at `time`, or slightly later."""
@@ -241,7 +245,8 @@ class Source:
                 raise BrokenData('it has %d bytes instead of %d' % (size, blob.size))
         except BrokenData as error:
             if not self._is_packed(oid, tid):
-                raise BrokenData('blob %#x of transaction %#018x: %s' % (oid, tid, error))
+                raise BrokenData('blob %#x of transaction %#018x: %s. %s'
+                                 % (oid, tid, error, REPLACE_BLOB))
             yield REMOVED, oid
 
     def _read_chunks(self, oids: list[int], tid: int, chunks: ChunkReader) -> Iterator[bytes]:

@@ -8,7 +8,7 @@ from ..formatting import rows_text
 from ..table.partition_table import PartitionTable
 from ..table.policies import REBUILD_AFTER, REPLACES
 from .machines import machines
-from .summary import Data, Security, drained, has_room, may_lose, security, summary
+from .summary import Data, Security, drained, has_room, is_damaged, may_lose, security, summary
 
 RESTORING = 'a restore has not finished: keep the applications stopped'
 UNFINISHED = 'a migration has not finished'
@@ -101,7 +101,7 @@ def _has_reserve_with(description: DescribeCluster.Answer, ids: Collection[str])
     table = PartitionTable.unpack(description.table)
     running = {node.id: node for node in description.nodes if node.state == NodeState.RUNNING}
     return all(sum(id in ids or id in table.readable[partition] and id in running
-                   and partition not in running[id].broken for id in cells) > 1
+                   and not is_damaged(running[id], partition) for id in cells) > 1
                for partition, cells in enumerate(table.rows))
 
 

@@ -6,6 +6,7 @@ from ..ids import node_order
 from ..nodes.quorum import agree, half, majority
 from ..table.partition_table import PartitionTable
 from .health import MASTER, STORAGE, is_serving, why_not_serving
+from .summary import is_damaged
 
 
 def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
@@ -21,8 +22,8 @@ def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
     table = PartitionTable.unpack(description.table)
     running = {other for other, info in nodes.items() if info.state == NodeState.RUNNING}
     left = running - {id}
-    alone = [partition for partition, cells in enumerate(table.readable)
-             if id in cells and all(partition in nodes[other].broken for other in left & {*cells})]
+    alone = [partition for partition, cells in enumerate(table.readable) if id in cells
+             and all(is_damaged(nodes[other], partition) for other in left & {*cells})]
     if alone:
         return '%s has the only readable copy of %s' % (id, rows_text(alone))
     if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):

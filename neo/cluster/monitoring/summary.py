@@ -22,6 +22,7 @@ from ..table.policies import BLOB_GRACE, MAINTENANCE_LEFT, POLICIES
 from ..table.sites import role_of
 
 Data = dict[str, Any]
+LOST_FILES = 'files of large values are missing, unreadable or too short'       # a condition
 ID = '[MSAC][0-9]{1,11}'        # of a node
 
 
@@ -132,6 +133,15 @@ def last(description: DescribeCluster.Answer, id: int) -> str | None:
     return '0x%016x' % id if id or serves else None
 
 
+def lacks_files(info: NodeInfo) -> bool:
+    return LOST_FILES in info.condition
+
+
+def is_damaged(info: NodeInfo, partition: int) -> bool:
+    """Return whether a copy cannot be relied on.  A lost file may have values of any partition."""
+    return partition in info.broken or lacks_files(info)
+
+
 def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
     """Return how many storages, machines and, if labels have levels, zones can still fail; None if
     the cluster is not serving."""
@@ -139,8 +149,9 @@ def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
         return None
     homes = {info.id: info.topology for info in description.nodes
              if info.kind == NodeKind.STORAGE and info.state == NodeState.RUNNING}
-    broken = {(partition, info.id) for info in description.nodes for partition in info.broken}
     table = PartitionTable.unpack(description.table)
+    broken = {(partition, info.id) for info in description.nodes
+              for partition in (range(table.partitions) if lacks_files(info) else info.broken)}
     storages, machines, zones = balance.may_lose(table, homes, broken)
     if storages < 0:
         return None

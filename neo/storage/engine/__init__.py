@@ -47,6 +47,12 @@ def check(adapter: str | None, database: str, engine: str | None = None,
     return _module(adapter, database).check(database, engine, wait)
 
 
+def check_complete(adapter: str | None, database: str) -> None:
+    """Raise EngineError if an SQLite file lacks its large values, as of its last checkpoint."""
+    if adapter_of(adapter, database) == 'SQLite':
+        _module(adapter, database).check_complete(database)
+
+
 def public(adapter: str | None, database: str) -> tuple[str, str | None]:
     """`(what to call it in messages, a password in it that nobody should see)`."""
     return _module(adapter, database).public(database)

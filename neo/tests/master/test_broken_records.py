@@ -34,7 +34,8 @@ def test_a_check_waits_for_who_mends_a_record_but_not_for_ever(seconds):
     mends(desk, seconds)
     assert min(seconds, 5) <= desk.talk.now - since < min(seconds, 5) + 2
     assert desk.answer(GOOD, GOOD).start == (3, 2)
-    assert desk.talk.logged[-1].endswith('1 copy was wrong or in doubt')
+    assert desk.talk.logged[-1].endswith('1 copy was wrong or in doubt (1 %s)' % (
+        'repaired' if seconds == 1 else 'unresolved'))
     assert not desk.storages[0].hears(WriteTable) and desk.condition(1) == ''
 
 
@@ -48,7 +49,7 @@ def test_what_is_broken_in_all_copies_is_no_question_of_who_is_right(storages):
     mends(desk, 60, *range(storages))
     desk.answer(GOOD, GOOD)
     assert 'has finished: %d cop' % storages in desk.talk.logged[-1]
-    assert 'wrong or in doubt' in desk.talk.logged[-1]
+    assert 'wrong or in doubt (%d unresolved)' % storages in desk.talk.logged[-1]
     assert not any('the correct one is unknown' in line for line in desk.talk.logged)
     assert [desk.condition(number) for number in range(storages)] == [''] * storages
 

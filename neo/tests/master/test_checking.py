@@ -109,8 +109,8 @@ def test_what_is_wrong_is_made_anew():
     desk.storages[1].say(Filled(order.rows, order.upto))
     write_all(*desk.storages)
     assert order.rows == (1,) and desk.letters() == ['S1 UU', 'S2 UU', 'S3 UU']
-    assert 'the check of 1 partition has finished: 1 copy was wrong or in doubt' in (
-        desk.talk.logged)
+    assert ('the check of 1 partition has finished: 1 copy was wrong or in doubt'
+            ' (1 to be replicated again)') in desk.talk.logged
 
 
 def test_the_reference_is_right():

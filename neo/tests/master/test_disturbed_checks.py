@@ -20,7 +20,7 @@ def test_a_row_is_begun_again_when_a_storage_is_lost():
         storage.take(Digest)
     assert desk.answer(GOOD, GOOD).metadata
     desk.answer(GOOD, GOOD)
-    assert 'all copies are equal' in desk.talk.logged[-1]
+    assert 'incomplete: copies on S3 were not checked' in desk.talk.logged[-1]
 
 
 def test_a_row_that_can_not_be_compared_is_given_up():
@@ -237,7 +237,7 @@ def test_what_could_not_be_compared_is_compared_when_it_can_be_read():
     write_all(*desk.storages)
     desk.check((0, None))
     desk.answer(GOOD, GOOD), desk.answer(GOOD, GOOD)
-    assert 'all copies are equal' in desk.talk.logged[-1]
+    assert 'incomplete: copies on S3 were not checked' in desk.talk.logged[-1]
     desk.storages.append(back(desk.talk, desk.talk.parties[3]))
     order = desk.storages[2].take(Fill)[0]
     desk.storages[2].say(Filled(order.rows, order.upto))

@@ -72,6 +72,7 @@ def test_check(kind):
         wait_for(lambda: equal(cluster), 'all is repaired')
         # Copies may be equal before the last row is known to be.
         wait_for(lambda: 'trouble' not in cluster.ctl('print', 'summary')[0], 'no trouble')
+        wait_complete(cluster)
         cluster.ctl('check', ':')
         cluster.wait_log(cluster.master, 'all copies are equal')
         cluster.stop()

@@ -8,6 +8,7 @@ from ZODB.blob import Blob
 
 from ...protocol.limits import MiB
 from ..advice import advised
+from ..backup.sites import address, fails, succeeds
 from ..daemons import Cluster, wait_for
 from ..database_files import large_bytes, large_paths
 from .copies import check_copies, stop, wait_complete
@@ -68,6 +69,23 @@ def test_a_pack_returns_space_and_a_cold_backup_needs_the_directory(tmp_path: Pa
         refused = cluster.daemon('neostorage', 'alone', '--bind', '127.0.0.1',
                                  '--database', database).start()
         assert refused.wait() == 1 and 'copy or move them together' in refused.log()
+        checked = cluster.daemon('neostorage', 'checked', '--bind', '127.0.0.1',
+                                 '--database', database, '--check-config').start()
+        assert checked.wait() == 1 and 'copy or move them together' in checked.log()
         shutil.copytree(copy, '%s-large' % database)
+        assert checked.start().wait() == 0
         cluster.start([cluster.master, storage])
         assert download(cluster) == DATA
+
+
+def test_a_backup_says_how_to_get_past_a_lost_blob(tmp_path: Path) -> None:
+    with Cluster(admin=True, mysql=()) as cluster:
+        upload(cluster)
+        stop(cluster)
+        large_paths(cluster.databases[0])[0].unlink()
+        cluster.start()
+        command = tmp_path / 'backup', *address(cluster), '--lost-blobs'
+        pack = advised(fails(*command), 'discard the history with `neoctl pack`')
+        upload(cluster)
+        assert cluster.ctl(*pack)[1] == 0
+        succeeds(*command)

@@ -7,9 +7,12 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.monitoring.health import problems
+from neo.cluster.monitoring.may_stop import why_not_stop
+from neo.cluster.monitoring.summary import may_lose
 from neo.protocol.checksum import NO_DATA, checksum
 from neo.protocol.limits import KiB, MiB
-from neo.protocol.packets import AddStorages, SetReplicas, Tweak
+from neo.protocol.packets import AddStorages, DescribeCluster, SetReplicas, Tweak
 from neo.protocol.types import MAX_ID, CheckedRow, StoredRecord
 from neo.protocol.versions import PRESENT
 from neo.simulation.disk import SqliteDisk
@@ -57,11 +60,15 @@ def has_moved(sim: Any) -> bool:
     return bool(sim.run_for(45, lambda: sim.primary().tables.in_force.storages() == ('S2',)))
 
 
-def add_corrupt_copy(sim: Any) -> None:
+def add_copy(sim: Any) -> None:
     sim.neoctl.ask(SetReplicas(1))
     sim.neoctl.ask(Tweak((), False))
     sim.run_for(5)
     assert value(sim, 'S2') == DATA
+
+
+def add_corrupt_copy(sim: Any) -> None:
+    add_copy(sim)
     put(sim, 'S2', sim.record._replace(data=b'rot'))
 
 
@@ -119,3 +126,31 @@ def test_a_repair_leaves_the_packed_revision_that_an_undo_needs(sim: Any) -> Non
     sim.run_for(40)
     sim.aside.rename(sim.file)
     assert value(sim, 'S1') == DATA
+
+
+def test_a_storage_that_lacks_files_is_no_redundancy(sim: Any) -> None:
+    add_copy(sim)
+    sim.file.rename(sim.aside)
+    sim.kill('S1')
+    sim.restart('S1')
+    sim.run_for(30)
+    assert letters(sim) == {'U'}
+    found = sim.neoctl.ask(DescribeCluster())
+    assert may_lose(found) == {'storages': 0, 'machines': 0}
+    assert why_not_stop(found, 'S2') and not why_not_stop(found, 'S1')
+    sim.aside.rename(sim.file)
+    sim.kill('S1')
+    sim.restart('S1')
+    sim.run_for(30)
+    assert not why_not_stop(sim.neoctl.ask(DescribeCluster()), 'S2')
+
+
+def test_a_new_copy_keeps_reporting_the_file_that_it_waits_for(sim: Any) -> None:
+    sim.file.unlink()
+    sim.neoctl.ask(SetReplicas(1))
+    sim.neoctl.ask(Tweak((), False))
+    sim.run_for(30)
+    for _ in range(30):
+        sim.run_for(3)
+        text = dict(problems(sim.neoctl.ask(DescribeCluster())))['S2']
+        assert 'cannot replicate partition 0' in text and str(sim.file) in text

@@ -481,6 +481,7 @@ def test_the_command():
         assert cluster.ctl('pack', '--no-gc')[1] == 0 and application.count(gone) == 20
         said, status = cluster.ctl('pack')
         assert status == 0 and 'packed: 20 unreferenced objects' in said
+        assert 'the bytes exclude the contents of blobs' in said
         assert application.count(gone) == 0
         assert cluster.ctl('pack', '--days', '-1')[1] == 2
 

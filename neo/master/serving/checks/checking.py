@@ -334,6 +334,11 @@ class Checking:
         bad, ids = comparison.bad, set(comparison.peers)
         partition, doubtful = task.row, comparison.unclear or bad == ids
         self._order.found += task.ordered * len(ids if doubtful else bad | comparison.mended)
+        if task.ordered:
+            self._order.skipped |= self._tables.in_force.rows[partition].keys() - ids
+        if task.ordered and not doubtful:
+            self._order.repaired += len(comparison.mended - comparison.broken - bad)
+            self._order.condemned += len(bad)
         if task.ordered and len(ids) == 1:
             self._order.alone.append(partition)
         if doubtful:

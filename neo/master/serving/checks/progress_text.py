@@ -1,6 +1,6 @@
 """The progress and the results of checks, in words for the operator."""
 from ....cluster.formatting import duration, rows_text
-from ....cluster.ids import utc
+from ....cluster.ids import node_order, utc
 from .comparison import Task
 
 
@@ -11,6 +11,9 @@ class Order:
         self.count = count
         self.left = count               # partitions that are not compared yet
         self.found = 0                  # cells that were found to be wrong or in doubt
+        self.repaired = 0               # those of them that were repaired in place
+        self.condemned = 0              # those that are replicated again
+        self.skipped: set[str] = set()  # storages with a copy that was not readable
         self.alone: list[int] = []      # partitions with only one readable copy
         self.ended = 0.0
 
@@ -30,12 +33,23 @@ class Order:
         return '%d of %d partitions have been compared' % (self.count - self.left, self.count)
 
     @property
+    def _outcomes(self) -> str:
+        counts = {'repaired': self.repaired, 'to be replicated again': self.condemned,
+                  'unresolved': self.found - self.repaired - self.condemned}
+        return ', '.join(['%d %s' % (count, what) for what, count in counts.items() if count])
+
+    @property
     def result(self) -> str:
         if self.found:
-            text = '%d %s wrong or in doubt' % (
-                self.found, 'copy was' if self.found == 1 else 'copies were')
+            text = '%d %s wrong or in doubt (%s)' % (
+                self.found, 'copy was' if self.found == 1 else 'copies were', self._outcomes)
+        elif self.skipped:
+            text = 'the others showed no damage'
         else:
             text = 'nothing wrong was found' if self.alone else 'all copies are equal'
+        if self.skipped:
+            text = ('incomplete: copies on %s were not checked, so check again once they are up to'
+                    ' date; %s' % (', '.join(sorted(self.skipped, key=node_order)), text))
         if self.alone:
             text += ('; only one copy of %s could be read, so missing records would not be noticed'
                      ' there' % rows_text(sorted(self.alone)))

@@ -21,7 +21,7 @@ from ..reserved_space import Reserve
 from ..sql import schema
 from .large_files import LargeDirectory
 from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
-from .sqlite_large import SqliteLarge
+from .sqlite_large import STATE, SqliteLarge, incomplete
 from .sqlite_loading import SqliteLoading
 from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_ids, create_file, ids_of,
                              is_busy, is_full, renew_log, uri_of, version_of)
@@ -502,13 +502,27 @@ def check(database, engine, wait):
     for needed in [path, folder] if there else [folder]:
         if not os.access(needed, os.W_OK):
             raise EngineError('no permission to write %s' % needed)
-    return _cluster_of(path) if there else None
+    return _peek(path, 'cluster') if there else None
 
 
-def _cluster_of(path):
+def check_complete(database):
+    path, _ = parse(database)
+    if not os.path.exists(path):
+        return
+    try:
+        os.stat(LargeDirectory(path).stamp_path)
+    except FileNotFoundError:
+        *_, in_files = _peek(path, STATE) or [0]
+        if in_files:
+            raise incomplete(path) from None
+    except OSError as error:
+        raise _explain(path, error) from error
+
+
+def _peek(path, name):
     connection = sqlite3.connect(uri_of(path, 'ro&immutable=1'), uri=True)
     try:
-        packed = connection.execute(schema.STATEMENTS['value'], ('cluster',)).fetchone()
+        packed = connection.execute(schema.STATEMENTS['value'], (name,)).fetchone()
         return packed and msgpack.unpackb(packed[0])
     except (sqlite3.DatabaseError, ValueError):
         return None                     # the log may have it

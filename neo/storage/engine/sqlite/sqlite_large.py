@@ -22,7 +22,8 @@ from .. import rows
 from ..interface import BrokenData, EngineError, Unreadable
 from ..sql.sql import SqlEngine
 from ..sql.sql_writes import ROW_OF_DATA
-from .large_files import FIRST_KEY, LargeFiles, NotDone, Stamp, address_of, key_of, padded
+from .large_files import (FIRST_KEY, LargeDirectory, LargeFiles, NotDone, Stamp, address_of,
+                          key_of, padded)
 
 LOGGER = logging.getLogger(__name__)
 SMALLEST = 32 * KiB         # of a value in a file: smaller ones would waste much of a block
@@ -67,6 +68,14 @@ def is_in_file(key: object) -> bool:
     return type(key) is int and key >= FIRST_KEY
 
 
+def incomplete(path: str) -> EngineError:
+    files = LargeDirectory(path)
+    missing = files.stamp_path if os.path.isdir(files.path) else files.path
+    return EngineError('%s is incomplete: %s is missing. The database consists of the file and the'
+                       ' directory with its large values: copy or move them together. %s'
+                       % (path, missing, HELP))
+
+
 class SqliteLarge(SqlEngine):
 
     def __init__(self, path: str, synchronous: str) -> None:
@@ -108,11 +117,7 @@ class SqliteLarge(SqlEngine):
             self._compare(files.open_stamp())
         except FileNotFoundError:
             if self._in_files or files.numbers():
-                missing = files.stamp_path if os.path.isdir(files.path) else files.path
-                raise EngineError(
-                    '%s is incomplete: %s is missing. The database consists of the file and the'
-                    ' directory with its large values: copy or move them together. %s'
-                    % (self.path, missing, HELP)) from None
+                raise incomplete(self.path) from None
         except PermissionError:
             raise EngineError('no permission to write %s' % files.stamp_path) from None
         if self._has_extents or os.path.exists(files.stamp_path):
