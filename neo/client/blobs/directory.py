@@ -16,7 +16,7 @@ import time
 from contextlib import contextmanager, suppress
 from functools import partial
 
-from ZODB.blob import set_not_writable
+from ZODB.blob import copied, set_not_writable
 
 from ...protocol.limits import MiB
 from ...runtime.system.locks import Once
@@ -259,6 +259,7 @@ def _move(source, target):
             return os.rename(source, target)
     with open(source, 'rb') as old, open(target, 'xb', opener=partial(os.open, mode=0o600)) as new:
         shutil.copyfileobj(old, new)
+    copied('Copied blob file %r to %r.', source, target)        # as ZODB's storages log it
     os.unlink(source)
 
 

@@ -73,7 +73,7 @@ def test_served_by(cluster: Cluster, kind: str) -> None:
         if kind == 'eventlet':
             return
         wait_for(lambda: server.processes() == 2, 'both serve')
-        if kind == 'uwsgi':             # a worker that is forked beside a busy thread may hang
+        if kind.startswith('uwsgi'):    # a worker that is forked beside a busy thread may hang
             wait_for(lambda: len(server.threads()) == 1, 'the client of the master has ended')
         os.kill(process, signal.SIGKILL)        # another one takes its place, and serves as well
         wait_for(lambda: server.processes() == 2, 'both serve again')
