@@ -81,6 +81,9 @@ class Filling:
         self._compare(node)
         self._check_jobs()
         self.go_on(node)
+        ends_restore = before is not None and before.restoring and not table.restoring
+        if ends_restore and not self._is_transferring():
+            self._build_index(node)
         early, self._early = self._early, []
         for packet in early:
             self.take(node, packet)

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from neo.client.core.primary_requests import Adopt
+from neo.cluster.table.facts import Facts
 from neo.protocol.limits import AMOUNTS
 from neo.protocol.versions import OLDEST, PRESENT
 from neo.simulation.disk import SqliteDisk
@@ -125,6 +127,20 @@ def test_an_import_defers_until_it_pauses_or_is_read(sim: Any, is_read: bool) ->
     if is_read:
         sim.commit('C1', **{'o%d' % oid: 1 for oid in range(100)})
     assert bool(sim.run_for(2, lambda: not is_deferred(sim))) == is_read
+    ends_well(sim)
+
+
+def test_the_end_of_a_restore_starts_the_merge_at_once(sim: Any) -> None:
+    def mark(restoring: bool) -> Any:
+        yield sim.work('C1').client.attempt(Adopt(Facts(), restoring))
+    sim.start().run_for(1)
+    sim.wait(sim.do('C1', mark(True)))
+    for _ in range(20):
+        import_batch(sim)
+        sim.run_for(.3)
+    assert is_deferred(sim)
+    sim.wait(sim.do('C1', mark(False)))
+    assert sim.run_for(2, lambda: not is_deferred(sim))
     ends_well(sim)
 
 
