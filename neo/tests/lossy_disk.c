@@ -13,6 +13,7 @@
 #include <fcntl.h>
 #include <glob.h>
 #include <limits.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,6 +23,8 @@
 #include <unistd.h>
 
 static long calls, syncs;
+/* Large values are written while another thread syncs them. */
+static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER;
 
 struct range { long long start, size; };
 
@@ -63,8 +66,11 @@ static void note(int fd, long long start, long long size)
 ssize_t pwrite64(int fd, const void *data, size_t size, off64_t start)
 {
     REAL(pwrite64);
+    pthread_mutex_lock(&turn);
     note(fd, start, size);
-    return real(fd, data, size, start);
+    ssize_t written = real(fd, data, size, start);
+    pthread_mutex_unlock(&turn);
+    return written;
 }
 
 ssize_t pwrite(int fd, const void *data, size_t size, off_t start)
@@ -165,8 +171,15 @@ static int sync_file(int fd)
     return 0;
 }
 
-int fsync(int fd) { return sync_file(fd); }
-int fdatasync(int fd) { return sync_file(fd); }
+int fsync(int fd)
+{
+    pthread_mutex_lock(&turn);
+    int result = sync_file(fd);
+    pthread_mutex_unlock(&turn);
+    return result;
+}
+
+int fdatasync(int fd) { return fsync(fd); }
 
 int unlink(const char *path)
 {

@@ -89,6 +89,7 @@ def check(path: Path, acknowledged: int) -> None:
 def main(directory: str, fault: str, settings: str, restarts: str) -> None:
     sqlite_large.SMALLEST = sqlite_large.WORTH_A_SYNC = 0
     large_files.FILE_SIZE, large_files.PER_DIRECTORY = 3 * SIZE, 3
+    large_files.SYNC_AHEAD = 2 * SIZE
     empty = LossyDisk(Path(directory, 'empty'))
     SqliteEngine(str(empty.files / NAME)).close()
     empty.sync()
@@ -143,6 +144,26 @@ def check_syncs() -> None:
 def test_commits_and_releases_sync_all_that_they_rely_on(tmp_path: Path) -> None:
     subprocess.run([sys.executable, '-c', 'import %s as it; it.check_syncs()' % __name__],
                    env=LossyDisk(tmp_path).environment(), check=True)
+
+
+def check_background_failure() -> None:
+    database, fails = Path(os.environ['LOSSY_FILES'], NAME), Path(os.environ['LOSSY_DISK'], 'fails')
+    database.touch()
+    files, stamp = large_files.LargeFiles(str(database), True), large_files.Stamp('0' * 32, 0)
+    files.append(b'first', stamp)
+    fails.touch()
+    files.append(bytes(large_files.SYNC_AHEAD), stamp)
+    assert files._early_sync and files._early_sync.exception()
+    fails.unlink()
+    with pytest.raises(OSError):
+        files.sync()
+    with pytest.raises(OSError):
+        files.append(bytes(large_files.SYNC_AHEAD), stamp)
+
+
+def test_a_failed_background_sync_is_not_forgotten(tmp_path: Path) -> None:
+    code = 'import %s as it; it.check_background_failure()' % __name__
+    subprocess.run([sys.executable, '-c', code], env=LossyDisk(tmp_path).environment(), check=True)
 
 
 if __name__ == '__main__':

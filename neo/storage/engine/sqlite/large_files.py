@@ -12,6 +12,7 @@ import glob
 import os
 import zlib
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
 from typing import NamedTuple, TypeVar
 
@@ -27,6 +28,7 @@ BLOCK = 4 * KiB
 FILE_SIZE = 64 * MiB        # a file of this size gets no more values
 PER_DIRECTORY = 1000
 UNSYNCED = 16 * MiB         # bounds the time of one fsync
+SYNC_AHEAD = 2 * MiB        # bytes that are worth an fsync in the background
 WRITE_BACK = 128 * KiB      # bytes that are worth sending to the disk before the fsync
 STAMP_SIZE = 64
 
@@ -156,10 +158,13 @@ class LargeFiles(LargeDirectory):
         self._spare: int | None = None      # for `with_descriptor` to give up
         self._durable_group = ''            # the subdirectory whose name was synced last
         self._file: int | None = None       # descriptor of the last file, while it gets values
-        self._end = self._sent = self._synced = 0       # offsets in it
+        self._end = self._sent = self._syncing = self._synced = 0       # offsets in it
+        self._syncer = ThreadPoolExecutor(1, 'fsync')
+        self._early_sync: Future[None] | None = None    # up to `_syncing`
 
     def close(self) -> None:
         self._close_file()
+        self._syncer.shutdown()
         for descriptor in self._stamp, self._spare:
             if descriptor is not None:
                 os.close(descriptor)
@@ -183,8 +188,10 @@ class LargeFiles(LargeDirectory):
             self._spare = os.dup(self._stamp)
 
     def _close_file(self) -> None:
+        if self._early_sync is not None:
+            wait([self._early_sync])        # it uses the descriptor
         file, self._file = self._file, None
-        self._end = self._sent = self._synced = 0
+        self._end = self._sent = self._syncing = self._synced = 0
         if file is not None:
             os.close(file)
 
@@ -231,7 +238,7 @@ class LargeFiles(LargeDirectory):
         """Write a value, which is durable after `sync`, and return its key."""
         if self._file is not None:
             is_full = self._end >= FILE_SIZE
-            if is_full or self._end - self._synced >= UNSYNCED:
+            if is_full or self._end - self._syncing >= UNSYNCED:
                 self.sync()
             if is_full or self._end == self._synced and not self._is_in_place(self._file):
                 self._close_file()
@@ -246,7 +253,20 @@ class LargeFiles(LargeDirectory):
         if self._syncs and self._end - self._sent >= WRITE_BACK:
             _libc.sync_file_range(self._file, self._sent, 0, START_WRITING)
             self._sent = padded(self._end)
+        if self._syncs and self._end - self._syncing >= SYNC_AHEAD:
+            self._sync_early(self._file)
         return key_of(self.last, offset)
+
+    def _sync_early(self, file: int) -> None:
+        """Let the disk work while more values arrive.  Only `sync` counts them as durable."""
+        if self._early_sync is None or self._early_sync.done():
+            self._wait_for_early_sync()
+            self._early_sync, self._syncing = self._syncer.submit(self._fsync, file), self._end
+
+    def _wait_for_early_sync(self) -> None:
+        """Raise its error: the kernel does not report that to a later fsync again."""
+        if self._early_sync is not None:
+            self._early_sync.result()
 
     def _create(self, stamp: Stamp) -> int:
         """Create the next file.  Its name is durable before it gets a value."""
@@ -284,11 +304,12 @@ class LargeFiles(LargeDirectory):
 
     def sync(self) -> None:
         if self._file is not None and self._synced < self._end:
+            self._wait_for_early_sync()
             self._fsync(self._file)
             if not self._is_in_place(self._file):
                 raise OSError(errno.ESTALE, '%s was removed or replaced while it was being written'
                               % self.path_of(self.last))
-            self._synced = self._end
+            self._syncing = self._synced = self._end
 
     # -- releasing space: each step is durable, and can be repeated ---------------------------
     def punch(self, number: int, extents: Iterable[tuple[int, int]]) -> None:
