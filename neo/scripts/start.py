@@ -32,10 +32,11 @@ def run(command: str) -> int:
     if heeded:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     if command in COPYING:
-        gc.set_threshold(YOUNG_OBJECTS)
+        gc.set_threshold(0)             # imports leave little garbage
     main = import_module('neo.scripts.' + command).main
     if command in COPYING:
         gc.freeze()                     # neither collections nor the exit look at the modules
+        gc.set_threshold(YOUNG_OBJECTS)
         bytes(KEPT_HEAP)                # as in neostorage.keep_free_heap
     if heeded:
         signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -2,7 +2,8 @@
 import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
-from itertools import chain, islice
+from itertools import chain, groupby, islice
+from operator import itemgetter
 from typing import NamedTuple
 
 from ZODB.POSException import POSError
@@ -14,7 +15,7 @@ from ...cluster.table.facts import Facts
 from ...cluster.table.timelines import since
 from ...migrate.migration import Interrupted
 from ...protocol.limits import MiB
-from ...protocol.types import CHUNKS, NO_POLICIES, StoredMetadata
+from ...protocol.types import NO_POLICIES, StoredMetadata
 from ..source.downloads import Downloads, Vanished
 from ..source.holes import Holes
 from ..source.pauses import Pace, PaceBeside
@@ -36,6 +37,7 @@ from .reuse import Reuse
 FILE_SIZE = 64 * MiB
 FILE_SECONDS = 30.0
 UNPACED = 16            # records of one transaction between two checks whether a pause is due
+KIND = itemgetter(0)    # of an entry
 WAIT = 0.1              # seconds between two checks whether a pack has finished
 # Seconds for which new commits wait, so that a full backup can draw level with the current branch.
 # They wait so much longer after each attempt that fails.
@@ -384,17 +386,31 @@ class Copying:
                        stored: Oids | None, pace: Pace) -> int:
         """Write one transaction, and return the number of its blobs."""
         blobs = 0
-        for number, entry in enumerate(entries):
-            writer.add(entry)
-            kind = entry[0]
-            if kind == REMOVED:
-                holes.removed(entry[1])
-            elif stored is not None and kind >= STORED and entry[1] < CHUNKS:
-                stored.set(entry[1], True)
-            if kind != STORED or not number % UNPACED:
-                blobs += kind >= STORED_BLOB
+        for kind, run in groupby(entries, KIND):
+            if kind == STORED:
+                _write_records(writer, tid, run, stored, pace)
+                continue
+            for entry in run:
+                writer.add(entry)
+                if kind == REMOVED:
+                    holes.removed(entry[1])
+                elif kind >= STORED_BLOB:
+                    blobs += 1
+                    if stored is not None:
+                        stored.set(entry[1], True)
                 pace.worked(tid)
         return blobs
+
+
+def _write_records(writer: Writer, tid: int, entries: Iterator[Entry], stored: Oids | None,
+                   pace: Pace) -> None:
+    while True:
+        oids = writer.add_stored(islice(entries, UNPACED))
+        if stored is not None:
+            stored.add_objects(oids)
+        if len(oids) < UNPACED:
+            return
+        pace.worked(tid)
 
 
 def _format(state: State) -> int:

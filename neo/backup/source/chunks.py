@@ -21,6 +21,7 @@ BATCH = 8                       # full chunks that one thread reads at once
 AHEAD = 2                       # batches
 SMALL = 4096                    # bytes of the objects that a reader serves together
 OVERHEAD = 4096                 # bytes that a record counts as, in addition to its data
+BLOB = int(Encoding.BLOB)
 Batch = Future[dict[int, bytes]]
 # Records, and the first chunks of their blobs: the oids, and their data.
 Part = tuple[list[StoredRecord], tuple[set[int], Batch | None]]
@@ -56,7 +57,7 @@ class ChunkReader:
         coming = deque([self._receiver.submit(_portion, records) for _ in range(AHEAD)])
         while portion := coming.popleft().result():
             coming.append(self._receiver.submit(_portion, records))
-            if Encoding.BLOB not in map(attrgetter('encoding'), portion):
+            if BLOB not in map(attrgetter('encoding'), portion):
                 yield portion, (set(), None)
                 continue
             rest = iter(portion)
@@ -70,7 +71,7 @@ class ChunkReader:
         for record in records:
             found.append(record)
             size += OVERHEAD + len(record.data or b'')
-            if record.encoding == Encoding.BLOB and record.data and not self._is_known(record):
+            if record.encoding == BLOB and record.data and not self._is_known(record):
                 with suppress(BrokenData):      # whoever uses the record reports that
                     blob = blob_record.parse(record.data)
                     oids = small if blob.size <= SMALL else large

@@ -109,6 +109,15 @@ class Oids:
             bits = int.from_bytes(page, 'little')
             yield from [number * PAGE + bit for bit in range(bits.bit_length()) if bits >> bit & 1]
 
+    def add_objects(self, oids: Iterable[int]) -> None:
+        """Add these oids, except those of chunks."""
+        pages = self._pages
+        for oid in oids:
+            if page := pages.get(oid // PAGE):
+                page[oid % PAGE // 8] |= 1 << oid % 8
+            elif oid < CHUNKS:
+                self.set(oid, True)
+
     def set(self, oid: int, is_in: bool) -> None:
         page = self._pages.get(oid // PAGE)
         if is_in:

@@ -187,6 +187,18 @@ class Writer:
         if len(self._end) >= FRAME:
             self._resolve(0)
 
+    def add_stored(self, entries: Iterable[Entry]) -> list[int]:
+        """Add STORED entries, faster than one by one.  Return their oids."""
+        if self._blob is not None:
+            self._end_blob()
+        oids, pack = [], self._pack
+        for entry in entries:
+            oids.append(entry[1])
+            self._end += pack(entry)
+            if len(self._end) >= FRAME:
+                self._resolve(0)
+        return oids
+
     def _end_blob(self, is_void: bool = False) -> None:
         assert self._blob is not None
         (entry, content), self._blob = self._blob, None
