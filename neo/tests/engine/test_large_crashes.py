@@ -8,6 +8,7 @@ import os
 import shutil
 import subprocess
 import sys
+import threading
 import traceback
 from contextlib import closing
 from pathlib import Path
@@ -164,6 +165,21 @@ def check_background_failure() -> None:
 def test_a_failed_background_sync_is_not_forgotten(tmp_path: Path) -> None:
     code = 'import %s as it; it.check_background_failure()' % __name__
     subprocess.run([sys.executable, '-c', code], env=LossyDisk(tmp_path).environment(), check=True)
+
+
+def test_values_are_written_if_the_system_refuses_a_thread(tmp_path: Path) -> None:
+    (tmp_path / NAME).touch()
+    data, stamp = bytes(large_files.SYNC_AHEAD), large_files.Stamp('0' * 32, 0)
+    with closing(large_files.LargeFiles(str(tmp_path / NAME), True)) as files:
+        usual = threading.stack_size(1 << 60)
+        try:
+            keys = [files.append(data, stamp)]
+        finally:
+            threading.stack_size(usual)
+        keys.append(files.append(data, stamp))
+        assert files._early_sync is None
+        files.sync()
+        assert all(files.read(key, len(data)) == data for key in keys)
 
 
 if __name__ == '__main__':

@@ -261,7 +261,11 @@ class LargeFiles(LargeDirectory):
         """Let the disk work while more values arrive.  Only `sync` counts them as durable."""
         if self._early_sync is None or self._early_sync.done():
             self._wait_for_early_sync()
-            self._early_sync, self._syncing = self._syncer.submit(self._fsync, file), self._end
+            try:
+                self._early_sync, self._syncing = self._syncer.submit(self._fsync, file), self._end
+            except RuntimeError:
+                # The system refuses a thread.  No later one may run this fsync and hide its error.
+                self._syncer.shutdown()
 
     def _wait_for_early_sync(self) -> None:
         """Raise its error: the kernel does not report that to a later fsync again."""
