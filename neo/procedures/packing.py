@@ -28,7 +28,10 @@ def pack(description, timeout, days, gc, dry_run, tls):
     try:
         with closing(WorkerStorage(addresses, description.cluster, wait_timeout=timeout,
                                    **tls)) as storage:
-            return storage.pack(time.time() - days * DAY, referencesf, gc, dry_run)
+            garbage = storage.pack(time.time() - days * DAY, referencesf, gc, dry_run)
+        if garbage is not None and garbage.objects:
+            logger.info(COUNTED)
+        return garbage
     except StorageError as error:
         raise NoAnswer(error) from error
     finally:
@@ -39,10 +42,9 @@ def lines(garbage, dry_run):
     """What is printed at the end."""
     if garbage is None:
         return ['packed']
-    notes = [COUNTED] if garbage.objects else []
     if not dry_run:
-        return [*notes, 'packed: %d unreferenced objects removed, %d bytes' % garbage[:2]]
-    return [*notes, '%d objects are unreferenced, %d bytes%s' % (
+        return ['packed: %d unreferenced objects removed, %d bytes' % garbage[:2]]
+    return ['%d objects are unreferenced, %d bytes%s' % (
         *garbage[:2], ', such as ' * bool(garbage.oids) + ' '.join(
             ['%#x' % oid for oid in garbage.oids]))]
 
