@@ -102,6 +102,7 @@ class Process:
         if self.dead or self.frozen:
             return
         items, self.inbox = self.inbox, []
+        self.table_before_turn = getattr(self.node, 'table', None)
         try:
             effects = self._effects if self.doom is None else self._doomed()
             take_turn(self.node, self._happened(items), self._commit, effects)

@@ -28,8 +28,9 @@ from neo.client.blobs.deletion import pins
 from neo.protocol.limits import MiB
 
 from ..bucket_faults import Exchange, FaultyStore, denied
-from ..buckets import new_prefix, server, use_bucket
+from ..buckets import new_prefix, running, server, use_bucket
 from ..full_disk import SmallDisk
+from ..servers.minio import MinIO
 from .handmade import add, summary
 from .sites import Site, address, succeeds
 from .test_contents import begun, blob
@@ -250,7 +251,8 @@ def test_damage_that_is_read_ahead_shows_only_where_it_is_needed(medium: BucketM
 def test_a_transaction_or_a_blob_may_exceed_the_local_space(single: Site, count: int, size: int,
                                                             room: int) -> None:
     single.commit({}, {oid: bytes([oid]) * size for oid in range(count)})
-    bucket = new_prefix()
+    # SeaweedFS can stall while it copies such a part, and then fail all later uploads.
+    bucket = new_prefix(running(MinIO))
     command = [sys.executable, str(Path(__file__).parents[3] / 'neobackup'),
                's3://neo/' + bucket.prefix, '--endpoint', bucket.endpoint, *address(single.cluster)]
     with closing(SmallDisk(single.directory / 'disk', room)) as disk:

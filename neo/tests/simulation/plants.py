@@ -786,10 +786,10 @@ LIKELY = {
     'an answer that was overtaken is current': 7,
     'who waits for what comes with others is forgotten': 4, 'a term is given twice': 144,
     'a table on its way is ignored': 48, 'copied past what is locked': 4,
-    'a table is not written under the new term': 6,
-    'a table is in force by its new voters alone': 7, 'a table that was only sent is ignored': 23,
+    'a table is not written under the new term': 14,
+    'a table is in force by its new voters alone': 20, 'a table that was only sent is ignored': 23,
     'half of the voters elect': 3, 'settled before others are out of date': 6,
     'a deposed primary commits': 8, 'a late store of a gone client is taken': 18,
-    'a cache is kept as current over a reconnection': 134,
+    'a cache is kept as current over a reconnection': 28,
     'what was committed without a connection is not told': 6,
     'what is told during a reconnection is lost': 28}
