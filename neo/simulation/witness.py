@@ -36,7 +36,9 @@ def refuses(process, error):
         others = {machine.process.node.id for machine in world.machines.values()
                   if machine.name[0] == 'S' and machine.process is not None
                   and machine.process is not process and not machine.disk.full}
-        if not any(others.isdisjoint(readable) for readable in node.table.readable):
+        # The refusal is sent at the end of a turn, which may have brought another table after it.
+        before = process.table_before_turn or node.table
+        if not any(map(others.isdisjoint, [*before.readable, *node.table.readable])):
             world.violation('%s is full, and clients do not go on without it: %s' % (
                 process.label, node.table))
 
