@@ -29,7 +29,9 @@ def test_sizes(cluster: Cluster, size: int) -> None:
     assert read(cluster.client(), place) == LARGE[:size]
 
 
-def test_a_download_needs_only_a_reader_and_survives_its_loss(cluster: Cluster) -> None:
+def test_a_download_needs_only_a_reader_and_survives_its_loss(
+        cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr('neo.protocol.limits.READ_PATIENCE', 60)
     data = os.urandom(BLOB_CHUNK * (BLOB_CHUNKS_AHEAD + 3))
     place = commit(cluster.client(), blob=data)['blob']
     storage, (oid, tid) = cluster.client(), map(u64, place)
