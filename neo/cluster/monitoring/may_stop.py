@@ -6,7 +6,7 @@ from ..ids import node_order
 from ..nodes.quorum import agree, half, majority
 from ..table.partition_table import PartitionTable
 from .health import MASTER, STORAGE, is_serving, why_not_serving
-from .summary import is_damaged
+from .summary import is_damaged, lacks_files
 
 
 def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
@@ -24,8 +24,14 @@ def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
     left = running - {id}
     alone = [partition for partition, cells in enumerate(table.readable) if id in cells
              and all(is_damaged(nodes[other], partition) for other in left & {*cells})]
+    if only := [partition for partition in alone if left.isdisjoint(table.readable[partition])]:
+        return '%s has the only readable copy of %s' % (id, rows_text(only))
     if alone:
-        return '%s has the only readable copy of %s' % (id, rows_text(alone))
+        damaged = left & {other for partition in alone for other in table.readable[partition]}
+        return 'without %s, no copy of %s is known to be intact: %s' % (
+            id, rows_text(alone), ', '.join(
+                other + (' lacks files of large values' if lacks_files(nodes[other])
+                         else ' has corrupt records') for other in sorted(damaged, key=node_order)))
     if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
         return '%s is the only running master' % id
     voters = table.voters()

@@ -154,3 +154,17 @@ def test_a_new_copy_keeps_reporting_the_file_that_it_waits_for(sim: Any) -> None
         sim.run_for(3)
         text = dict(problems(sim.neoctl.ask(DescribeCluster())))['S2']
         assert 'cannot replicate partition 0' in text and str(sim.file) in text
+
+
+def test_may_stop_names_the_other_copy_if_both_lack_files(sim: Any) -> None:
+    add_copy(sim)
+    for name in 'S1', 'S2':
+        large_paths(disk(sim, name).path)[0].unlink()
+        sim.kill(name)
+        sim.restart(name)
+        sim.run_for(30)
+    found = sim.neoctl.ask(DescribeCluster())
+    for name, other in ('S1', 'S2'), ('S2', 'S1'):
+        assert why_not_stop(found, name) == (
+            'without %s, no copy of partition 0 is known to be intact: %s lacks files of large'
+            ' values' % (name, other))
