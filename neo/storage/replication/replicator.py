@@ -68,6 +68,7 @@ class Filling:
             self._packing.pack == pack and not self._packing.lacks([partition])))
         partitions = self.cells.positions()
         self.origins.table_committed(partitions)
+        self._sources.keep_postponed(partitions)
         if filled:
             self.repair.replicated(filled)
             self._conditions.filled(filled)
@@ -186,6 +187,8 @@ class Filling:
             node.set_timer(SOURCES, node.now + WAIT, self.go_on)
             if not self.jobs:
                 self._stall.no_source(partitions)
+                if self._sources.retry_postponed():     # last, so that they starve no other job
+                    self._start_jobs(node, partitions, False)
         elif not self.jobs:
             self._stall.end()
 
@@ -223,9 +226,7 @@ class Filling:
         """Send the requests that are due, and write one page if that is allowed now."""
         failed = [job for job in self.jobs if job.failure and not job.pages]
         for job in failed:
-            assert job.failure
-            self.jobs.remove(job)
-            self._sources.failed(job.source.id, *job.failure, job.around)
+            self._failed(node, job)
         if failed:
             self._start(node)
         asked = [job for job in self.jobs if job.ask(node)]
@@ -240,6 +241,17 @@ class Filling:
             node.set_timer(FILL, max(node.now, self._until))    # requests leave when the turn ends
         else:
             self._write(node, ready[0])
+
+    def _failed(self, node: StorageBase, job: Job) -> None:
+        assert job.failure
+        if type(job) is Transfer and (partition := job.unreadable_partition(node)) is not None:
+            self._sources.postpone(partition, job.source.id, job.failure[0])
+            if len(job.rows) > 1:
+                job.continue_without(partition)
+                return
+        else:
+            self._sources.failed(job.source.id, *job.failure, job.around)
+        self.jobs.remove(job)
 
     def timer(self, node: StorageBase) -> None:
         if self._written_at is None:
@@ -257,8 +269,11 @@ class Filling:
             self._no_space(node, *error.args)
             return
         except Unreadable as error:
-            self._wait(node, 'replication waits for a record that is corrupt in its source: %s'
-                       % error)
+            self._sources.postpone(
+                self._damage.partition(error.position), job.source.id,
+                'a record is corrupt there, and unreadable on %s: %s' % (node.id, error))
+            self.jobs.remove(job)
+            node.set_timer(SOURCES, node.now, self.go_on)
             return
         except BrokenData as error:
             self._conditions.broken(error)      # perhaps that was the disk, for a moment
@@ -280,7 +295,10 @@ class Filling:
         else:
             self.jobs.append(job)
             self._bulk.wrote()
-            self._report_progress()
+            # A retry that gets no further must not delay a pack.
+            if not (self._stall.is_long()
+                    and self._sources.were_postponed(job.rows, job.source.id)):
+                self._report_progress()
         for job in self.jobs:
             job.ask(node)
 

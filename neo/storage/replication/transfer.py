@@ -14,9 +14,9 @@ from typing import Any, Protocol
 from ...cluster.nodes.context import Context
 from ...cluster.nodes.node import Peer
 from ...protocol.packets import ListRecords, ListTombstones, ListTransactions, RowsTold
-from ...protocol.types import MAX_ID, ErrorCode
+from ...protocol.types import MAX_ID, ErrorCode, Origin
 from ..base import StorageBase
-from ..engine.interface import COPIED
+from ..engine.interface import COPIED, Unreadable
 from .origins import Origins
 from .peers.validation import MISMATCH, before, wrong_with
 from .repair import Repair
@@ -111,12 +111,27 @@ class Transfer(Job):
         self.needs = start - 1
         self._oldest: int | None = None     # the tid of the first record
         self._complete = start - 1          # all records up to this tid are written
-        self._origins = ()                  # of the source, which may be lost before the end
+        self._origins: list[Origin] = []    # of the source, which may be lost before the end
         self.request = ListTransactions(start, upto + 1, partitions, around)
         if start > upto:
             self.request = RowsTold(upto + 1, partitions)
         elif start <= self.packed.tid:
             self.request = ListTombstones(start, partitions, self.packed)
+
+    def unreadable_partition(self, node: StorageBase) -> int | None:
+        """Return the partition for which the source lacks a file, if that is the failure."""
+        if self.failure and not self.failure[1] and type(self._asked) is ListRecords:
+            oid = Unreadable.oid_in(self.failure[0])
+            if oid is not None and (partition := node.placement.of_oid(oid)) in self.rows:
+                return partition
+        return None
+
+    def continue_without(self, partition: int) -> None:
+        """Repeat the refused request for the other partitions.  No page may be waiting."""
+        self.rows = tuple([other for other in self.rows if other != partition])
+        self._origins = [origin for origin in self._origins if origin.row != partition]
+        self.failure = None
+        self.request = self._records_from(self._asked.start, self._asked.after_oid)
 
     def share_done(self) -> float:
         """Estimate the progress, from 0 to 1, by the time in which the records were committed."""

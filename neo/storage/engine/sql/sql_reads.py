@@ -70,8 +70,7 @@ class SqlReads(Engine):
                 try:
                     data = self._large(large)
                 except Unreadable as error:
-                    raise Unreadable('object %#x at %#x: %s' % (oid, tid, error),
-                                     (tid, oid)) from error
+                    raise error.in_record(tid, oid) from error
         try:
             if (matches(data, sum) and type(encoding) is int
                     and (data_tid is None or type(data_tid) is int)):
