@@ -49,4 +49,5 @@ def use_bucket(cluster: Cluster, bucket: Bucket | None = None, above: int = 0) -
         cluster.start([cluster.admin])
     cluster.wait_running()
     cluster.ask(SetBlobStore(bucket, above, False))
+    cluster.inform_clients()
     return bucket

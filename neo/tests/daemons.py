@@ -34,6 +34,11 @@ def wait_for(condition, what, deadline=DEADLINE, interval=POLL):
     return result
 
 
+def sync_with_primary(storage):
+    """Wait until a Storage has received all that the primary has sent to it."""
+    storage._access.run(lambda core: core.sync())
+
+
 def last_words():
     """What the daemons have logged last: of the clusters that run, and of the one closed last."""
     return '\n'.join([*_closed, *[cluster.last_words() for cluster in _open]])
@@ -119,6 +124,12 @@ class Cluster(LocalCluster):
                              **options})
         self._clients.append(storage)
         return storage
+
+    def inform_clients(self):
+        """Let the open clients learn of a changed setting, which neoctl does not wait for."""
+        for client in self._clients:
+            if not client._access.closed:
+                sync_with_primary(client)
 
     def process(self, name, module, *arguments, machine=None):
         """Start `module.main()`, to be ended with the cluster."""

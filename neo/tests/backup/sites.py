@@ -30,7 +30,7 @@ from neo.migrate.progress import Progress
 from neo.protocol.packets import Truncate
 from neo.scripts import neobackup
 
-from ..daemons import Cluster
+from ..daemons import Cluster, sync_with_primary
 from .media import Prefix, in_bucket
 
 KEEP = 90 * 86400
@@ -108,6 +108,8 @@ class Site:
                undo: int | None = None) -> int:
         """None deletes."""
         storage, transaction = self.storage, TransactionMetaData('anna', 'a change')
+        if blobs:
+            sync_with_primary(storage)      # the blob store may just have changed
         storage.tpc_begin(transaction)
         try:
             if undo is not None:

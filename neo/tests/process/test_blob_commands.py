@@ -30,7 +30,7 @@ from ...standby.rescued import MISSING_BLOBS, rescues
 from .. import bucket_faults as faults
 from ..backup.sites import Site, address, succeeds
 from ..buckets import new_prefix, server
-from ..daemons import DEADLINE, Cluster
+from ..daemons import DEADLINE, Cluster, sync_with_primary
 
 LARGE = bytes(range(256)) * (BLOB_CHUNK // 100)
 
@@ -65,7 +65,7 @@ class Operator(Site):
         return {oid: blob for oid, (_, _, blob) in self.contents().items() if oid}
 
     def places(self) -> dict[int, bytes | None]:
-        self.storage._access.run(lambda core: core.sync())
+        sync_with_primary(self.storage)
         return {oid: (found := self.storage._reads.blob(oid, tid).reference) and found.bucket
                 for oid, (tid, _, _) in self.contents().items() if oid}
 

@@ -246,7 +246,7 @@ def test_a_retry_after_a_failover_follows_the_new_settings(cluster: Cluster,
     cluster.restart(cluster.master)
     cluster.wait_running()
     cluster.ask(SetBlobStore(other if to_bucket else None, ABOVE, False))
-    storage.sync()
+    cluster.inform_clients()
     if to_bucket:
         tid = storage.tpc_finish(transaction)
         assert reference_of(storage, oid, tid).bucket == other.id
@@ -288,7 +288,6 @@ def test_an_import_opens_only_what_the_bucket_lacks(cluster: Cluster, store: Fau
             batch(i, data, sha256(data).digest()) for i, data in enumerate(contents[:0:-1])))
         assert all(hold.arrived.acquire(timeout=30) for _ in range(2))
         other = use_bucket(cluster, above=ABOVE)        # no transaction is open yet
-        storage.sync()
         hold.release()
         assert importing.result() == [first, first + 1]
     assert {it.reference.bucket for it in references.scan(storage, start=first)} == {other.id}
