@@ -85,14 +85,15 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self.space = Space(self, transactions, conditions, cells, on_room=self._has_room)
         self.tombstones = Tombstones(self)
         self.pruner = Pruner(self, transactions, damage, conditions, cells)
+        self.bulk = BulkLoad(self, conditions, on_built=lambda: self.filling.packed(self),
+                             served=lambda: self.activity.served() + self.readers.served())
         self.packing = PackSlices(self, transactions, damage, conditions, cells, self.space,
-                                  self.tombstones, on_packed=lambda: self.filling.packed(self),
+                                  self.tombstones, self.bulk,
+                                  on_packed=lambda: self.filling.packed(self),
                                   on_emptied=self.pruner.add)
         self.repair = Repair(self, transactions, damage, conditions, cells, origins, self.links,
                              self.packing, on_change=lambda: self.filling.tell(self))
         self.blind = Blind(self, transactions, cells, self.silence)
-        self.bulk = BulkLoad(self, conditions, on_built=lambda: self.filling.packed(self),
-                             served=lambda: self.activity.served() + self.readers.served())
         self.filling = Filling(
             self, transactions, damage, conditions, cells, origins, self.tombstones, self.packing,
             self.repair, self.blind, Sources(self, self.links, self.space), self.bulk)

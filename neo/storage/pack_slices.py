@@ -24,6 +24,7 @@ from .conditions import Conditions
 from .engine.interface import BrokenData, Packed
 from .full_disk import Space
 from .pack_bases import COLLECTED, SCAN, WRITTEN, PackBases
+from .replication.bulk_load import BulkLoad
 from .replication.damage import Damage, Place
 from .replication.tombstones import Tombstones
 from .replication.watermarks import Cells
@@ -39,11 +40,13 @@ class PackSlices:
 
     def __init__(self, node: StorageBase, transactions: Transactions, damage: Damage,
                  conditions: Conditions, cells: Cells, space: Space, tombstones: Tombstones,
-                 on_packed: Callable[[], None],
+                 bulk: BulkLoad, on_packed: Callable[[], None],
                  on_emptied: Callable[[Collection[int] | None], None]) -> None:
         self._node, self._transactions, self._damage = node, transactions, damage
         self._conditions, self._cells, self._space = conditions, cells, space
         self._tombstones, self._on_packed, self._on_emptied = tombstones, on_packed, on_emptied
+        self._bulk = bulk
+        self._may_defer = True                  # once per pass, since replication may interrupt it
         self._reported: Pack | None = None      # to the primary, as finished
         self._reported_at = 0.0                 # the progress
         self._careful: int | None = None        # size of the next slice, after corrupt data
@@ -76,6 +79,7 @@ class PackSlices:
             self.pack, self._done = table.last_pack, frozenset()
             self._active, self._after, self._removed = (), START, 0
             self._node.state.put(passed=())
+            self._end_pass()
         if self.pack != NO_PACK:
             self._node.state.put(marked=tuple(table.key))
         self._bases.keep(self._packable().union(self._cells.behind))
@@ -128,6 +132,7 @@ class PackSlices:
             return
         self._make_room()
         if not self._active:
+            self._end_pass()
             self._active, self._after = self._bases.begin(self._packable() - self._done), START
         if self._active:
             node.want_slices(PACK)
@@ -141,6 +146,11 @@ class PackSlices:
     def stop(self) -> None:
         self._reported = None
         self._node.no_slices(PACK)
+        self._end_pass()
+
+    def _end_pass(self) -> None:
+        self._may_defer = True
+        self._bulk.end_pack()
 
     # -- doing it -------------------------------------------------------------------------------
     def repaired(self, place: Place | None = None) -> None:
@@ -173,7 +183,8 @@ class PackSlices:
         if self._bases.stage != SCAN:
             self._pack_changes(amount)
             return
-        if self._bases.may_pass(self.pack) and node.engine.prefers_tid_order(self._removed):
+        if self._bases.may_pass(self.pack) and (self._bulk.is_packing or (
+                not self._bulk.is_building and node.engine.prefers_tid_order(self._removed))):
             self._pack_superseded(amount)
             return
         try:
@@ -196,12 +207,17 @@ class PackSlices:
     def _pack_superseded(self, amount: int) -> None:
         node, bases = self._node, self._bases
         try:
+            if self._may_defer:
+                self._may_defer = False
+                self._bulk.begin_pack()
             next = self._count(node.engine.pack_superseded(
                 bases.after, self.pack, node.placement, self._active, amount))
         except BrokenData as error:
             self._conditions.broken(error)
             next = None                 # the scan can skip corrupt data
         bases.advance(SCAN, next or (self.pack.tid, MAX_ID))
+        if not bases.may_pass(self.pack):
+            self._end_pass()
         self._save()
         self._report_scan()
 

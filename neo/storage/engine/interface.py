@@ -310,6 +310,11 @@ class Engine(ABC):
         """Return whether a scan that has removed so many should make way for `pack_superseded`."""
         return False
 
+    def defer_index_for_pack(self, run_size):
+        """Like `defer_index`, if that speeds up one pass of `pack_superseded`.  Loads may then miss
+        revisions that the pass has yet to remove.  `build_index` and `pack` end the pass."""
+        return False
+
     def pack_superseded(self, after, pack, placement, rows, amount):
         """Remove some of the revisions that `pack` would, after `after`, a (tid, oid), and the
         oldest of each object first.  Returns and raises like `pack`, which must do the rest."""
@@ -486,4 +491,4 @@ class Engine(ABC):
 # The methods that use the engine's own connection to the database.
 METHODS = frozenset(name for name in Engine.__abstractmethods__ if callable(getattr(Engine, name))
                     ) - {'snapshot_reads', 'hidden_from'}
-METHODS |= {'defer_index', 'build_index', 'pack_superseded'}
+METHODS |= {'defer_index', 'defer_index_for_pack', 'build_index', 'pack_superseded'}

@@ -5,30 +5,38 @@ from typing import Any
 import pytest
 
 from neo.cluster.nodes import events
-from neo.protocol.limits import LAZY_COMMIT, PROGRESS_INTERVAL
+from neo.protocol.limits import AMOUNTS, LAZY_COMMIT, PROGRESS_INTERVAL
 from neo.protocol.packets import PackProgress
 from neo.protocol.types import MAX_ID, Pack
+from neo.protocol.versions import OLDEST, PRESENT
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..engine import samples
 from .script import Script
 from .test_moved_rows import beginning
-from .test_packing import order, packed, told
+from .test_packing import packed, put_in_force, told
 
 OIDS, TIDS = range(100, 400), range(200, 300)
 PACK = Pack(299, 299, 299)
 
 
 @pytest.fixture
-def script(tmp_path: Any) -> Iterator[Script]:
+def version() -> int:
+    return OLDEST
+
+
+@pytest.fixture
+def script(tmp_path: Any, version: int) -> Iterator[Script]:
     """The pack has just removed the first revision of the last object."""
-    script = beginning(engine=SqliteEngine(str(tmp_path / 'data.sqlite')))
+    script = beginning(engine=SqliteEngine(str(tmp_path / 'data.sqlite')),
+                       amounts=AMOUNTS._replace(bulk_run=1000))
     records = [samples.record(oid) for oid in OIDS]
     for tid in TIDS:
         samples.add(script.engine, tid, tid, [samples.metadata()], records)
-    order(script, pack=PACK)
+    put_in_force(script, packed(1, 2, PACK)._replace(version=version))
     while revisions(script, OIDS[-1]) == len(TIDS):
         script.step(events.Slice(1000))
+    assert script.engine.index_deferred == (version == PRESENT)
     yield script
     script.engine.close()
 
@@ -42,11 +50,11 @@ def stop(script: Script) -> None:
     script.engine.close()
 
 
-def restart(script: Any) -> None:
+def restart(script: Any, version: int = OLDEST) -> None:
     script.engine = SqliteEngine(script.engine.path)
     script.begin()
     script.m = script.join(term=2)
-    script.recover(script.m, 2, cells=packed(2, 3, PACK))
+    script.recover(script.m, 2, cells=packed(2, 3, PACK)._replace(version=version))
 
 
 def test_the_oldest_transactions_go_first_even_after_a_restart(script: Script) -> None:
@@ -65,9 +73,28 @@ def test_the_oldest_transactions_go_first_even_after_a_restart(script: Script) -
     assert {revisions(script, oid) for oid in OIDS} == {1}
 
 
-def test_the_scan_takes_over_at_a_corrupt_page(script: Any) -> None:
+@pytest.mark.parametrize('version', [PRESENT])
+@pytest.mark.parametrize('event', ['none', 'restart', 'another pack', 'replication'])
+def test_a_pack_restores_the_index_that_it_deferred(script: Any, event: str) -> None:
+    if event == 'restart':
+        stop(script)
+        restart(script, PRESENT)
+    elif event == 'another pack':
+        put_in_force(script, packed(1, 3, Pack(300, 300, 300))._replace(version=PRESENT))
+        assert script.node.bulk.is_building
+    elif event == 'replication':
+        script.node.bulk.finish()
+    script.slices()
+    assert told(script)[-1].done == 1000 and not script.engine.index_deferred
+    assert {revisions(script, oid) for oid in OIDS} == {1}
+    assert script.engine._execute('PRAGMA integrity_check').fetchall() == [(b'ok',)]
+
+
+@pytest.mark.parametrize('version', [OLDEST, PRESENT])
+def test_the_scan_takes_over_at_a_corrupt_page(script: Any, version: int) -> None:
     stop(script)
     samples.break_page(script.engine.path, 'obj', 30)
-    restart(script)
+    restart(script, version)
     script.slices()
+    assert not script.engine.index_deferred
     assert told(script)[-1].done == 1000 and script.node.state.passed

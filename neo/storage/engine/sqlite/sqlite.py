@@ -22,11 +22,11 @@ from ..sql import schema
 from .large_files import LargeDirectory
 from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
 from .sqlite_large import STATE, SqliteLarge, incomplete
-from .sqlite_loading import SqliteLoading
 from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_ids, create_file, ids_of,
                              is_busy, is_full, renew_log, uri_of, version_of)
 from .sqlite_sharing import Gate, SharedLog
 from .sqlite_snapshots import SqliteSnapshots
+from .sqlite_sorted_packs import SqliteSortedPacks
 
 LOGGER = logging.getLogger(__name__)
 # SQLite's unit: pages, or KiB if negative.
@@ -118,7 +118,7 @@ def _explain(path, error):
 
 
 @guard
-class SqliteEngine(SqliteLarge, SqliteLoading):
+class SqliteEngine(SqliteLarge, SqliteSortedPacks):
     """`database` is a path or a `file:` URI; a file is made if there is none, its folder is not.
     If it is `shared`, readers can open it too, provided that it has a write-ahead log."""
 

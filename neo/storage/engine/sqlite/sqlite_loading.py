@@ -1,6 +1,7 @@
 """Bulk loading: an external merge sort builds the oid index (docs/design/bulk-loading.md).
 
     LOADING     commits sort the keys of new rows into runs
+    PACKING     in place of LOADING: see sqlite_sorted_packs.py
     MERGING     slices merge the runs into the index; commits add new rows to it directly
     CLEARING    slices delete the runs; then a commit restores the ordinary schema
 
@@ -43,6 +44,7 @@ class SqliteLoading(SqliteCompaction):
     path: str
     _connection: Any
     _undo: Any
+    _first_stage = load.LOADING
     _is_built = False           # the next commit ends the load
     _corrupt_end = 0            # while opening: the last rowid, if its page is corrupt
     _fences: list[tuple[Key, int]] | None = None        # a heap, with the next one of each run
@@ -102,13 +104,13 @@ class SqliteLoading(SqliteCompaction):
         if rewrites * WORTHWHILE < (rows or 0):
             return False
         self._change()
-        self._run_size = run_size
+        self._run_size, self._first_stage = run_size, load.LOADING
         return True
 
     def _commit_load(self) -> None:
         """Only here does the schema change, so that no rollback has to undo that."""
         if self._run_size:
-            load.detach_index(self._execute, self._run_size, self._objects)
+            load.detach_index(self._execute, self._run_size, self._objects, self._first_stage)
             self._use_statements(True)
             return
         is_built, self._is_built = self._is_built, False
@@ -165,6 +167,8 @@ class SqliteLoading(SqliteCompaction):
         if state.stage == load.LOADING:
             self._sort_runs(state, state.last_row)
             self._write(load.SET_STAGE, (load.MERGING,))
+        elif state.stage == load.PACKING:
+            self._write(load.END_PACKING, ())
         elif state.stage == load.MERGING:
             self._merge(state, amount)
         elif end := self._execute(load.CLEAR_END, (amount,)).fetchone():
@@ -192,6 +196,7 @@ class SqliteLoading(SqliteCompaction):
         Only every `stride`-th key of each run is merged here, which bounds the slice however the
         keys are distributed.  SQLite merges the others."""
         if self._fences is None:
+            self._write(load.FORGET_EMPTY_RUNS, ())
             self._fences = []
             for run, in [(INDEX,), *self._execute(load.RUNS)]:
                 self._add_fence(run, start, stride)
@@ -211,6 +216,9 @@ class SqliteLoading(SqliteCompaction):
         else:
             found = self._execute(load.FURTHER_IN_RUN, (run, *after, stride - 1))
         for key in found.fetchall():
-            if not all([type(part) is int for part in key]) or key <= after:
-                raise BrokenData('%s: the keys of the oid index are corrupt' % self.path)
-            heappush(self._fences, (key, run))
+            heappush(self._fences, (self._checked_key(key, after), run))
+
+    def _checked_key(self, key: Key, after: Key) -> Key:
+        if not all([type(part) is int for part in key]) or key <= after:
+            raise BrokenData('%s: the keys of the oid index are corrupt' % self.path)
+        return key

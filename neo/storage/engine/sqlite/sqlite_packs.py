@@ -4,7 +4,8 @@ from collections.abc import Collection
 from typing import Any
 
 from ....cluster.placement import Placement
-from ....protocol.types import Pack
+from ....protocol.checksum import NO_DATA
+from ....protocol.types import Encoding, Pack
 from ..interface import Packed
 from ..sql.schema import OID_WANTED, POINTING
 from ..sql.sql import SqlEngine
@@ -16,12 +17,22 @@ MANY = 20_000           # revisions …
 OBJECTS_PER_REMOVAL = 20        # … and one for so many objects
 LARGEST_SLICE = 2000    # rows
 
+
+def removable(keys: str) -> str:
+    """Return the condition that the revision `found` is superseded up to the tid ?5, or collected
+    up to ?6.  Objects with any other deletion, or with an undo, are left to the scan."""
+    pointing = f'SELECT 1 FROM obj INDEXED BY obj_pointing WHERE oid = found.oid AND {POINTING}'
+    return f"""CASE WHEN EXISTS ({pointing}) THEN NOT EXISTS ({pointing} AND NOT (
+            tid > found.tid AND tid <= ?6 AND encoding IS {Encoding.COLLECTED:d}
+            AND data_tid IS NULL AND checksum IS x'{NO_DATA.hex()}'))
+        ELSE EXISTS (SELECT 1 FROM {keys} WHERE oid = found.oid AND tid > found.tid AND tid <= ?5)
+        END AND {OID_WANTED}"""
+
+
 # The last condition keeps the rule that an object loses its oldest revision first.
 SUPERSEDED = f"""SELECT oid, tid FROM obj AS found INDEXED BY obj_tid_oid
     WHERE (tid, oid) > (?1, ?2) AND (tid, oid) <= (?3, ?4)
-    AND EXISTS (SELECT 1 FROM obj WHERE oid = found.oid AND tid > found.tid AND tid <= ?5)
-    AND {OID_WANTED}
-    AND NOT EXISTS (SELECT 1 FROM obj INDEXED BY obj_pointing WHERE oid = found.oid AND {POINTING})
+    AND {removable('obj')}
     AND ((SELECT MIN(tid) FROM obj WHERE oid = found.oid), oid) > (?1, ?2)
     ORDER BY tid, oid"""
 
@@ -39,14 +50,12 @@ class SqlitePacks(SqlEngine):
 
     def _pack_superseded(self, after: tuple[int, int], pack: Pack, placement: Placement,
                          rows: Collection[int], amount: int) -> Packed:
-        limit, hidden = min(amount, LARGEST_SLICE), self.hidden_from()
-        upto = pack.tid if hidden is None else min(pack.tid, hidden - 1)
+        limit, (upto, _) = min(amount, LARGEST_SLICE), self._bounds(pack)
         positions = self._execute(self._sql.written, (*after, upto, limit)).fetchall()
         if not positions:
             return Packed(None, 0, ())
         last = positions[-1]
-        gone = self._execute(SUPERSEDED,
-                             (*after, *last, upto, *oids_in(placement, rows))).fetchall()
+        gone = self._removable((*after, *last), pack, oids_in(placement, rows))
         among = self._as_set([oid for oid, _ in gone]), last[0]
         special = Special(self._execute(self._sql.special_of, among).fetchall(), pack)
         removed, _ = self._remove_packed(gone, special, amount)
@@ -55,3 +64,13 @@ class SqlitePacks(SqlEngine):
             last = tid, oid
         packed: Packed = self._packed(last, removed, special)
         return packed
+
+    def _bounds(self, pack: Pack) -> tuple[int, int]:
+        """Return the last tids that count for superseding and for collecting."""
+        hidden = self.hidden_from()
+        if hidden is None:
+            return pack.tid, pack.collected
+        return min(pack.tid, hidden - 1), min(pack.collected, hidden - 1)
+
+    def _removable(self, span: tuple[int, ...], pack: Pack, wanted: tuple[Any, ...]) -> Any:
+        return self._execute(SUPERSEDED, (*span, *self._bounds(pack), *wanted)).fetchall()
