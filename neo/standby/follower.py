@@ -1,7 +1,6 @@
 """The standby's replication loop.  Each round starts from what both primaries report, so it can be
 interrupted anywhere and resumed by another admin node."""
 import logging
-from collections import deque
 from collections.abc import Callable
 from contextlib import closing, suppress
 from itertools import islice
@@ -13,9 +12,8 @@ from ..client.exception import NEOStorageError, RequestRefused, TransactionFaile
 from ..client.packing.deletions import is_of_pack, is_packed_elsewhere
 from ..client.writing.bulk import BATCH_TRANSACTIONS
 from ..cluster.ids import tid_text
-from ..cluster.table.cluster_version import PREVIOUS
 from ..cluster.table.facts import beyond
-from ..cluster.table.sites import IMPORTING, SiteRole, is_granted, is_in_drill, outranks, role_of
+from ..cluster.table.sites import IMPORTING, is_granted
 from ..cluster.table.timelines import binding
 from ..protocol.packets import (AdoptPolicies, DescribeSite, Follow, IsPacking, ReportRescue,
                                 SetPackGc, SetUpstream, Sync)
@@ -23,8 +21,8 @@ from ..protocol.types import NO_PACK, Lag, Pack, Upstream, as_reason
 from . import gaps
 from .batch import Batch, Reading
 from .connection import Core, Site, State
-from .lineage import (cuts_since, has_own_collection, is_packed_beyond, last_in_both, left_of,
-                      may_be_in_both, shared, took_over_last)
+from .joining import DRILL_THERE, RESYNC, Joining
+from .lineage import cuts_since, is_packed_beyond, left_of, may_be_in_both
 from .packs import AwaitedPack, may_miss_unnoticed
 from .pin import Pin
 from .watch import Watch
@@ -37,12 +35,6 @@ COUNTING = 1.0                  # … two counts of the transactions that are mi
 SKIPPING = 10.0                 # … two checks of the oids that the upstream has allocated
 COUNTED = 10_000                # at once
 TRANSIENT = 3                     # consecutive transient failures that are not reported
-SHOWN = 5                       # commits of a drill that its end describes
-RESYNC = ('To replicate from scratch, back up this cluster, then run `neoctl drill` if it is a'
-          ' standby, `neoctl truncate 0x0` and `neoctl standby`')
-ELSEWHERE = 'Only the future standby runs `neoctl standby`'
-DRILL_THERE = ('cluster %s is in a drill. To end it, run `neoctl drill --end` there. If that site'
-               ' is to replace this one, first run `neoctl takeover` there')
 KEEP = 'To keep what it has lost, run `neoctl takeover` here'
 
 
@@ -75,6 +67,8 @@ class Follower:
         self._host, self._here, self._there = host, Site(here), Site(there)
         self._watch = Watch(self._here, self._there, host.now)
         self._pin = Pin(self._here, self._there)
+        self._joining = Joining(self._here, self._there, lambda *tids: self._host.keep(*tids),
+                                self._report, self._upstream_state)
         self._awaited = AwaitedPack()
         self._problem, self._failures = '', 0
         self._as_of: float | None = None        # everything committed by then is visible here
@@ -88,7 +82,6 @@ class Follower:
         self._held_here: int | None = None      # by this cluster's own backups and standbys
         self._reconciled: Any = None            # see _close_gap
         self._refused: tuple[Any, float] = None, 0.0    # policies: why, and when
-        self._counted: tuple[Any, str] = None, ''       # see _own
 
     def run(self, stop: Callable[[], bool] = lambda: False) -> None:
         while not stop():
@@ -142,7 +135,7 @@ class Follower:
                 if not here.table.follows else 'choose the active site with `neoctl takeover`'))
         if not here.table.follows:
             self._problem = ''
-            if answer.refuses_drill and here.last and self._is_drill_of(here, there):
+            if answer.refuses_drill and here.last and self._joining.is_drill_of(here, there):
                 raise RequestRefused(DRILL_THERE % self._there.name)
             self._start(here, there, answer.dry_run, ends_drill=answer.ends_drill)
         elif self._agree(here, there) and self._apply_pack(here, there):
@@ -240,104 +233,12 @@ class Follower:
             return False
         return True
 
-    def _is_drill_of(self, here: State, there: State) -> bool:
-        """Return whether the other site is this cluster's standby, in a drill."""
-        upstream = there.table.upstream
-        if not upstream or upstream.cluster_id != here.cluster_id or took_over_last(here, there):
-            return False
-        return is_in_drill(self._there.ask(DescribeSite())[0].report)
-
     def _start(self, here: State, there: State, dry_run: bool, automatic: bool = False,
                ends_drill: bool = False) -> None:
-        name = self._there.name
-        if there.cluster_id == here.cluster_id:
-            raise RequestRefused('`upstream-masters` points to this cluster itself')
-        self._check_version(here, there)
-        former = here.table.upstream
-        is_trial = role_of(here.table) is SiteRole.TRIAL
-        began_empty = is_trial and (former.cluster_id, former.whole) == (there.cluster_id, 0)
-        if here.last and not there.last and not began_empty:
-            raise RequestRefused('cluster %s is empty, and this one is not. %s: run it there'
-                                 % (name, ELSEWHERE))
-        fork = self._last_in_both(shared(here, there))
-        if here.last and not fork and not began_empty:
-            raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
-                                 ' %s' % (name, RESYNC))
-        if here.last and not fork and not ends_drill:
-            raise _only_copy(name)
-        packed = has_own_collection(here, there, fork) or is_packed_beyond(self._here, here, fork)
-        resync = ('this cluster was packed after %s, the last transaction that it shares with'
-                  ' cluster %s. %s' % (tid_text(fork), name, RESYNC))
-        ours, theirs = here.table.site, there.table.site
-        if here.last and (why := _why_not_below(here, there)):
-            opening = 'To follow it,' if is_trial else ELSEWHERE + ': run it there, or'
-            raise RequestRefused('cluster %s %s. %s run `neoctl takeover` there first'
-                                 % (name, why, opening))
-        if ends_drill and took_over_last(there, here):
-            raise RequestRefused(DRILL_THERE % name)
-        if fork < here.last and not (ours.fenced or ends_drill) and took_over_last(here, there):
-            raise _only_copy(name, resync if packed else '')
-        if packed:
-            raise RequestRefused(resync)
-        text = ('the cluster would become a read-only standby of cluster %s' if dry_run
-                else 'the cluster is now a read-only standby of cluster %s') % name
-        if fork < here.last and automatic:
-            raise RequestRefused(
-                'only this cluster has %s. To save them in `rescue-dir`, remove them, and follow'
-                ' cluster %s: neoctl standby' % (self._own(fork, here.last), name))
-        if fork < here.last and dry_run:
-            text += ('. Only this cluster has %s: they would be saved in `rescue-dir`, and removed'
-                     % self._own(fork, here.last))
-        elif fork < here.last:
-            answer, latest = self._report()
-            if (answer.ends_drill, latest.table.site) != (ends_drill, ours):
-                raise TransactionFailed('the role of this cluster has changed meanwhile')
-            if latest.last != here.last:
-                raise RequestRefused('applications are committing to this cluster: stop them first')
-            text += '. ' + self._removal(fork, here.last, self._host.keep(fork, here.last))
-            now = self._upstream_state()    # raises if it was lost meanwhile
-            if (now.history, now.table.read_only) != (there.history, there.table.read_only):
-                raise RequestRefused('cluster %s has changed meanwhile: nothing was removed' % name)
-        if here.table.version > there.table.version:
-            text += ('. This cluster is finalized, and refuses applications of NEO %s: upgrade and'
-                     ' finalize cluster %s before you rely on a failover' % (PREVIOUS, name))
-        if fork < here.last and ends_drill:
-            text += '. The newest: ' + self._newest(fork, here.last)
-        self._set(here, Upstream(name, there.cluster_id, there.history, None, None),
-                  fork if fork < here.last else None, message=text, dry_run=dry_run,
-                  site=theirs, automatic=automatic, upstream_last=there.last)
-
-    def _check_version(self, here: State, there: State) -> None:
-        if here.table.version < there.table.version:
-            raise RequestRefused('cluster %s is finalized, and this one is not: run `neoctl'
-                                 ' finalize` here' % self._there.name)
-
-    def _last_in_both(self, most: int) -> int:
-        last = last_in_both(self._here, self._there, most)
-        if last is None:
-            raise RequestRefused('cluster %s has lost transactions that this one has, and its packs'
-                                 ' have removed the metadata that would show which. %s'
-                                 % (self._there.name, RESYNC))
-        return last
-
-    def _own(self, fork: int, last: int) -> str:
-        """Describe these local transactions.  A fenced cluster needs that again and again."""
-        if self._counted[0] != (fork, last):
-            count = sum(1 for _ in self._here.transactions(fork, last))
-            self._counted = (fork, last), '%d transaction%s, after %s up to %s' % (
-                count, 's' * (count != 1), tid_text(fork), tid_text(last))
-        return self._counted[1]
-
-    def _newest(self, fork: int, last: int) -> str:
-        """Describe the last of these local transactions, newest first."""
-        newest = deque(self._here.transactions(fork, last), SHOWN)
-        return '; '.join('%s by "%.20s": "%.40s"' % (
-            tid_text(metadata.tid), metadata.user.decode(errors='replace'),
-            metadata.description.decode(errors='replace')) for metadata in reversed(newest))
-
-    def _removal(self, fork: int, last: int, location: str) -> str:
-        return 'Only this cluster had %s: removed, and saved in %s' % (
-            self._own(fork, last), location)
+        keep, text = self._joining.prepare(here, there, dry_run, automatic, ends_drill)
+        self._set(here, Upstream(self._there.name, there.cluster_id, there.history, None, None),
+                  keep, message=text, dry_run=dry_run, site=there.table.site, automatic=automatic,
+                  upstream_last=there.last)
 
     def _keep_once(self, here: State, after: int, last: int) -> str:
         """Save these transactions, unless an earlier round has.  Return their location."""
@@ -361,7 +262,7 @@ class Follower:
             self._there.session.call(Core.doubt)
             raise RequestRefused('cluster %s is not the cluster that was replicated so far. %s'
                                  % (self._there.name, RESYNC))
-        self._check_version(here, there)
+        self._joining.check_version(here, there)
         if (upstream.whole or 0) > here.last:           # a forced start here has lost some
             self._set(here, upstream._replace(whole=here.last))
         elif there.history != upstream.history and is_granted(
@@ -387,7 +288,7 @@ class Follower:
             raise RequestRefused('cluster %s does not know the timeline that was replicated. %s'
                                  % (self._there.name, RESYNC))
         most, text = min(here.last, left_of(there, upstream.history)), ''
-        last = self._last_in_both(most)
+        last = self._joining.find_fork(most)
         if is_packed_beyond(self._here, here, last):
             raise RequestRefused('cluster %s was truncated to %s, and this one was packed after'
                                  ' that. %s' % (self._there.name, tid_text(last), RESYNC))
@@ -395,7 +296,7 @@ class Follower:
         if last < here.last:
             text = 'cluster %s was rolled back to %s' % (self._there.name, tid_text(last))
         if last < shown and (last < most or any(cut.kept for cut in cuts)):
-            text += '. ' + self._removal(last, shown, self._keep_once(here, last, shown))
+            text += '. ' + self._joining.removal(last, shown, self._keep_once(here, last, shown))
         self._as_of = self._missing = None
         self._set(here, upstream._replace(history=there.history,
                                           whole=None if last <= shown else upstream.whole),
@@ -603,27 +504,6 @@ class Follower:
             self._counted_at = self._host.now()
         self._more = self._counted_to < wanted
         self._missing = max(self._missing, int(self._more))
-
-
-def _only_copy(upstream: str, resync: str = '') -> RequestRefused:
-    """Return the refusal of a promoted cluster to give up its commits."""
-    ending = ('If this was a drill: ' + resync if resync
-              else 'If this was a drill, run `neoctl drill --end`')
-    return RequestRefused(
-        'this cluster has the only copy of its commits since it was a standby of cluster %s. %s.'
-        ' To make it the active site instead, run `neoctl takeover`' % (upstream, ending))
-
-
-def _why_not_below(here: State, there: State) -> str:
-    """Return why no site would accept writes if `here` followed `there`, or ''."""
-    ours, theirs = here.table.site, there.table.site
-    if ours.epoch > theirs.epoch:
-        return 'is only in site epoch %d, and this cluster in epoch %d' % (theirs.epoch, ours.epoch)
-    if outranks(ours, theirs):
-        return 'has taken over before this cluster did'
-    if theirs.fenced and role_of(here.table) is SiteRole.ACTIVE and not outranks(theirs, ours):
-        return 'is fenced, and this cluster is the active site'
-    return ''
 
 
 def _past(state: State) -> Any:

@@ -175,7 +175,7 @@ def test_its_own_transactions_are_saved_and_removed(dry_run: bool) -> None:
     order = long.order()
     assert order.keep == fork and '2 transactions,' in order.message
     assert long.host.kept == ([] if dry_run else [(fork, last)])
-    assert long.follower._own(long.tids[5], last).startswith('1 transaction,')
+    assert long.follower._joining._own(long.tids[5], last).startswith('1 transaction,')
 
 
 def test_nothing_is_saved_while_applications_commit(long: Case) -> None:
