@@ -42,7 +42,8 @@ class SqliteSortedPacks(SqliteLoading):
 
     def defer_index_for_pack(self, run_size: int) -> bool:
         rows = self._execute(self._sql.last_row).fetchone()[0] or 0
-        if (rows < FEWEST_RUNS * run_size or self.free_space() < rows * KEY_SIZE
+        free = self.free_space()
+        if (rows < FEWEST_RUNS * run_size or free is not None and free < rows * KEY_SIZE
                 or not self.defer_index(rows, max(run_size, rows // MOST_RUNS))):
             return False
         self._first_stage, self._sorted_to = load.PACKING, (-1, -1)
