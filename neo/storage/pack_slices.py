@@ -226,7 +226,7 @@ class PackSlices:
         node = self._node
         if node.now - self._reported_at < limits.PROGRESS_INTERVAL:
             return
-        scanned = min(999, 1000 * self._after[0] // (node.engine.last_oid() + 1))
+        scanned = min(999, 1000 * self._after[0] // max(1, node.engine.last_oid() + 1))
         self._report(scanned + int((999 - scanned) * PASS_WEIGHT * self._share_passed()))
 
     def _share_passed(self) -> float:
