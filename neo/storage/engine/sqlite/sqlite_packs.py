@@ -57,7 +57,9 @@ class SqlitePacks(SqlEngine):
         last = positions[-1]
         gone = self._removable((*after, *last), pack, oids_in(placement, rows))
         among = self._as_set([oid for oid, _ in gone]), last[0]
-        special = Special(self._execute(self._sql.special_of, among).fetchall(), pack)
+        # An undo may have been replicated since its target was sorted.
+        special = Special([row for statement in (self._sql.special_of, self._sql.pointing_of)
+                           for row in self._execute(statement, among).fetchall()], pack)
         removed, _ = self._remove_packed(gone, special, amount)
         if len(removed) < len(gone):
             oid, tid = removed[-1]

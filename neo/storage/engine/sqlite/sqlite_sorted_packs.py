@@ -34,6 +34,7 @@ DROP_KEYS = f"DELETE FROM {_SLICE} AND {_IN_RUN % 'id'}"
 SORTED = f"""SELECT oid, tid FROM obj AS found INDEXED BY obj_tid_oid
     WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?) AND {_IN_RUN % 'rowid'} AND {OID_WANTED}
     ORDER BY tid, oid"""
+IS_SORTED = f"SELECT 1 FROM obj AS found WHERE oid = ? AND tid = ? AND {_IN_RUN % 'rowid'}"
 
 
 class SqliteSortedPacks(SqliteLoading):
@@ -53,6 +54,12 @@ class SqliteSortedPacks(SqliteLoading):
         if self.index_deferred:         # the scan's lookups must see all keys
             self._write(load.END_PACKING, ())
         return super()._pack(*args)
+
+    def _drop_record(self, oid: int, tid: int) -> None:
+        # A repair puts the key back into the index, and loads would miss the revisions after it.
+        if self.index_deferred and self._execute(IS_SORTED, (oid, tid)).fetchall():
+            self._write(load.END_PACKING, ())
+        super()._drop_record(oid, tid)
 
     def _pack_superseded(self, after: tuple[int, int], pack: Pack, placement: Placement,
                          rows: Collection[int], amount: int) -> Packed:
