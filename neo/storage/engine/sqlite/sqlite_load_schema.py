@@ -131,7 +131,9 @@ COUNT_RECENT = (f'UPDATE load_state SET objects = objects + (SELECT COUNT(DISTIN
 INDEX_RECENT = f'INSERT OR IGNORE INTO load_index SELECT oid, tid, rowid FROM {_RECENT}'
 _FURTHER = '(oid, tid) > (?, ?) ORDER BY oid, tid LIMIT 1 OFFSET ?'
 FURTHER_IN_RUN = f'SELECT oid, tid FROM load_keys WHERE run = ? AND {_FURTHER}'
-FURTHER_IN_INDEX = f'SELECT oid, tid FROM load_index WHERE {_FURTHER}'
+FURTHER_IN_INDEX = f'SELECT oid, tid FROM load_index WHERE oid <= ? AND {_FURTHER}'
+LAST_IN_RUNS = ('SELECT COALESCE(MAX(CAST((SELECT MAX(oid) FROM load_keys WHERE run = number)'
+                ' AS INTEGER)), -1) FROM load_runs')
 MERGE = (f'INSERT OR IGNORE INTO load_index SELECT oid, tid, id FROM {_RUNS}'
          ' WHERE (oid, tid) > (?, ?) AND (oid, tid) <= (?, ?) ORDER BY oid, tid')
 # The objects at both ends may have any number of revisions outside the slice.

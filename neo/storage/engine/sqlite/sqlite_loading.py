@@ -48,6 +48,7 @@ class SqliteLoading(SqliteCompaction):
     _is_built = False           # the next commit ends the load
     _corrupt_end = 0            # while opening: the last rowid, if its page is corrupt
     _fences: list[tuple[Key, int]] | None = None        # a heap, with the next one of each run
+    _last_in_runs = -1          # an oid; beyond it may lie the corrupt page that stopped a pack
 
     def _resume_load(self) -> None:
         if self._execute(load.IS_DEFERRED).fetchall():
@@ -181,7 +182,7 @@ class SqliteLoading(SqliteCompaction):
         start = state.merged_oid, state.merged_tid
         end, keys = self._slice_end(start, amount, max(1, state.run_size // FENCES))
         self._space.wrote(2 * KEY_SIZE * keys)
-        oids = start[0], end[0]
+        oids = start[0], min(end[0], self._last_in_runs)
         before, = self._execute(load.COUNT_OBJECTS, oids).fetchone()
         self._write(load.MERGE, (*start, *end))
         after, = self._execute(load.COUNT_OBJECTS, oids).fetchone()
@@ -197,6 +198,7 @@ class SqliteLoading(SqliteCompaction):
         keys are distributed.  SQLite merges the others."""
         if self._fences is None:
             self._write(load.FORGET_EMPTY_RUNS, ())
+            self._last_in_runs, = self._execute(load.LAST_IN_RUNS).fetchone()
             self._fences = []
             for run, in [(INDEX,), *self._execute(load.RUNS)]:
                 self._add_fence(run, start, stride)
@@ -212,7 +214,8 @@ class SqliteLoading(SqliteCompaction):
     def _add_fence(self, run: int, after: Key, stride: int) -> None:
         assert self._fences is not None
         if run == INDEX:
-            found = self._execute(load.FURTHER_IN_INDEX, (*after, stride * PASSED - 1))
+            found = self._execute(load.FURTHER_IN_INDEX,
+                                  (self._last_in_runs, *after, stride * PASSED - 1))
         else:
             found = self._execute(load.FURTHER_IN_RUN, (run, *after, stride - 1))
         for key in found.fetchall():

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from typing import Any
 
 from ....cluster.placement import Placement
-from ....protocol.types import Pack
+from ....protocol.types import MAX_ID, Pack
 from ..interface import MERGED, Packed
 from ..sql.schema import OID_WANTED
 from ..sql.sql_reads import oids_in
@@ -86,7 +86,7 @@ class SqliteSortedPacks(SqliteLoading):
         self._sorted_to = end
 
     def _further(self, start: Key, amount: int) -> Key:
-        found = self._execute(load.FURTHER_IN_INDEX, (*start, amount - 1)).fetchone()
+        found = self._execute(load.FURTHER_IN_INDEX, (MAX_ID, *start, amount - 1)).fetchone()
         return self._checked_key(found, start) if found else EVERYTHING
 
     def _removable(self, span: tuple[int, ...], pack: Pack, wanted: tuple[Any, ...]) -> Any:

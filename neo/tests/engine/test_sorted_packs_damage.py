@@ -1,0 +1,35 @@
+"""A large pack must not leave the oid index deferred because of a page that it never changed."""
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from neo.cluster.placement import Placement
+from neo.protocol.types import MAX_ID, Pack
+from neo.storage.engine.interface import BrokenData
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite_opening import OID_INDEX
+
+from .samples import add, break_page, build_index, record
+from .test_packs import tids
+
+
+@pytest.mark.parametrize('page', range(2, 14))
+def test_the_index_is_restored_after_the_sort_met_a_corrupt_page(tmp_path: Path, page: int) -> None:
+    path = str(tmp_path / 'data.sqlite')
+    engine: Any
+    with closing(SqliteEngine(path)) as engine:
+        for tid in 1, 2, 3:
+            add(engine, tid, tid, records=[record(oid) for oid in range(6000)])
+        engine.commit()
+    break_page(path, OID_INDEX, page)
+    with closing(SqliteEngine(path)) as engine:
+        assert engine.defer_index_for_pack(1000)
+        with pytest.raises(BrokenData):
+            for _ in range(99):
+                engine.commit()
+                engine.pack_superseded((0, MAX_ID), Pack(3, 3, 3), Placement(1), (0,), 1000)
+        build_index(engine, 1000)
+        assert not engine.index_deferred and engine.measure()[0] == 6000
+        assert tids(engine, 0) == tids(engine, 5999) == [1, 2, 3]
