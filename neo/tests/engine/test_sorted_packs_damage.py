@@ -11,11 +11,11 @@ from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.storage.engine.sqlite.sqlite_opening import OID_INDEX
 
-from .samples import add, break_page, build_index, record
+from .samples import add, break_page, record
 from .test_packs import tids
 
 
-@pytest.mark.parametrize('page', range(2, 14))
+@pytest.mark.parametrize('page', range(10, 18))
 def test_the_index_is_restored_after_the_sort_met_a_corrupt_page(tmp_path: Path, page: int) -> None:
     path = str(tmp_path / 'data.sqlite')
     engine: Any
@@ -30,6 +30,8 @@ def test_the_index_is_restored_after_the_sort_met_a_corrupt_page(tmp_path: Path,
             for _ in range(99):
                 engine.commit()
                 engine.pack_superseded((0, MAX_ID), Pack(3, 3, 3), Placement(1), (0,), 1000)
-        build_index(engine, 1000)
+        while engine.build_index(1000):
+            engine.commit()
+        engine.commit()
         assert not engine.index_deferred and engine.measure()[0] == 6000
         assert tids(engine, 0) == tids(engine, 5999) == [1, 2, 3]

@@ -19,6 +19,7 @@ from .sqlite_packs import LARGEST_SLICE, removable
 
 FEWEST_RUNS = 16        # a smaller index is cheap to rewrite, and stays available to readers
 MOST_RUNS = 500         # each commit of the sort writes to all of them
+LOOKAHEAD = 4000        # keys, or several pages of the index
 
 _RUN_SIZE = '(SELECT run_size FROM load_state)'
 _IN_RUN = ('EXISTS (SELECT 1 FROM load_keys WHERE run = found.%s / ' + _RUN_SIZE
@@ -80,6 +81,7 @@ class SqliteSortedPacks(SqliteLoading):
         self._index_recent()
         start = self._sorted_to
         end = self._further(start, amount)
+        self._further(end, LOOKAHEAD)   # next to a corrupt page, keys could not be merged back
         self._write(ADD_RUNS, (*start, *end))
         self._write(COPY_KEYS, (*start, *end, *conditions))
         self._write(DROP_KEYS, (*start, *end))
