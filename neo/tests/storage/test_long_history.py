@@ -1,5 +1,6 @@
 """A first pack removes most of a long history in tid order, in which SQLite has stored it."""
 from collections.abc import Iterator
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -98,3 +99,23 @@ def test_the_scan_takes_over_at_a_corrupt_page(script: Any, version: int) -> Non
     script.slices()
     assert not script.engine.index_deferred
     assert told(script)[-1].done == 1000 and script.node.state.passed
+
+
+@pytest.mark.parametrize('version', [PRESENT])
+def test_a_storage_that_loses_the_primary_restores_the_index(script: Any) -> None:
+    script.m.leave()
+    script.slices()
+    assert not script.engine.index_deferred and revisions(script, OIDS[-1]) > 1
+
+
+def test_a_storage_without_objects_reports_its_progress(
+        tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr('neo.storage.engine.sqlite.sqlite_packs.MANY', 0)
+    script: Any = Script(engine=SqliteEngine(str(tmp_path / 'data.sqlite')))
+    with closing(script.engine):
+        script.m = script.join()
+        script.recover(script.m, cells=packed(1, 1, PACK))
+        script.wait(PROGRESS_INTERVAL)
+        script.slices()
+        first, *_, last = told(script)
+        assert first.done < 1000 and last == PackProgress(PACK, 1000, 0)
