@@ -1,4 +1,4 @@
-"""docs/backup-protection.md: --expire, credentials that cannot delete, and other clusters."""
+"""docs/backups.md: --expire, credentials that cannot delete, and other clusters."""
 import json
 import os
 import re
@@ -37,7 +37,7 @@ from ..servers.s3_server import User
 from .handmade import add, corrupt, on_disk, summary
 from .sites import Site, address, fails, run, succeeds
 
-PAGE = Path(__file__).parents[3] / 'docs/backup-protection.md'
+PAGE = Path(__file__).parents[3] / 'docs/backups.md'
 EXPIRE = '--expire', '--keep', '90d'
 
 

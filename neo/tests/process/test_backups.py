@@ -22,8 +22,9 @@ def test_the_commands(tmp_path: Path, has_tls: bool) -> None:
     tls = files(tmp_path, 'node') if has_tls else {}
     for typed in ('init', 'node node') * has_tls:
         assert neoctl.main(['cert', *typed.split(), '--dir', str(tmp_path)]) == 0
-    page = text('backups.md')
-    first, preview, encrypted, listing, comparison, drill, restore, to_file, one_object = [
+    # The rehearsal runs the sections before this one.
+    _, page = text('backups.md').split('## List the restorable points in time')
+    listing, comparison, drill, restore, to_file, one_object, first, preview, encrypted = [
         dedent(block) for block in re.findall(r'^ *```sh\n(.*?)^ *```', page, re.S | re.M)]
     nightly, weekly = re.findall(r'^ *0 \d [*\d ]+ neo  (.*)', page, re.M)
 

@@ -142,8 +142,8 @@ def restore(lab: Lab) -> None:
             site.create(HOSTS)
             site.type(['ssh-keygen -R ' + host for host in HOSTS])
             site.type(['ssh db3 mkdir -p /srv/backup', 'scp -qr off-site db3:/srv/backup/old',
-                       lab.manual.quoted('install', 'Restore the backup', 'neoctl deploy')])
-            lab.follow(lab.machines['db3'], 'install', 'Restore the backup')
+                       lab.manual.quoted('backups', 'Restore from a directory', 'neoctl deploy')])
+            lab.follow(lab.machines['db3'], 'backups', 'Restore from a directory')
             site.on('zope', 'supervisorctl start zope')
         site.traffic.verify()
         site.expect_honest_backup_status()
