@@ -160,7 +160,7 @@ def _renew(site: Site) -> None:
         return {line for machine in site.lab.machines.values() for line in machine.run(
             'find /etc/neo -name "*.crt" ! -name ca.crt -exec sha256sum {} +').splitlines()}
     before = certificates()
-    site.follow('install', 'Renew the certificates')
+    site.follow('security', 'Renew certificates')
     if kept := before & certificates():
         raise Failure('these certificates were not renewed: %s' % sorted(kept))
 

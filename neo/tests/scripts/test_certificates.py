@@ -423,12 +423,12 @@ def test_json(capsys: pytest.CaptureFixture[str]) -> None:
         assert '`%s`' % field in text('neoctl.md').partition('### cert list')[2]
 
 
-BLOCKS = re.findall(r'^```\n(.*?)^```', text('security.md'), re.S | re.M)
+BLOCKS = re.findall(r'^```\w*\n(.*?)^```', text('security.md'), re.S | re.M)
 
 
 def test_what_security_shows() -> None:
     """Its commands, as they stand there."""
-    certificates, _, secret = BLOCKS
+    _, _, certificates, secret = BLOCKS
     for line in certificates.splitlines():
         cert(line.removeprefix('neoctl cert '))
     Certificates(*[str(FOLDER / name) for name in ('ca.crt', 'db1.crt', 'db1.key')])
