@@ -3,7 +3,7 @@
     with open_lab() as lab:
         admin, db1 = lab.machine('admin', [lab.with_packages('git')]), lab.machine('db1')
         lab.type(admin, ['git clone REPOSITORY neo', 'neo/tools/install', 'ssh db1 true'])
-        lab.follow(admin, 'install', 'Add a machine')
+        lab.follow(admin, 'operations', 'Add a machine')
 """
 import ctypes
 import hashlib

@@ -121,7 +121,7 @@ class Site:
         """Run the nightly backup now, and wait until it covers all that is committed so far."""
         self.lab.substitute('a backup is started by hand, instead of waiting for the night')
         start = self.on(host, 'date -u "+%F %T"').strip()
-        self.on(host, self.lab.manual.quoted('install', 'Start and stop nodes',
+        self.on(host, self.lab.manual.quoted('operations', 'Start and stop nodes',
                                              'supervisorctl restart neobackup'))
 
         def is_written() -> None:

@@ -70,15 +70,15 @@ def machines(lab: Lab) -> None:
             site.expect('db2', SUMMARY, r'state +RUNNING')
         site.traffic.verify()
         site.create(['db1'])
-        site.follow('install', 'Replace a lost machine')
+        site.follow('operations', 'Replace a lost machine')
         lab.substitute('rebuild-after is shortened, instead of waiting for 15 minutes')
         site.on('db2', 'neoctl set rebuild-after 30s')
         site.expect_ok()
         site.create(['db4'])
-        site.follow('install', 'Add a machine')
+        site.follow('operations', 'Add a machine')
         site.expect('db4', 'neoctl print node storage', r'(?s)(RUNNING.*){4}')
         site.expect_ok([*HOSTS, 'db4'])
-        site.follow('install', 'Remove a machine')
+        site.follow('operations', 'Remove a machine')
         _expect_uninstalled(site, 'db4')
         site.finish()
 
@@ -150,7 +150,8 @@ def restore(lab: Lab) -> None:
         site.back_up()
         site.finish()
     for host in HOSTS:
-        site.on(host, lab.manual.quoted('install', 'Remove a machine', 'neoctl uninstall --force'))
+        site.on(host, lab.manual.quoted(
+            'operations', 'Remove a machine', 'neoctl uninstall --force'))
         _expect_uninstalled(site, host)
     lab.machines['db3'].run('ls %s/*' % BACKUP)
 
