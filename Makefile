@@ -5,6 +5,7 @@
 # make check  what to run before each commit
 # make test-python PYTHON=3.14    every test with another interpreter: a version, or its path
 # make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
+# make docs   the manual as a site with search: open build/docs/index.html
 # make dist   a wheel and an sdist in dist/
 # Nothing is needed but Debian or Ubuntu with python3 >= 3.11, make and git.
 
@@ -17,7 +18,7 @@ EXTRA = test
 VERSIONS = neo/setup/files/tested.txt
 INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
 
-.PHONY: run test test-long test-python rehearsal check install dist clean
+.PHONY: run test test-long test-python rehearsal check install docs dist clean
 
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
@@ -40,6 +41,12 @@ check: $(VENV)/.installed-test
 	$(VENV)/bin/python tools/check
 
 install: $(VENV)/.installed
+
+docs: $(VENV)/.installed
+	$(INSTALL) --editable '.[docs]'
+	rm -rf build/docs
+	$(VENV)/bin/python -m sphinx --quiet --fail-on-warning docs build/docs
+	@echo "Open build/docs/index.html in a browser"
 
 dist: $(VENV)/.installed
 	$(INSTALL) build twine

@@ -1,0 +1,14 @@
+"""Sphinx settings for `make docs`."""
+from neo import __version__
+
+project = 'NEO'
+release = __version__
+extensions = ['myst_parser']
+exclude_patterns = ['README.md']        # index.rst includes it
+myst_heading_anchors = 4                # the anchors that GitHub and GitLab give to headings
+smartquotes = False                     # they would turn `--` into a dash
+highlight_language = 'none'
+html_theme = 'furo'
+html_title = 'NEO ' + release
+html_show_copyright = False
+html_copy_source = False
