@@ -32,6 +32,8 @@ from .replication.watermarks import Cells
 PACK = 'pack'                   # background work
 START = 0, 0                    # (oid, tid): before all revisions
 PASS_WEIGHT = 0.9               # of the pass in tid order, in the progress of a scan
+# Revisions.  A stage with quick slices raises the amount far beyond what the next one can do.
+LARGEST_SLICE = 5000
 
 
 class PackSlices:
@@ -176,7 +178,7 @@ class PackSlices:
                                 if partition not in partitions]))
 
     def slice(self, amount: int) -> None:
-        node = self._node
+        node, amount = self._node, min(amount, LARGEST_SLICE)
         if not self.pack.tid:           # adopted from the source of a copy: nothing is removed
             self._finish()
             return

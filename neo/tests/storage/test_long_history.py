@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.nodes import events
-from neo.protocol.limits import AMOUNTS, LAZY_COMMIT, PROGRESS_INTERVAL
+from neo.protocol.limits import AMOUNTS, LAZY_COMMIT, PROGRESS_INTERVAL, SLICE_MOST
 from neo.protocol.packets import PackProgress
 from neo.protocol.types import MAX_ID, Pack
 from neo.protocol.versions import OLDEST, PRESENT
@@ -119,3 +119,15 @@ def test_a_storage_without_objects_reports_its_progress(
         script.slices()
         first, *_, last = told(script)
         assert first.done < 1000 and last == PackProgress(PACK, 1000, 0)
+
+
+def test_a_slice_stays_short_after_many_quick_ones(tmp_path: Any) -> None:
+    script = beginning(engine=SqliteEngine(str(tmp_path / 'data.sqlite')))
+    with closing(script.engine):
+        records = [samples.record(oid) for oid in OIDS]
+        for tid in TIDS:
+            samples.add(script.engine, tid, tid, [samples.metadata()], records)
+        put_in_force(script, packed(1, 2, PACK))
+        script.step(events.Slice(SLICE_MOST))
+        removed = sum([len(TIDS) - revisions(script, oid) for oid in OIDS])
+        assert 0 < removed <= 5000
