@@ -15,6 +15,8 @@ from .pages import DOCS, text
 
 README = DOCS.parent / 'README'
 PAGES = [README, *sorted(DOCS.rglob('*.md'))]
+MANUAL = sorted(DOCS.glob('*.md'))
+MENTION = re.compile(r'(?:"([A-Z][^"]+)" in )?(docs/[\w/-]+\.md)(?:, "([^"]+)")?')
 
 
 def links(page: Path) -> list[str]:
@@ -40,9 +42,30 @@ def test_links(page: Path) -> None:
         assert not anchor or anchor in anchors(target), link
 
 
-def test_the_readme_leads_to_every_page() -> None:
-    assert {'docs/' + page.name for page in DOCS.glob('*.md')} - set(links(README)) == {
-        'docs/protocol.md'}             # which is for who works on it
+def test_the_readme_and_the_index_lead_to_every_page() -> None:
+    assert {'docs/' + page.name for page in MANUAL} <= set(links(README))
+    pages = {str(page.relative_to(DOCS)) for page in [*MANUAL, *DOCS.glob('reference/*.md')]}
+    assert pages - set(links(DOCS / 'README.md')) == {'README.md'}
+
+
+def test_the_pages_and_sections_that_the_source_names_exist() -> None:
+    root = DOCS.parent
+    paths = [root / name for name in ('neo.conf', 'CHANGES', 'TODO', 'TESTS.txt', 'UPGRADE')]
+    paths += [path for folder in ('neo', 'deploy', 'tools') for path in (root / folder).rglob('*')
+              if path.is_file() and path.suffix != '.pyc']
+    missing = []
+    for path in paths:
+        joined = re.sub(r"'\n *'", '', path.read_text(errors='replace'))
+        for before, name, after in MENTION.findall(re.sub(r'\n[ #]*', ' ', joined)):
+            page, heading = root / name, before or after
+            if not page.exists() or heading not in page.read_text():
+                missing.append('%s: %s %s' % (path.relative_to(root), name, heading))
+    assert not missing, '\n'.join(missing)
+
+
+def test_only_the_upgrade_page_mentions_releases() -> None:
+    assert [page.name for page in PAGES if re.search(r'NEO\s2\.\d', page.read_text())] == [
+        'upgrades.md']
 
 
 # -- commands -------------------------------------------------------------------------------------
