@@ -1,4 +1,4 @@
-"""A busy ZODB application that lists both sites, as in docs/applications.md.  The sites have
+"""A busy ZODB application that lists both sites, as in docs/second-site.md.  The sites have
 different certificate authorities, partition counts and placements."""
 import os
 import threading
@@ -28,7 +28,7 @@ WORKERS = 'one', 'two'
 
 
 def open_storage(paris: Site, lyon: Site) -> Any:
-    text = pages.files('applications.md')['both sites in <NEOStorage>'].replace(
+    text = pages.files('second-site.md')['both sites in <NEOStorage>'].replace(
         '192.0.2.1:10000', paris.cluster.masters).replace(
             '198.51.100.1:10000', lyon.cluster.masters)
     for prefix, site in ('', paris), ('other-', lyon):

@@ -1,4 +1,4 @@
-"""docs/repartitioning.md with real daemons, while an application commits."""
+"""Repartitioning as in docs/migration.md, with real daemons, while an application commits."""
 import os
 import re
 import shlex
@@ -23,7 +23,7 @@ from ..backup.sites import succeeds
 from ..daemons import Cluster, wait_for
 from .test_operations import pattern
 
-PAGE = 'repartitioning.md'
+PAGE = 'migration.md'
 LARGE = os.urandom(600_000)     # three chunks
 
 

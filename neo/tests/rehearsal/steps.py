@@ -57,16 +57,21 @@ class Site:
     def install(self) -> None:
         self.create(HOSTS)
         self.follow(*INSTALLATION)
-        self.migrate(self.lab.manual, self.lab.manual.block(*INSTALLATION, 1))
+        connect = self.lab.manual.block(*INSTALLATION, 1)
+        if connect != self.lab.manual.block('applications', 'With a bundle'):
+            raise Failure('the pages install and applications connect Zope differently')
+        self.migrate(self.lab.manual, connect)
         self.expect_honest_backup_status()
         self.back_up()
         self.expect_ok()
 
     def migrate(self, manual: Manual, connect: list[str]) -> None:
         """Move the running site into the cluster. `connect` ends with the restart of Zope."""
-        command, = self.lab.adapt(manual.block(*MIGRATION), {
-            '-d 127.0.0.1:10000 -c test': manual.quoted('migration', 'Migration', '-f neo-cluster'),
-            'var/filestorage/': 'var/'})
+        replace = {'var/filestorage/': 'var/'}
+        if manual is not self.lab.manual:       # the previous release's example has no bundles
+            replace['-d 127.0.0.1:10000 -c test'] = manual.quoted(
+                'migration', 'Migration', '-f neo-cluster')
+        command, = self.lab.adapt(manual.block(*MIGRATION), replace)
         self.lab.say('zope# %s &' % command)
         migration = self.zope.start(
             'echo $$ >migration.pid; exec env --default-signal %s >migration.log 2>&1' % command)

@@ -117,7 +117,7 @@ def sites(lab: Lab) -> None:
             with site.traffic.without_edits():
                 site.expect('ly1', SUMMARY, ' 0 transactions behind')
                 site.lose(HOSTS)
-            lab.follow(lab.machines['ly1'], 'second-site', 'Failover')
+            lab.follow(lab.machines['ly1'], 'second-site', 'Takeover')
         site.traffic.verify()
         for host in HOSTS:
             lab.machines[host].boot()
