@@ -32,7 +32,7 @@ from ..pages import DOCS, files, text
 FILES = files('install-by-hand.md')
 PAGE = text('install-by-hand.md')
 UPGRADES = text('upgrades.md')
-SHORT = text('install.md')
+SHORT = text('operations.md')
 SLOW = 150.0                    # seconds for real commands on a busy machine
 ROOT = DOCS.parent
 ROTATION = (ROOT / 'deploy/logrotate/neo').read_text()
