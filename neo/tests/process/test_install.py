@@ -1,4 +1,4 @@
-"""docs/install-by-hand.md: what neo.conf and the files for supervisor and systemd do, in folders
+"""docs/install.md: what neo.conf and the files for supervisor and systemd do, in folders
 and at ports that are free."""
 import os
 import pwd
@@ -29,8 +29,8 @@ from ..forkserver import Fork
 from ..network import ADDRESS, Network, NoNetwork
 from ..pages import DOCS, files, text
 
-FILES = files('install-by-hand.md')
-PAGE = text('install-by-hand.md')
+FILES = files('install.md')
+PAGE = text('install.md')
 UPGRADES = text('upgrades.md')
 SHORT = text('operations.md')
 SLOW = 150.0                    # seconds for real commands on a busy machine

@@ -1,4 +1,4 @@
-"""Storages that keep their data in MariaDB, and what happens to its server (docs/mysql.md)."""
+"""Storages that keep their data in MariaDB, and what happens to its server (docs/install.md)."""
 import os
 import re
 import signal
@@ -19,7 +19,7 @@ from ..servers.mariadb import PLUGINS, MariaDB
 from .copies import check_copies, stop, wait_complete
 from .test_operations import commands
 
-PAGE = text('mysql.md')
+PAGE = text('install.md').split('\n## MySQL or MariaDB\n')[1]
 COMMITS = 50
 
 

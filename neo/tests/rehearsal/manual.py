@@ -56,9 +56,10 @@ class Manual:
                 return command
         raise Failure('"%s" of the page %s does not mention `%s`' % (heading, page, start))
 
-    def unused(self, page: str) -> list[str]:
-        """Return the headings that have a block which nobody has asked for."""
-        return [heading for heading in self.sections(page)
+    def unused(self, page: str, before: str) -> list[str]:
+        """Return the headings above `before` that have a block which nobody has asked for."""
+        headings = list(self.sections(page))
+        return [heading for heading in headings[:headings.index(before)]
                 if any((page, heading, number) not in self.used
                        for number in range(len(self.blocks(page, heading))))]
 

@@ -63,7 +63,7 @@ def main() -> int:
         with open_lab(options.commit) as lab:
             passed = rehearse(part, lab, options.hold)
             lab.manual.used = used = used | lab.manual.used
-            forgotten = lab.manual.unused('install')
+            forgotten = lab.manual.unused('install', before='Network')   # the part on bundles
         results.append((part, passed, time.monotonic() - began))
         substitutions += lab.substitutions
     print('==== substitutions', *dict.fromkeys(substitutions), '==== results', sep='\n')
