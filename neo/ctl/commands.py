@@ -23,7 +23,7 @@ DIGITS = 9                      # of a number: of a row, or of copies
 MOST_DAYS = 10000               # with which the time of a pack is one at all
 CERTIFICATES = 'certificates'   # the folder of `neoctl cert`
 AUTHORITY_LIFETIME, LIFETIME, MOST_LIFETIME = 20 * 365, 2 * 365, 36500   # days of a certificate
-STATES = 'RUNNING|STOPPING'     # that can be set; only the reference names those of a standby
+STATES = 'RUNNING|STOPPING'     # that can be set; only the details name those of a standby
 BOOLEANS = ConfigParser.BOOLEAN_STATES
 KINDS = [kind.name.lower() for kind in LETTERS]
 # That a command may name; all others are about storages.

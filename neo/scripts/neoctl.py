@@ -17,6 +17,7 @@ from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError
                                      tls_options, typed)
 from ..ctl import completion, masters, top
 from ..ctl.commands import Command, Misused, NotAvailable, add_commands, message, named, names_nodes
+from ..ctl.help import arrange_help
 from ..procedures import finalize, holds, keep_history, sites
 from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, settings_of,
                                            tls_files)
@@ -39,17 +40,23 @@ BLOB_COMMANDS = ('set', 'blob-store'), ('print', 'blobs'), ('blobs', 'move'), ('
 # -- command line -----------------------------------------------------------------------------
 def parser():
     result = Parser(prog='neoctl', allow_abbrev=False,
-                    description='Inspect and administer a NEO cluster.')
+                    description='Inspect and administer a NEO cluster.',
+                    epilog='Each command has its own `--help`. Give a node by id (S3) or by name'
+                    ' (storage3); an id takes precedence. Changes need a running cluster, except'
+                    ' `start`, `stop`, and `kill` of an admin node.')
     add_general(result)
     result.set_defaults(address=None, file=None, section=None, timeout=None, ca=None, cert=None,
                         key=None, secret_file=None, hostname=None)
     result.add_argument('--check-config', action='store_true', help=CHECK_CONFIG)
     result.add_argument('--completion', choices=completion.SHELLS,
-                        help='print the completion script for this shell')
-    result.add_argument('--version', action='version', version='%(prog)s ' + __version__)
+                        help='print the completion script for this shell, to be sourced in its'
+                        ' startup file')
+    result.add_argument('--version', action='version', version='%(prog)s ' + __version__,
+                        help='print the version')
     behind = argparse.ArgumentParser(add_help=False)
     add_general(behind, hidden=True)
     add_setup_commands(add_commands(result, behind))
+    arrange_help(result)
     return result
 
 
@@ -72,7 +79,8 @@ def add_general(parser, hidden=False):
         help=shown('host name for that file (default: the short host name)'))
     add('-t', '--timeout', metavar='SECONDS', type=typed(seconds),
         help=shown('total time limit (default: %g for each response, and no limit for `drain` and'
-                   ' `drop`)' % TIMEOUT))
+                   ' `drop`). A last request may take 2 s more. `pack` and `top` always run to'
+                   ' completion' % TIMEOUT))
     for option in tls_options('neoctl'):
         add('--' + option.key, metavar=option.metavar, help=shown(option.help))
 

@@ -32,15 +32,17 @@ def add_setup_commands(commands: Any) -> None:
         ' at first Amazon S3)')
     add('--data', metavar='DIR', help='directory for the database on each machine (default: %s)'
         % DATA)
-    add('--port', metavar='N', type=typed(integer(1026, 65525)), help='port of the masters; the'
-        ' other ports move with it (default: %d)' % MASTER_PORT)
+    add('--port', metavar='N', type=typed(integer(1026, 65525)), help='port of the masters;'
+        ' storages use N + 10, admin nodes N - 1, and the status page N - 2 (default: %d)'
+        % MASTER_PORT)
     change = init.add_mutually_exclusive_group().add_argument
     change('--add', metavar='HOST', help='write the bundle for one more machine')
     change('--remove', metavar='HOST', help='forget a machine whose nodes were dropped, and revoke'
            ' its certificate')
     change('--renew', action='store_true', help='write all bundles again, with new certificates')
     add('--other-site', metavar='DIR', help='let this cluster and the one in DIR be standbys of'
-        ' each other, and list both in application.tar; `none` forgets the second site')
+        ' each other, and list both in application.tar; `none` forgets the second site, but revokes'
+        ' no certificate. Repeat it if you move only one of the directories')
     add('--master', action='store_true', help='with --add: run a master on this machine, which may'
         ' already have a storage (default: only while there are fewer than three). With --remove:'
         ' forget only its master')
@@ -64,7 +66,7 @@ def add_setup_commands(commands: Any) -> None:
     add('-y', '--yes', action='store_true', help='do not ask before removing what was committed to'
         ' the new cluster, or if a second site may have later data')
     add('--at', metavar='TID|TIME', help='restore this point in time (default: the latest)')
-    add('--branch', metavar='N', help='restore this branch (default: the newest)')
+    add('--branch', metavar='N', help='restore this timeline (default: the newest)')
     add('--from', dest='source', metavar='URL', help='restore the backup of an earlier cluster, as'
         ' listed by -n (default: that of the latest)')
     add('--lost-blobs', action='store_true', help='restore all the rest if blobs are lost')

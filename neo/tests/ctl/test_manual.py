@@ -1,32 +1,25 @@
-"""docs/neoctl.md names all commands, their options, and the fields of --json."""
+"""The help and the reference name all commands, their options, and the fields of --json."""
 import argparse
 import re
-from collections.abc import Iterator
+import runpy
 from pathlib import Path
 
 import pytest
 
 from ...cluster.monitoring import summary
 from ...configuration.options import ADMIN, BIND
+from ...ctl.details import DETAILS
+from ...ctl.help import TASKS, commands
 from ...runtime.ask import TIMEOUT
 from ...scripts import neoctl
 from .test_show import description
 
-PAGE = Path(__file__).parents[3] / 'docs' / 'neoctl.md'
-TEXT = PAGE.read_text()
-SECTIONS = dict(re.findall(r'(?ms)^###? ([^\n]+)\n(.*?)(?=^###? |\Z)', TEXT))
-
-
-def commands(parser: argparse.ArgumentParser, name: str = '') -> Iterator[
-        tuple[str, argparse.ArgumentParser]]:
-    """`(what is typed, its parser)` of each that is listed."""
-    groups = [action for action in parser._actions
-              if isinstance(action, argparse._SubParsersAction)]
-    if not groups:
-        yield name, parser
-    for group in groups:
-        for listed in group._choices_actions:
-            yield from commands(group.choices[listed.dest], (name + ' ' + listed.dest).strip())
+ROOT = Path(__file__).parents[3]
+PAGE = 'docs/reference/neoctl.md'
+TEXT = (ROOT / PAGE).read_text()
+SECTION = re.compile(r'(?ms)^###? ([^\n]+)\n(.*?)(?=^###? |\Z)')
+SECTIONS = dict(SECTION.findall(TEXT))
+OUTPUT = dict(SECTION.findall((ROOT / 'docs/reference/neoctl-output.md').read_text()))
 
 
 def options(parser: argparse.ArgumentParser) -> set[str]:
@@ -43,14 +36,16 @@ def test_there_is_a_section_for_each_command() -> None:
 @pytest.mark.parametrize('command', COMMANDS)
 def test_all_options_are_explained(command: str) -> None:
     general = options(neoctl.parser())
-    assert all('`%s`' % option in SECTIONS['Options'] for option in general - {'-h', '--help'})
+    assert all(re.search(r'[` ]%s[`, ]' % option, SECTIONS['Options'])
+               for option in general - {'-h', '--help'})
     for option in options(COMMANDS[command]) - general:
-        assert re.search(r'`%s[` ]' % option, SECTIONS[command]), option
+        assert re.search(r'[` ]%s[`, ]' % option, SECTIONS[command]), option
 
 
 def test_defaults_are_those_of_the_code() -> None:
     for option, default in ('--address', BIND[ADMIN]), ('--timeout', '%g' % TIMEOUT):
-        assert re.search(r'`%s`[^|]*\| %s \|' % (option, re.escape(default)), SECTIONS['Options'])
+        assert re.search(r'%s [^(]*\(default:\s+%s\b' % (option, re.escape(default)),
+                         SECTIONS['Options'])
 
 
 @pytest.mark.parametrize('command, function', [
@@ -60,4 +55,34 @@ def test_defaults_are_those_of_the_code() -> None:
 def test_all_fields_are_named(command: str, function: object) -> None:
     assert callable(function)
     for field in function(description()):
-        assert re.search(r'[`"]%s[`"]' % field, SECTIONS[command]), field
+        assert re.search(r'[`"]%s[`"]' % field, OUTPUT[command]), field
+
+
+def test_each_command_is_in_exactly_one_group() -> None:
+    assert sorted([name for names in TASKS.values() for name in names]) == sorted(COMMANDS)
+
+
+def test_the_help_lists_commands_by_task() -> None:
+    text = neoctl.parser().format_help()
+    assert 'positional arguments' not in text
+    for task, names in TASKS.items():
+        group = text.partition('\n%s:\n' % task)[2].partition('\n\n')[0]
+        assert tuple(re.findall(r'(?m)^  (\S+(?: \S+)?)', group)) == names
+
+
+def test_the_help_of_a_command_has_its_details() -> None:
+    for name, details in DETAILS.items():
+        assert ''.join(details.split()) in ''.join(COMMANDS[name].format_help().split())
+
+
+@pytest.mark.parametrize('columns', ['30', '300'])
+def test_the_page_is_current_at_any_width(columns: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv('COLUMNS', columns)
+    assert runpy.run_path(str(ROOT / 'tools/references/neoctl.py'))['pages']() == {PAGE: TEXT}
+
+
+@pytest.mark.parametrize('typed', ['deploy -n', 'restore -n', 'install -n x.tar', 'uninstall -n'])
+def test_commands_without_json_are_named(typed: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert neoctl.main(['--json', *typed.split()]) == 1
+    assert 'has no JSON output' in capsys.readouterr().err
+    assert '`%s`' % typed.split()[0] in OUTPUT['JSON'].partition('have no JSON output')[0]

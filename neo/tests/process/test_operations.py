@@ -1,4 +1,4 @@
-"""docs/operations.md, docs/neoctl.md: each command is run, and prints what is written there."""
+"""docs/operations.md, docs/reference/neoctl-output.md: each command prints what is shown."""
 import re
 import shlex
 import signal
@@ -112,7 +112,7 @@ def test_the_reference_of_neoctl():
         cluster.wait_log(cluster.master, 'S3 (storage3')
         ZODB.DB(cluster.client()).close()
         operator = Operator(cluster)
-        for line, printed in commands((DOCS / 'neoctl.md').read_text()):
+        for line, printed in commands((DOCS / 'reference/neoctl-output.md').read_text()):
             operator.run(line, printed)
 
 

@@ -24,7 +24,7 @@ from ..daemons import DEADLINE, Cluster, wait_for
 from .test_daemons import command
 
 PAGE, BLOB = __name__ + '.Page', 'ZODB.blob.Blob'
-MANUAL = (Path(__file__).parents[3] / 'docs' / 'neoctl.md').read_text()
+MANUAL = (Path(__file__).parents[3] / 'docs' / 'reference/neoctl-output.md').read_text()
 
 
 class Page(Persistent):

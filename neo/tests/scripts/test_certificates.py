@@ -404,7 +404,7 @@ def test_without_cryptography() -> None:
 
 # -- what is printed --------------------------------------------------------------------------
 def test_what_the_manual_shows(capsys: pytest.CaptureFixture[str]) -> None:
-    shown = list(commands(text('neoctl.md'), 'console certificates'))
+    shown = list(commands(text('reference/neoctl-output.md'), 'console certificates'))
     assert len(shown) > 4
     for line, printed in shown:
         neoctl.main(line.split()[1:])
@@ -420,7 +420,7 @@ def test_json(capsys: pytest.CaptureFixture[str]) -> None:
     found = json.loads(capsys.readouterr().out)
     assert [entry['name'] for entry in found] == ['ca', 'zope'] and found[1]['days'] == 5
     for field in found[0]:
-        assert '`%s`' % field in text('neoctl.md').partition('### cert list')[2]
+        assert '`%s`' % field in text('reference/neoctl-output.md').partition('### cert list')[2]
 
 
 BLOCKS = re.findall(r'^```\w*\n(.*?)^```', text('security.md'), re.S | re.M)
