@@ -1,5 +1,6 @@
-"""Every limit of the project, with its reason beside it.
+"""Limits and timeouts of the protocol and the nodes, with their reasons.
 
+Others are defined where they apply.  docs/reference/limits.md lists those that users can meet.
 Sizes are bytes and times are seconds, unless the name says otherwise.
 """
 from typing import NamedTuple

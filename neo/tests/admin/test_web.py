@@ -144,7 +144,7 @@ def test_metrics() -> None:
     assert status == 200 and text.endswith('\n')
     lines = text.splitlines()
     for name in re.findall(r'# HELP (\w+)', text):
-        assert '| `%s` |' % name in page('monitoring.md')
+        assert '| `%s` |' % name in page('reference/metrics.md')
     for line in lines:
         assert re.fullmatch(r'# (HELP|TYPE) neo_\w+ .+'
                             r'|neo_\w+(\{(\w+="[^"]*",?)+\})? [-\d.]+', line)

@@ -13,7 +13,7 @@ def metrics(url: str) -> dict[str, float]:
     status, text = get(url + 'metrics')
     assert status == 200
     for name in re.findall(r'# HELP (\w+)', text):
-        assert '`%s`' % name in page('monitoring.md')
+        assert '`%s`' % name in page('reference/metrics.md')
     return {sample.name: sample.value for family in text_string_to_metric_families(text)
             for sample in family.samples}
 

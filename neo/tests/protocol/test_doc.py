@@ -9,8 +9,7 @@ ROOT = Path(__file__).parents[3]
 
 
 @pytest.mark.skipif(not (ROOT / 'tools').exists(), reason='not a checkout')
-@pytest.mark.parametrize('tool', ['protocol-doc', 'options-doc'])
-def test_what_is_generated_is_up_to_date(tool):
-    done = subprocess.run([sys.executable, ROOT / 'tools' / tool, '--check'],
+def test_what_is_generated_is_up_to_date():
+    done = subprocess.run([sys.executable, ROOT / 'tools' / 'reference', '--check'],
                           capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr

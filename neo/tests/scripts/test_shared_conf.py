@@ -29,8 +29,8 @@ def on(host: str, daemon: str = STORAGE, *more: str) -> Any:
 
 
 def test_the_example_of_the_manual() -> None:
-    write(re.findall(r'### One file for all machines\s+```ini(.*?)```', text('options.md'),
-                     re.S)[0])
+    write(re.findall(r'### One file for all machines\s+```ini(.*?)```',
+                     text('reference/options.md'), re.S)[0])
     assert on('db2', MASTER).bind == ('db2', 10000)
     assert [(it.name, it.bind, it.database) for it in (on('db3'), on('db4'))] == [
         ('db3', ('db3', 10010), '/var/lib/neo/storage.sqlite'),

@@ -1,41 +1,25 @@
-#!/usr/bin/env python3
-"""Generate the tables of docs/options.md from the option parsers; the text between them is kept.
-With --check, only report whether they are up to date."""
+"""The tables of options: those of daemons and clients, and those of the other programs."""
 import argparse
 import inspect
 import re
-import sys
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(ROOT))
+from neo.client import config, uri
+from neo.client.Storage import Storage
+from neo.configuration import options
+from neo.protocol.limits import MiB
+from neo.scripts import neobackup, neomigrate, neosimple
+from neo.storage.engine.sqlite import sqlite
 
-from neo.client import config, uri  # noqa: E402
-from neo.client.Storage import Storage  # noqa: E402
-from neo.configuration import options  # noqa: E402
-from neo.protocol.limits import MiB  # noqa: E402
-from neo.scripts import neobackup, neomigrate, neosimple  # noqa: E402
-from neo.storage.engine.sqlite import sqlite  # noqa: E402
+from .tables import code, table, with_tables
 
-PAGE = ROOT / 'docs' / 'options.md'
 # The accepted syntax, by conversion function.
 VALUES = {
     config.masters: '`HOST:PORT …`', config.size: 'bytes', config.duration: 'seconds',
     config.compress: 'yes, no, `zlib`, `zlib=1` to `9`, `zstd`, `zstd=1` to `22`',
     config.boolean: 'yes or no', config.path: 'path', config.label: 'text',
     str: 'text'}
-
-
-def table(*rows: Iterable[str]) -> str:
-    head, *others = [list(row) for row in rows]
-    return '\n'.join('| %s |' % ' | '.join(row) for row in [head, ['---'] * len(head), *others])
-
-
-def code(text: object) -> str:
-    """Format text as code in a table cell."""
-    return '`%s`' % str(text).replace('|', '\\|')
 
 
 def marked(text: str) -> str:
@@ -139,32 +123,10 @@ def shown(value: Any, datatype: Any) -> str:
 
 
 # -- all together -------------------------------------------------------------------------------
-def with_tables(page: str) -> str:
-    """Return the page with each table between two comments: `<!-- NAME -->` and `<!-- end -->`."""
-    tables = {**dict(daemons()), 'sqlite': sqlite_settings(), 'clients': clients(),
-              'neosimple': program(neosimple.parser()), 'neomigrate': program(neomigrate.parser()),
-              'neobackup': program(neobackup.parser())}
-    for name, text in tables.items():
-        begin, end = '<!-- %s -->\n\n' % name, '\n\n<!-- end -->'
-        before, found, after = page.partition(begin)
-        _, closed, after = after.partition(end)
-        if not (found and closed):
-            sys.exit('docs/options.md has no place for a table: %s' % (begin + end))
-        page = before + begin + text + end + after
-    return page
-
-
-def main(arguments: list[str]) -> None:
-    page = PAGE.read_text()
-    text = with_tables(page)
-    if arguments == ['--check']:
-        if page != text:
-            sys.exit('not up to date: docs/options.md. Run tools/options-doc')
-    elif arguments:
-        sys.exit('usage: tools/options-doc [--check]')
-    else:
-        PAGE.write_text(text)
-
-
-if __name__ == '__main__':
-    main(sys.argv[1:])
+def pages() -> dict[str, str]:
+    return {
+        **with_tables('docs/reference/options.md', {
+            **dict(daemons()), 'sqlite': sqlite_settings(), 'clients': clients()}),
+        **with_tables('docs/reference/programs.md', {
+            'neobackup': program(neobackup.parser()), 'neomigrate': program(neomigrate.parser()),
+            'neosimple': program(neosimple.parser())})}
