@@ -579,7 +579,7 @@ class Load:
     """Return the last revision below `before`.  Errors: NO_OBJECT, NO_REVISION, NOT_HERE,
     BROKEN_DATA.  A deletion gives NO_OBJECT if no revision follows it, otherwise NO_REVISION.
 
-    `around` and `elsewhere` are unused, but part of the frames that NEO 2.2 sends and expects.  A
+    `around` and `elsewhere` are unused, but part of the frames of protocol versions 3 and 4.  A
     storage ignores the number, and leaves the lists empty.
 
     `next_tid` may conceal a transaction that is still locked, but none below `horizon`."""

@@ -15,6 +15,7 @@ from aiosmtpd.smtp import SMTP, AuthResult
 from ...configuration.options import ADMIN, UsageError, read
 from ...procedures.certificates import init, issue
 from ...scripts.daemon import alert_channels
+from ..pages import files
 
 TEXT = 'test: WARNING: S2 is down\n\nNow: S2 is down\nStart Zürich (S2) again.\n'
 PASSWORD = ' open sesame#'
@@ -108,6 +109,17 @@ def test_the_message() -> None:
     assert first['From'].startswith('neo@') and first['Date'] and first['Message-ID']
     assert second['From'] == mailbox.envelopes[1].mail_from == 'db@example.com'
     assert second['Message-ID'].endswith('@example.com>')
+
+
+def test_the_settings_of_the_manual(tmp_path: Path) -> None:
+    settings, conf = files('monitoring.md')['neo-cluster/settings/neo.conf'], tmp_path / 'neo.conf'
+    with server() as mailbox:
+        conf.write_text(settings.replace('mail.example.com', '127.0.0.1:%d' % mailbox.port))
+        options = configured('-f %s' % conf)
+        assert options.smtp == ('127.0.0.1', mailbox.port)
+        alert_channels.by_mail(options, lambda level, message: pytest.fail(message))(TEXT)
+    assert [it.rcpt_tos for it in mailbox.envelopes] == [['admin@example.com']]
+    assert options.backup_max_age == 26 * 3600
 
 
 def test_refused_recipients_are_named() -> None:
