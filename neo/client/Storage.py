@@ -279,7 +279,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         return self._access.call(lambda core: core.cache.statistics())
 
     def statistics(self):
-        """Return a dict of connection state and activity (docs/monitoring.md).  Never blocks."""
+        """Return a dict of connection state and activity (docs/reference/metrics.md).
+        Never blocks."""
         if not here[0]:
             begin_anew()
         return {**statistics(self._access.session), 'bucket': self._blobs.buckets.statistics()}

@@ -3,7 +3,7 @@
   <import package="ZODB"/>
 
   <sectiontype name="NEOStorage" datatype=".config.NEOStorage" implements="ZODB.storage">
-    <!-- docs/options.md is generated from this file.  Defaults come from Storage(); a key without
+    <!-- docs/reference/options.md is generated from this file.  Defaults come from Storage(); a key without
          one ends its description with "Default: …" -->
     <key name="master_nodes" datatype=".config.masters" required="yes">
       <description>Addresses of the masters.</description>

@@ -1,4 +1,4 @@
-"""Durations as operators write them, such as `15min` or `7d` (docs/policies.md, "Durations")."""
+"""Durations as operators write them, such as `15min` or `7d` (docs/operations.md, "Durations")."""
 import re
 
 from .formatting import count

@@ -24,7 +24,7 @@ def integer(minimum: int, maximum: int) -> Callable[[str], int]:
         if not text.isdecimal() or not minimum <= int(text) <= maximum:
             raise ValueError('%r is not a number from %d to %d' % (text, minimum, maximum))
         return int(text)
-    vars(convert)['range'] = minimum, maximum   # for docs/options.md
+    vars(convert)['range'] = minimum, maximum   # for docs/reference/options.md
     return convert
 
 

@@ -389,7 +389,7 @@ RECENT_CONTACT = .25        # of its limit: so long after a contact, `neoctl ret
 
 
 class HoldLimits(NamedTuple):
-    """For how many seconds each kind of hold can delay automatic packs (docs/policies.md)."""
+    """For how many seconds each kind of hold can delay automatic packs (docs/operations.md)."""
     snapshot: float = 4 * 3600
     backup: float = 10 * 86400      # a weekly backup never causes the warning
     standby: float = 4 * 86400      # nor does a long weekend
@@ -412,7 +412,7 @@ MAX_CANDIDATES = 1 * MiB    # of the compressed list; each storage also keeps it
 
 
 class CollectLimits(NamedTuple):
-    """The seconds by which the primary schedules its worker (docs/policies.md)."""
+    """The seconds by which the primary schedules its worker (docs/operations.md)."""
     grace: float = 86400            # for which an unreferenced object is spared
     retry: float = 10               # after a failure; it doubles …
     longest_retry: float = 3600     # … up to this, or `collect-every`

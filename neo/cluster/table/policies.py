@@ -1,4 +1,4 @@
-"""The settings by which a cluster looks after itself (docs/policies.md)."""
+"""The settings by which a cluster looks after itself (docs/operations.md)."""
 from typing import NamedTuple
 
 from ...protocol.types import NO_POLICIES, Policies

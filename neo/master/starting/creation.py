@@ -53,7 +53,7 @@ class Creation:
         if self._needs_run and table.placement.run == 1:
             self._needs_run = False
             self._node.log('--placement runs applies only to a new cluster, and this one keeps'
-                           ' modulo: see docs/repartitioning.md', level=logging.WARNING)
+                           ' modulo: see docs/migration.md', level=logging.WARNING)
 
     def _starts_alone(self) -> bool:
         """Return whether to autostart; never while an absent master may create another cluster."""

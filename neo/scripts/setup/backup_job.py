@@ -75,7 +75,7 @@ class Job:
         url = self._options.url
         if not generations.probe(url):
             print('note: the credentials cannot delete in %s, so another machine has to expire old'
-                  ' backups: see docs/backup-protection.md' % url)
+                  ' backups: see "Protect backups from deletion" in docs/backups.md' % url)
         self._check_key()
         with suppress(*NO_CLUSTER):             # other machines may not be installed yet
             recovery = self._recovery()

@@ -20,7 +20,7 @@ SECTIONS = {MASTER: 'master', STORAGE: 'storage_1', ADMIN: 'admin'}
 
 NODES = """\
 # The nodes of %(host)s, from its bundle. The site's settings are in neo-cluster/settings;
-# put those of this machine into local.conf. docs/options.md describes all keys.
+# put those of this machine into local.conf. docs/reference/options.md describes all keys.
 
 [include]
 files = local.conf

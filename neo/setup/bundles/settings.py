@@ -19,8 +19,9 @@ RESERVED = re.compile(r'ca\.crt|(node|monitor)\.(crt|key)|(monitor|neoctl|local)
 # A running node does not need these keys: they apply to a new cluster, or the cluster stores them.
 INITIAL = 'masters', 'autostart', 'replicas', 'partitions', 'placement', 'cluster-version'
 SITE = """\
-# Settings for all machines of the site; `neoctl deploy` applies them. docs/options.md lists the
-# keys. The sections are [DEFAULT], [master], [storage] and [admin], or such as [storage on db2].
+# Settings for all machines of the site; `neoctl deploy` applies them.
+# docs/reference/options.md lists the keys.
+# The sections are [DEFAULT], [master], [storage] and [admin], or such as [storage on db2].
 # Other files in this directory, such as aws.conf, are installed in /etc/neo.
 """
 LOCAL = """\

@@ -25,7 +25,7 @@ MAY_BECOME = (
 NONE = frozenset()
 
 # The rank of a transaction among those that want a lock is one of these plus its ttid.  Only a
-# transaction that has asked for its vote may keep others waiting: see "Giving way" in
+# transaction that has asked for its vote may keep others waiting: see "Deadlock resolution" in
 # docs/design/transactions.md.  A successor takes over the locks of a reservation.
 RESERVATION, SUCCESSOR, VOTER, WRITER = -2 << 64, -1 << 64, 0, 1 << 64
 

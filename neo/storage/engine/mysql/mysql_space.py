@@ -346,7 +346,7 @@ def space_of(server: Server, address: Address, answered: Callable[[], None]) -> 
         except EngineError as error:
             why = str(error)
     LOGGER.warning('the free disk space on %s is unknown (%s). Monitor it: this storage exits'
-                   ' when the disk is full (docs/mysql.md#a-full-disk)', host, why)
+                   ' when the disk is full (docs/install.md#a-full-disk)', host, why)
     return Promises()
 
 
