@@ -12,3 +12,6 @@ html_theme = 'furo'
 html_title = 'NEO ' + release
 html_show_copyright = False
 html_copy_source = False
+html_static_path = ['site/site.css']
+html_css_files = ['site.css']
+html_search_scorer = 'site/scorer.js'
