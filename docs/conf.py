@@ -1,4 +1,6 @@
 """Sphinx settings for `make docs`."""
+from pathlib import Path
+
 from neo import __version__
 
 project = 'NEO'
@@ -14,4 +16,4 @@ html_show_copyright = False
 html_copy_source = False
 html_static_path = ['site/site.css']
 html_css_files = ['site.css']
-html_search_scorer = 'site/scorer.js'
+html_search_scorer = str(Path(__file__).parent / 'site/scorer.js')
