@@ -12,11 +12,18 @@ from ..client import exception
 from ..configuration.options import DAEMONS, parser_of
 from ..scripts import neobackup, neoctl, neomigrate, neosimple
 from .pages import DOCS, text
+from .rehearsal.manual import Manual
 
 README = DOCS.parent / 'README'
 PAGES = [README, *sorted(DOCS.rglob('*.md'))]
 MANUAL = sorted(DOCS.glob('*.md'))
-MENTION = re.compile(r'(?:"([A-Z][^"]+)" in )?(docs/[\w/-]+\.md)(?:, "([^"]+)")?')
+MENTION = re.compile(r'(?:"([A-Z][^"]+)" in )?(docs/[\w/-]+\.md)(?:#([\w-]+))?(?:, "([^"]+)")?')
+# A page and a heading of this release, then perhaps a block number or the start of a command.
+REHEARSED = re.compile(r"(?:(?:\.follow|lab\.manual\.\w+)\([^()]*?|^[A-Z_]+ = )"
+                       r"'(README|[a-z][\w-]*)',\s+(?:before=)?'([A-Z][^']*)'"
+                       r"(?:,\s+(?:(\d)|'([^']+)'))?", re.M)
+RELEASE = re.compile(r'\b(?:NEO|release|version|since|before|until|in)\s2\.\d\b'
+                     r'(?!\.\d|\s(?:m?s|[KMGT]i?B|times|seconds|minutes|hours)\b)', re.I)
 
 
 def links(page: Path) -> list[str]:
@@ -31,6 +38,12 @@ def anchors(page: Path) -> set[str]:
     """What headings are called in links, as GitHub and GitLab have it."""
     headings = re.findall(r'^#+ (.*)', page.read_text(), re.M)
     return {re.sub(r'[^\w\- ]', '', heading.lower()).replace(' ', '-') for heading in headings}
+
+
+def titles(page: Path) -> set[str]:
+    """Return the headings, and the bold words that begin paragraphs or list items."""
+    found = re.findall(r'^#+ (.*)|^(?:- )?\*\*(.+?)[.:]?\*\*', page.read_text(), re.M)
+    return {heading or bold for heading, bold in found}
 
 
 @pytest.mark.parametrize('page', PAGES, ids=lambda page: str(page.relative_to(DOCS.parent)))
@@ -56,16 +69,30 @@ def test_the_pages_and_sections_that_the_source_names_exist() -> None:
     missing = []
     for path in paths:
         joined = re.sub(r"'\n *'", '', path.read_text(errors='replace'))
-        for before, name, after in MENTION.findall(re.sub(r'\n[ #]*', ' ', joined)):
+        for before, name, anchor, after in MENTION.findall(re.sub(r'\n[ #]*', ' ', joined)):
             page, heading = root / name, before or after
-            if not page.exists() or heading not in page.read_text():
-                missing.append('%s: %s %s' % (path.relative_to(root), name, heading))
+            if (not page.exists() or heading and heading not in titles(page)
+                    or anchor and anchor not in anchors(page)):
+                missing.append('%s: %s %s' % (path.relative_to(root), name, heading or anchor))
     assert not missing, '\n'.join(missing)
 
 
+def test_the_sections_that_the_rehearsal_reads_exist() -> None:
+    """The rehearsal would notice too, but it takes long and needs root."""
+    manual = Manual(lambda name: (DOCS.parent / name).read_text())
+    source = ''.join(path.read_text() for path in Path(__file__).parent.glob('rehearsal/*.py'))
+    found = REHEARSED.findall(source)
+    assert len(found) > 20
+    for page, heading, block, command in found:
+        manual.section(page, heading)
+        if block:
+            manual.block(page, heading, int(block))
+        if command:
+            manual.quoted(page, heading, command)
+
+
 def test_only_the_upgrade_page_mentions_releases() -> None:
-    assert [page.name for page in PAGES if re.search(r'NEO\s2\.\d', page.read_text())] == [
-        'upgrades.md']
+    assert [page.name for page in PAGES if RELEASE.search(page.read_text())] == ['upgrades.md']
 
 
 # -- commands -------------------------------------------------------------------------------------
