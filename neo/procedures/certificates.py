@@ -132,7 +132,7 @@ def init(directory: Path, days: int, renew: bool, now: datetime) -> str:
     data = with_list(Authority(made, key), revoked(certificate) if renew else (), now)
     save({certificate: data} if renew else {private: secret(key), certificate: data}, renew)
     return 'created %s, valid until %s. %s' % (
-        certificate, date(made), 'Copy it to all nodes and clients again' if renew else
+        certificate, date(made), how_to_distribute(certificate, 'Renew certificates') if renew else
         'All nodes and clients need it. Keep %s secret: it signs certificates' % private)
 
 
@@ -156,9 +156,19 @@ def revoke(directory: Path, name: str, now: datetime) -> str:
                for issued in (certificate, *replaced_certificates(directory, now))
                if common_name(issued) == common_name(certificate)}
     save({path: with_list(signer, revoked(path) | serials, now)}, True)
-    return '%s revoked. Copy %s to all nodes and clients' % (
+    return '%s revoked. %s' % (
         'the certificate of %s is' % name if len(serials) == 1 else
-        '%d certificates of %s are' % (len(serials), name), path)
+        '%d certificates of %s are' % (len(serials), name),
+        how_to_distribute(path, 'Revoke a lost or stolen key'))
+
+
+def how_to_distribute(path: Path, section: str) -> str:
+    """Return the advice for a changed ca.crt.  `neoctl init` keeps its CA beside cluster.json."""
+    directory = path.parent.resolve()
+    if directory.name == CA and directory.with_name('cluster.json').exists():
+        return ('Nodes and applications need new bundles for this to take effect: see "%s" in'
+                ' docs/security.md' % section)
+    return 'Copy %s to all nodes and clients' % path
 
 
 def replaced_certificates(directory: Path, now: datetime) -> list[x509.Certificate]:
