@@ -133,7 +133,7 @@ def test_the_commands_of_the_manual(server, tmp_path):
         assert done.returncode == 0, done.stderr
         return done.stdout
     (create, disks, probes), (dump, load) = [
-        re.findall(r'^```%s\n(.*?)^```' % kind, PAGE, re.S | re.M) for kind in ('sql', 'sh')]
+        re.findall(r'^```%s\n(.*?)^```' % kind, PAGE, re.S | re.M) for kind in ('mysql', 'sh')]
     shell('mariadb', create)
     shell('mariadb', disks)
     shell('mariadb', re.sub('GRANT .* ON', 'GRANT %s ON' % probes.split(': ')[1].strip(), probes))
