@@ -159,7 +159,9 @@ def test_a_server_that_tells_its_space(tmp_path: Any) -> None:
         engine.close()
 
 
-def test_a_disk_that_is_not_seen_is_probed(tmp_path: Any) -> None:
+def test_a_disk_that_is_not_seen_is_probed(tmp_path: Any, monkeypatch: Any) -> None:
+    # On a slow machine, another probe would be due, and notice the full disk in time.
+    monkeypatch.setattr('neo.storage.engine.mysql.mysql_space.STALE', 3600)
     with SmallServer(tmp_path, Elsewhere, '--skip-log-bin') as small:
         database = small.database(ROOM)
         small.leave(4 * FULL)
