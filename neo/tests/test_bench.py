@@ -18,7 +18,8 @@ from ZODB.scripts import fstest
 from .servers.seaweedfs import program
 
 pytest.importorskip('ZEO')
-pytestmark = pytest.mark.long
+TIMEOUT = 600       # seconds; a round may start dozens of programs, beside three other rounds
+pytestmark = [pytest.mark.long, pytest.mark.timeout(TIMEOUT + 60)]
 
 BENCH = Path(__file__).resolve().parents[2] / 'tools' / 'bench'
 CAN_LINK = (os.access('/dev/net/tun', os.W_OK) and all(map(shutil.which, ['cc', 'ip', 'unshare']))
@@ -34,7 +35,7 @@ def modules(monkeypatch):
 def bench(*arguments):
     """What it prints, at the end of one short round."""
     done = subprocess.run([sys.executable, BENCH, '--quick', *arguments], stdout=subprocess.PIPE,
-                          text=True, timeout=200)
+                          text=True, timeout=TIMEOUT)
     assert done.returncode == 0
     return done.stdout
 
