@@ -95,8 +95,12 @@ def test_what_the_page_shows():
         start_in_turn(cluster)
         ZODB.DB(cluster.client()).close()       # its root object is the only one
         operator = Operator(cluster)
+        before_loss, after_loss = PAGE.read_text().split('### Replace a lost disk or machine\n')
         try:
-            for line, printed in commands(PAGE.read_text()):
+            for line, printed in commands(before_loss):
+                operator.run(line, printed)
+            operator.run('neoctl kill S2', 'S2 …')
+            for line, printed in commands(after_loss):
                 operator.run(line, printed)
         finally:
             for storage in operator.storages.values():
