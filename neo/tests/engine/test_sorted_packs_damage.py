@@ -35,3 +35,27 @@ def test_the_index_is_restored_after_the_sort_met_a_corrupt_page(tmp_path: Path,
         engine.commit()
         assert not engine.index_deferred and engine.measure()[0] == 6000
         assert tids(engine, 0) == tids(engine, 5999) == [1, 2, 3]
+
+
+@pytest.mark.parametrize('page', range(13, 17))
+def test_the_corrupt_page_may_be_in_the_history_of_a_sorted_object(
+        tmp_path: Path, page: int) -> None:
+    path, last = str(tmp_path / 'data.sqlite'), 10_000
+    engine: Any
+    with closing(SqliteEngine(path)) as engine:
+        add(engine, 1, 1, records=[record(1)])
+        add(engine, 2, last, records=[record(1)._replace(tid=tid) for tid in range(2, last)])
+        add(engine, 3, last + 1, records=[record(oid) for oid in range(2, 4000)])
+        engine.commit()
+    break_page(path, OID_INDEX, page)
+    with closing(SqliteEngine(path)) as engine:
+        assert engine.defer_index_for_pack(800)
+        with pytest.raises(BrokenData):
+            for _ in range(99):
+                engine.commit()
+                engine.pack_superseded((0, MAX_ID), Pack(last, last, last), Placement(1), (0,), 500)
+        while engine.build_index(1000):
+            engine.commit()
+        engine.commit()
+        assert not engine.index_deferred and engine.measure()[0] == 3999
+        assert engine.revisions((0, 0), 1, 6000) == [(1, tid) for tid in range(1, 6001)]

@@ -131,14 +131,14 @@ COUNT_RECENT = (f'UPDATE load_state SET objects = objects + (SELECT COUNT(DISTIN
 INDEX_RECENT = f'INSERT OR IGNORE INTO load_index SELECT oid, tid, rowid FROM {_RECENT}'
 _FURTHER = '(oid, tid) > (?, ?) ORDER BY oid, tid LIMIT 1 OFFSET ?'
 FURTHER_IN_RUN = f'SELECT oid, tid FROM load_keys WHERE run = ? AND {_FURTHER}'
-FURTHER_IN_INDEX = f'SELECT oid, tid FROM load_index WHERE oid <= ? AND {_FURTHER}'
+FURTHER_IN_INDEX = f'SELECT oid, tid FROM load_index WHERE oid < ? AND {_FURTHER}'
 LAST_IN_RUNS = ('SELECT COALESCE(MAX(CAST((SELECT MAX(oid) FROM load_keys WHERE run = number)'
                 ' AS INTEGER)), -1) FROM load_runs')
 MERGE = (f'INSERT OR IGNORE INTO load_index SELECT oid, tid, id FROM {_RUNS}'
          ' WHERE (oid, tid) > (?, ?) AND (oid, tid) <= (?, ?) ORDER BY oid, tid')
 # The objects at both ends may have any number of revisions outside the slice.
 COUNT_OBJECTS = ('SELECT (SELECT COUNT(*) FROM (SELECT oid FROM load_index'
-                 f' WHERE oid > ?1 AND oid < MIN(?2, {CHUNKS}) GROUP BY oid))'
+                 f' WHERE ?1 < ?2 AND oid > ?1 AND oid < MIN(?2, {CHUNKS}) GROUP BY oid))'
                  ' + (SELECT COUNT(*) FROM (SELECT ?1 AS o UNION SELECT ?2)'
                  f' WHERE o < {CHUNKS} AND EXISTS (SELECT 1 FROM load_index WHERE oid = o))')
 SET_MERGED = 'UPDATE load_state SET objects = objects + ?, merged_oid = ?, merged_tid = ?'

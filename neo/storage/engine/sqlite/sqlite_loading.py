@@ -48,7 +48,7 @@ class SqliteLoading(SqliteCompaction):
     _is_built = False           # the next commit ends the load
     _corrupt_end = 0            # while opening: the last rowid, if its page is corrupt
     _fences: list[tuple[Key, int]] | None = None        # a heap, with the next one of each run
-    _last_in_runs = -1          # an oid; beyond it may lie the corrupt page that stopped a pack
+    _last_in_runs = -1          # an oid; a corrupt page that stopped a pack may be among its keys
 
     def _resume_load(self) -> None:
         if self._execute(load.IS_DEFERRED).fetchall():
