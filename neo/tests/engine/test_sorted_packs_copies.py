@@ -52,3 +52,17 @@ def test_a_replaced_revision_does_not_hide_later_ones(packing: Any) -> None:
     assert packing.load(1, 11)[0] == 10
     finish_pass(packing)
     assert packing.load(1, 11)[0] == 10
+
+
+def test_an_added_revision_does_not_hide_later_ones(packing: Any) -> None:
+    first = all_records(packing)[0][0]
+    assert packing.pack_superseded(START, PACK, *PART, 1).removed == 1
+    packing.replace_records(START, (1, MAX_ID), *PART, [first])
+    assert packing.load(1, 11)[0] == 10
+
+
+def test_a_sorted_revision_stays_if_a_copy_removes_its_successor(packing: Any) -> None:
+    packing.replace_records((19, MAX_ID), (20, MAX_ID), *PART, [])
+    finish_pass(packing)
+    pack_all(packing, PACK)
+    assert tids(packing, 1) == [19]

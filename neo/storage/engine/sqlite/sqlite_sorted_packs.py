@@ -4,7 +4,7 @@ This is a bulk load in reverse.  In the stage PACKING, slices first move those k
 index into runs.  The pass in tid order then changes one small run at a time, and not the whole
 index.  `build_index` can end this at any moment: it merges the remaining keys back.
 """
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from ....cluster.placement import Placement
@@ -12,7 +12,7 @@ from ....protocol.types import MAX_ID, Pack
 from ..interface import MERGED, Packed
 from ..sql.schema import OID_WANTED
 from ..sql.sql_reads import oids_in
-from ..sql.sql_writes import EVERYTHING
+from ..sql.sql_writes import EVERYTHING, NOTHING
 from . import sqlite_load_schema as load
 from .sqlite_loading import KEY_SIZE, Key, SqliteLoading
 from .sqlite_packs import LARGEST_SLICE, removable
@@ -35,12 +35,12 @@ DROP_KEYS = f"DELETE FROM {_SLICE} AND {_IN_RUN % 'id'}"
 SORTED = f"""SELECT oid, tid FROM obj AS found INDEXED BY obj_tid_oid
     WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?) AND {_IN_RUN % 'rowid'} AND {OID_WANTED}
     ORDER BY tid, oid"""
-IS_SORTED = f"SELECT 1 FROM obj AS found WHERE oid = ? AND tid = ? AND {_IN_RUN % 'rowid'}"
 
 
 class SqliteSortedPacks(SqliteLoading):
 
     _sorted_to: Key = EVERYTHING
+    _relied_on: Mapping[int, int] = {}      # partition -> the last tid that counted for the sort
 
     def defer_index_for_pack(self, run_size: int) -> bool:
         rows = self._execute(self._sql.last_row).fetchone()[0] or 0
@@ -48,7 +48,7 @@ class SqliteSortedPacks(SqliteLoading):
         if (rows < FEWEST_RUNS * run_size or free is not None and free < rows * KEY_SIZE
                 or not self.defer_index(rows, max(run_size, rows // MOST_RUNS))):
             return False
-        self._first_stage, self._sorted_to = load.PACKING, (-1, -1)
+        self._first_stage, self._sorted_to = load.PACKING, NOTHING
         return True
 
     def _pack(self, *args: Any) -> Any:
@@ -56,11 +56,13 @@ class SqliteSortedPacks(SqliteLoading):
             self._write(load.END_PACKING, ())
         return super()._pack(*args)
 
-    def _drop_record(self, oid: int, tid: int) -> None:
-        # A repair puts the key back into the index, and loads would miss the revisions after it.
-        if self.index_deferred and self._execute(IS_SORTED, (oid, tid)).fetchall():
+    def _replace_records(self, after: tuple[int, int], last: tuple[int, int], placement: Placement,
+                         rows: Collection[int], *args: Any) -> None:
+        # An added revision would hide sorted ones from loads.  A removal may make one current.
+        if self.index_deferred and (not self._relied_on or any(      # unknown after a restart
+                after < (self._relied_on.get(row, -1), MAX_ID) for row in rows)):
             self._write(load.END_PACKING, ())
-        super()._drop_record(oid, tid)
+        super()._replace_records(after, last, placement, rows, *args)
 
     def _pack_superseded(self, after: tuple[int, int], pack: Pack, placement: Placement,
                          rows: Collection[int], amount: int) -> Packed:
@@ -68,6 +70,8 @@ class SqliteSortedPacks(SqliteLoading):
             if self._state().stage != load.PACKING:     # the runs may have keys that must stay
                 return Packed(None, 0, ())
             if self._sorted_to != EVERYTHING:
+                if self._sorted_to == NOTHING:
+                    self._relied_on = dict.fromkeys(rows, max(pack.tid, pack.collected))
                 self._sort((*self._bounds(pack), *oids_in(placement, rows), *after),
                            min(amount, LARGEST_SLICE))
                 return Packed(after, 0, ())
