@@ -95,7 +95,7 @@ def test_what_the_page_shows():
         start_in_turn(cluster)
         ZODB.DB(cluster.client()).close()       # its root object is the only one
         operator = Operator(cluster)
-        before_loss, after_loss = PAGE.read_text().split('### Replace a lost disk or machine\n')
+        before_loss, after_loss = PAGE.read_text().split('### Replace a storage by hand\n')
         try:
             for line, printed in commands(before_loss):
                 operator.run(line, printed)
