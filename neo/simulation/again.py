@@ -14,6 +14,7 @@ from . import application, history
 class Work(application.Work):
 
     pause_after_vote = 0.0              # seconds in which other databases vote
+    after_pause: Callable[[], None] | None = None       # called when that pause has ended
 
     def ask(self, function: Callable[..., Any], *arguments: Any) -> Generator[Any, Any, Any]:
         while True:
@@ -26,6 +27,8 @@ class Work(application.Work):
         is_intact = self._watch_vote()
         if self.pause_after_vote:
             yield from self.pause(self.pause_after_vote)
+            if self.after_pause is not None:
+                self.after_pause()
         while True:
             try:
                 return (yield from super().finish())

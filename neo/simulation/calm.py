@@ -19,6 +19,7 @@ class Calm:
         self.began = None           # virtual time; None: it is not calm
         self.ends = float('inf')
         self.killed_until = 0.0         # a storage that the operator has ended is back by then
+        self._held_until = 0.0          # when the last pause after a vote ended
         self._times = []
         self._committed = 0
         self._overtaken = 0             # imports: their tids are not above the highest any more
@@ -36,10 +37,19 @@ class Calm:
         """Does it last from then until now?"""
         return self.began is not None and self.began <= began and self.world.now < self.ends
 
+    def locks_were_held(self):
+        """Note that an application has paused after its vote until now.
+
+        Such a pause may last into the calm period.  Transactions that are open at its end may have
+        waited for its locks, so they are timed from now on.
+        """
+        self._held_until = self.world.now
+
     def ended(self, began, paused, committed):
         """`paused`: seconds of that time in which the application wanted nothing."""
         if self.covers(began):
-            self._times.append(self.world.now - began - paused)
+            now = self.world.now
+            self._times.append(min(now - began - paused, now - self._held_until))
             self._committed += committed
 
     def failed(self, attempt, began, error):

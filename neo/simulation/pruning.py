@@ -1,10 +1,30 @@
 """The metadata that packs have removed: the disks remember it, so that the oracles can judge."""
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ..cluster.ids import term_of
 from ..cluster.table.timelines import was_removed
+from ..protocol.packets import PrunedUpTo
 from .past import Past
+
+ROUNDS = 3                      # over the same tids: a late copy or a pack asks for another one
+
+
+class Progress:
+    """Counts the steps of pruning from now on.  Rounds that repeat endlessly stop counting."""
+
+    def __init__(self, world: Any) -> None:
+        self.steps = 0
+        self._confirmed = Counter[tuple[str, int]]()    # by storage and tid
+        world.packet_oracles.append(self._observe)
+
+    def _observe(self, sender: Any, receiver: Any, packet: Any, request_id: int) -> None:
+        if type(packet) is PrunedUpTo:
+            place = receiver.name, packet.stop
+            self._confirmed[place] += 1
+            if self._confirmed[place] <= ROUNDS:
+                self.steps += 1
 
 
 def put_back(past: Past, disks: Iterable[Any]) -> None:

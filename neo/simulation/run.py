@@ -24,7 +24,7 @@ from ..protocol.limits import (CONNECT_TIMEOUT, PING_INTERVAL, RECONNECT_DELAY_M
                                SHUTDOWN_GRACE, STOP_GRACE)
 from ..protocol.versions import OLDEST
 from ..storage.replication.cleanup import WAIT
-from . import oracles
+from . import oracles, pruning
 from .application import load
 from .old_disk import LONG_ENOUGH
 from .packs import put_back
@@ -42,6 +42,7 @@ COLLECT = 60
 STOP = STOP_GRACE + SHUTDOWN_GRACE
 END = 10
 SETTLE = 5                      # lazy commits, and clients that close
+PRUNE = 60                      # as long as it advances: a step may take a single transaction
 # A storage keeps rows that have moved away for a while, and looks at them from time to time.
 REMOVE = RETIREMENT + WAIT + 1
 # Connections to who died silently are found to be broken, and attempts to connect time out.
@@ -319,14 +320,29 @@ class Run(Scenario):
             (a.label, a.waiting()) for a in sim.applications.values()])
         # As in neo.runtime, slices that take no time grow: else what piled up would take long.
         sim.world.slice_rows = SLICE
-        self._require(lambda: not self._left(), SETTLE, lambda: '; '.join(self._left()))
+        self._settle()
         self._require(lambda: not self._moved(), REMOVE, lambda: 'rows that have moved are removed:'
                       ' %s' % self._moved())
         self.calm.end()
         self._check(self.calm.complaints(workers.way()))
 
-    def _left(self):
-        """What should not be there when nobody does anything."""
+    def _settle(self):
+        """Wait until nothing is left.  Only pruning gets more time, and only while it advances."""
+        world = self.sim.world
+        progress = pruning.Progress(world)
+        began = world.now
+        while True:
+            steps = progress.steps
+            if world.run_for(SETTLE, lambda: bool(world.violations) or not self._left()):
+                break
+            waited = world.now - began
+            if progress.steps == steps or waited > PRUNE or self._left(is_pruning=True):
+                world.violation('not within %.0f s: %s' % (waited, '; '.join(self._left())))
+                break
+        self._check()
+
+    def _left(self, is_pruning=False):
+        """What should not be there when nobody does anything, or when the cluster only prunes."""
         left = []
         for name, machine in self.sim.world.machines.items():
             node = self.sim.world.node(name)
@@ -335,14 +351,15 @@ class Run(Scenario):
             elif name[0] == 'S':
                 there = (machine.disk.unfinished(), node.transactions.by_ttid,
                          node.transactions.locks.held, node.transactions.kept, node.parked,
-                         node.engine.changed and 'changes that never reach its disk')
+                         not is_pruning and node.engine.changed
+                         and 'changes that never reach its disk')
             elif name[0] == 'C':
                 there = (node.operations.unfinished, node.transactions, node.outcomes.finishing,
                          node.imports.queue, node.promises.open)
             elif name[0] == 'M':
                 serving = node.serving
                 there = ((serving.transactions.finishing, serving.outcomes,
-                          not serving.pruning.is_over() and 'a pack')
+                          not (is_pruning or serving.pruning.is_over()) and 'a pack')
                          if serving is not None
                          else (node.voter.primary is None and (node.phase, node.reason),))
             else:

@@ -12,9 +12,10 @@ from ..protocol.packets import (ClientIsSilent, Error, Filled, Finish, Load, Loc
 from ..protocol.types import CellState, ErrorCode, NodeKind
 
 # Why nodes close others who keep to the protocol.
-EXPECTED = ('no answer for', 'did not identify itself', 'does not answer', 'says nothing',
-            'obeys a later term',
+EXPECTED = ('no answer for', 'did not identify itself', 'does not answer',
             'it was not accepted')      # it was refused, and a cut link hides that it has left
+# Expected only if this storage has reported a silent client: `calls_silent` judges the report.
+SEPARATED = 'it holds locks on %s, and the two cannot reach each other'
 
 
 def closes(process, error):
@@ -24,7 +25,8 @@ def closes(process, error):
     if error.error == ErrorCode.PROTOCOL:
         world.counts['protocol errors'] += 1
         world.trace.note('%s refuses: %s' % (process.label, error.message))
-        if not any(reason in error.message for reason in EXPECTED):
+        separated = [SEPARATED % storage for storage in world.reported_silence]
+        if not any(reason in error.message for reason in (*EXPECTED, *separated)):
             world.violation('%s was sent what it does not expect: %s' % (
                 process.label, error.message))
 
@@ -46,6 +48,7 @@ def refuses(process, error):
 def calls_silent(process, packet):
     """That client will be dropped: only one to which something was done may be."""
     world = process.world
+    world.reported_silence.add(process.node.id)
     for machine in world.machines.values():
         other = machine.process
         if other is not None and other.node.kind == NodeKind.CLIENT and (

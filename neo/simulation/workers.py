@@ -113,6 +113,7 @@ class Workers:
         work = Work(application, workload.kind, workload.resolve, self.clumsy)
         if self.calm.began is None and work.attempt.number % 10 == 0:
             work.pause_after_vote = self.think
+            work.after_pause = self.calm.locks_were_held
         try:
             yield from self._told(work.attempt, self._timed(work, workload.transact(work, rnd)))
         except (NoObject, NoRevision) as error:

@@ -63,6 +63,7 @@ class World:
         self.ordered_pack = 0       # the highest tid up to which a client has requested a pack
         self.reigns = {}            # term -> label of its primary
         self.dropped = set()        # ids of storages that were to be dropped without copies
+        self.reported_silence = set()       # ids of storages that have reported a silent client
         self.intact = False         # no disk was made to differ from others
         self.in_force = None        # PartitionTable: the highest that was
         self.exits = []             # (machine name, status, message)
