@@ -1,35 +1,43 @@
 # make run    a local cluster in the foreground, until Ctrl-C; what it stores is kept in $(DIR)
 # make run TLS=yes    the same with certificates, which are made for it
-# make test   the tests; `make test ARGS=neo/tests/protocol` for some of them
-# make test-long    those that it leaves out: more random seeds, and the benchmark tool
+# make test   the tests that need only Python; `make test ARGS=neo/tests/protocol` selects any tests
+# make test-all     also the rest, with MariaDB, S3, Chromium and Zope; asks before it installs them
+# make test-long    only the long ones among them: more random seeds, and the benchmark tool
 # make check  what to run before each commit
 # make test-python PYTHON=3.14    every test with another interpreter: a version, or its path
 # make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
 # make docs   the manual as a site with search: open build/docs/index.html
 # make dist   a wheel and an sdist in dist/
-# Nothing is needed but Debian or Ubuntu with python3 >= 3.11, make and git.
+# `make run` and `make test` need only Debian or Ubuntu with python3 >= 3.11, make and git.
 
 VENV = .venv
 DIR = var
-ARGS = neo/tests
-# Many tests wait more than they compute.
-JOBS = 4
+ARGS =
+# Many tests wait more than they compute: there are more processes than cores.
+JOBS =
 EXTRA = test
 VERSIONS = neo/setup/files/tested.txt
-INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
+INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-cache-dir \
+    -c $(VERSIONS)
+PYTEST = $(VENV)/bin/python -m pytest -q --dist worksteal
 
-.PHONY: run test test-long test-python rehearsal check install docs dist clean
+# Each process would compile each module again.
+unexport PYTHONDONTWRITEBYTECODE
+
+.PHONY: run test test-all test-long test-python rehearsal check install docs dist clean
 
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
 	    --self-test --dir $(DIR) $(if $(filter yes,$(TLS)),--tls)
 
-test: $(VENV)/.installed-test
-	$(VENV)/bin/python -m pytest -q -n $(JOBS) --dist loadscope --no-loadscope-reorder \
-	    -m 'not long' $(ARGS)
+test: $(VENV)/.installed-quick
+	$(PYTEST) -n $(or $(JOBS),3) $(if $(ARGS),-m 'not long' $(ARGS),--quick)
+
+test-all: $(VENV)/.installed-test
+	$(PYTEST) -n $(or $(JOBS),5) $(ARGS)
 
 test-long: $(VENV)/.installed-test
-	$(VENV)/bin/python -m pytest -q -n $(JOBS) -m long $(ARGS)
+	$(PYTEST) -n $(or $(JOBS),5) -m long $(ARGS)
 
 test-python:
 	tools/test-python $(PYTHON) $(ARGS)
@@ -37,7 +45,7 @@ test-python:
 rehearsal: $(VENV)/.installed-test
 	$(VENV)/bin/python tools/rehearsal $(PARTS)
 
-check: $(VENV)/.installed-test
+check: $(VENV)/.installed-check
 	$(VENV)/bin/python tools/check
 
 install: $(VENV)/.installed
@@ -60,14 +68,20 @@ $(VENV)/.installed: pyproject.toml $(VERSIONS) tools/make-venv
 	$(INSTALL) --editable '.[tls]'
 	@touch $@
 
+$(VENV)/.installed-quick $(VENV)/.installed-check: $(VENV)/.installed-%: pyproject.toml $(VERSIONS) \
+    tools/make-venv
+	tools/make-venv $(VENV)
+	$(INSTALL) --no-compile --only-binary :all: --editable '.[$*]'
+	@touch $(VENV)/.installed $(VENV)/.installed-quick $@
+
 $(VENV)/.installed-test: pyproject.toml $(VERSIONS) tools/make-venv tools/install-packages \
     tools/install-programs tools/install-mariadb tools/install-s3-servers
 	tools/make-venv $(VENV)
 	tools/install-programs $(VENV)
 	tools/install-mariadb $(VENV)
 	tools/install-s3-servers $(VENV)
-	$(INSTALL) --editable '.[$(EXTRA)]'
-	@touch $(VENV)/.installed $@
+	$(INSTALL) --no-compile --editable '.[$(EXTRA)]'
+	@touch $(VENV)/.installed $(VENV)/.installed-quick $(VENV)/.installed-check $@
 
 clean:
 	rm -rf $(VENV) .venv-3* build dist *.egg-info .pytest_cache .ruff_cache .hypothesis

@@ -21,8 +21,6 @@ _running: dict[type[S3Server], Any] = {}
 def running(kind: type[Server]) -> Server:
     """Call this from the main thread first.  A test that stops a server needs one of its own."""
     if kind not in _running:
-        if kind.program() is None:
-            pytest.skip('no S3 server: install micromamba, then run tools/install-s3-servers')
         _running[kind] = kind().__enter__()
         atexit.register(_running[kind].close)
     found: Server = _running[kind]

@@ -3,13 +3,13 @@ import gc
 import os
 import signal
 import sys
-from collections import defaultdict
 
 import pytest
 import transaction
 from hypothesis import settings
 
 from . import daemons, databases
+from .selection import Selection
 from .servers.seaweedfs import isolate_aws
 
 # How long an example takes depends on what else this machine does.
@@ -34,19 +34,18 @@ os.environ['NEO_CTL_FILE'] = os.devnull
 # So are the developer's AWS account, and the metadata service of a cloud machine.
 isolate_aws(os.environ)
 
-# Each takes a minute or more.  They come first, so that at the end nobody waits for one of them.
-LONG = {'test_seeds.py', 'test_plants.py', 'test_zeo.py', 'test_neomigrate.py',
-        'test_random.py', 'test_suites.py', 'test_disturbed.py', 'test_neosimple.py',
-        'test_daemons.py', 'test_restart.py', 'test_stress.py'}
-
 
 def pytest_addoption(parser):
     parser.addoption('--rewrite', action='store_true',
                      help='write the traces of neo/tests/conversations anew')
+    parser.addoption('--quick', action='store_true',
+                     help='run the tests of `make test`: those that need only Python')
+    parser.addoption('--after-quick', action='store_true',
+                     help='leave out the tests that have passed in the last run with --quick')
 
 
-def pytest_collection_modifyitems(items):
-    items.sort(key=lambda item: item.path.name not in LONG)
+def pytest_configure(config):
+    config.pluginmanager.register(Selection(config))
 
 
 def pytest_collection_finish():
@@ -55,43 +54,12 @@ def pytest_collection_finish():
     gc.freeze()
 
 
-def _fail_if_skipped(report, what):
-    # An expected failure is reported as skipped too: that one is meant.
-    if os.environ.get('CI') == 'true' and report.skipped and not hasattr(report, 'wasxfail'):
-        reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
-        report.outcome = 'failed'
-        report.longrepr = '%s was skipped, which CI does not allow: %s' % (what, reason)
-
-
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item):
+def pytest_runtest_makereport():
     report = yield
-    _fail_if_skipped(report, item.nodeid)
     if report.failed and (words := daemons.last_words()):
         report.sections.append(('what daemons have logged last', words))
     return report
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_make_collect_report(collector):
-    report = yield
-    _fail_if_skipped(report, collector.nodeid)
-    return report
-
-
-def pytest_unconfigure(config):
-    """End the output with the tests that were skipped.  Each reason says what they need."""
-    terminal = config.pluginmanager.get_plugin('terminalreporter')
-    if terminal is None or hasattr(config, 'workerinput'):
-        return
-    files = defaultdict(list)
-    for report in terminal.stats.get('skipped', ()):
-        reason = ' '.join(report.longrepr[2].removeprefix('Skipped: ').split())
-        files[reason].append(os.path.basename(report.fspath))
-    if files:
-        terminal.write_line('SKIPPED: ' + '; '.join(
-            '%d in %s (%s)' % (len(names), ', '.join(sorted(set(names))), reason)
-            for reason, names in files.items()), yellow=True)
 
 
 @pytest.fixture(scope='module', autouse=True)

@@ -15,7 +15,9 @@ import sys
 import threading
 from pathlib import Path
 
+from ..configuration import options
 from ..protocol.declare import BY_CODE
+from .needs import DAEMONS, need
 
 PR_SET_PDEATHSIG = 1
 CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
@@ -43,7 +45,14 @@ def cover(files):
 
 
 # -- in the helper --------------------------------------------------------------------------
-def become(module, arguments, directory, output, network, files):
+def shrink_reserve():
+    """In memory, a storage would spend half of its start on filling its reserve with zeros."""
+    from ..storage.engine import reserved_space
+    from ..storage.engine.sqlite import sqlite
+    sqlite.FREE_SPACE_RESERVE = reserved_space.STEP = 1 << 20
+
+
+def become(module, arguments, directory, output, network, files, errors, environment):
     """Run `module.main()` as if it were a command; never returns."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     if network is not None:
@@ -53,9 +62,15 @@ def become(module, arguments, directory, output, network, files):
     for signum in signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGPIPE:
         signal.signal(signum, signal.SIG_DFL)
     os.chdir(directory)
-    log = os.open(output, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
-    os.dup2(log, 1)
-    os.dup2(log, 2)
+    for descriptor, path in (1, output), (2, errors or output):
+        log = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
+        os.dup2(log, descriptor)
+        os.close(log)
+    if environment is not None:
+        os.environ.clear()
+        os.environ.update(environment)
+    if any(word.startswith('/dev/shm/') and word.endswith('.sqlite') for word in arguments):
+        shrink_reserve()
     sys.argv = [module.rpartition('.')[2], *arguments]
     status = 70
     try:
@@ -90,11 +105,20 @@ def serve(connection):
         os.kill(child, signal.SIGKILL)
 
 
-def main():
+def warm_up():
+    """Do once what each process would do at its start."""
     for module in WARM:
         importlib.import_module(module)
     for packet in BY_CODE.values():
         packet.from_frame(())           # its decoder is compiled at the first call
+        for name in list(vars(packet)):
+            getattr(packet, name)       # and so are its methods
+    for daemon in options.MASTER, options.STORAGE, options.ADMIN:
+        options.parser_of(daemon, '').parse_args(['--cluster', 'test'])
+
+
+def main():
+    warm_up()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     # Children don't look at what is here, and share the memory of it.
     gc.collect()
@@ -119,10 +143,9 @@ class ForkServer:
             self._connection.sendall(json.dumps(request).encode() + b'\n')
             return int(self._answers.readline())
 
-    def start(self, module, arguments, directory, output, network, files=None):
-        """The id of a process that runs `module.main()`."""
-        return self._ask(module=module, arguments=arguments, directory=directory, output=output,
-                         network=network, files=files)
+    def start(self, **request):
+        """The id of a process that calls `become`."""
+        return self._ask(**request)
 
     def reap(self, pid):
         """The exit status of a process that has ended; negative: the signal that ended it."""
@@ -136,10 +159,15 @@ class ForkServer:
 
 class Fork:
     """As neo.local.process.Child, in a small part of the time; `network` is the path of a network
-    namespace, unless it is the usual one, and `files` are for `cover`."""
+    namespace, unless it is the usual one, and `files` are for `cover`.  The file `errors` gets
+    stderr, if that is not to go to `output`."""
 
-    def __init__(self, module, arguments, directory, output, network=None, files=None):
-        self.pid = server().start(module, arguments, directory, output, network, files)
+    def __init__(self, module, arguments, directory, output, network=None, files=None, errors=None,
+                 environment=None):
+        need(DAEMONS)
+        self.pid = server().start(
+            module=module, arguments=arguments, directory=directory, output=output, network=network,
+            files=files, errors=errors, environment=environment)
 
     def reap(self):
         return server().reap(self.pid)

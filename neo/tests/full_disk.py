@@ -6,6 +6,7 @@ import pytest
 
 from ..storage.engine.mysql.mysql import MysqlEngine
 from ..storage.engine.mysql.mysql_space import FULL, KEPT
+from .needs import need_root
 from .servers.mariadb import MariaDB
 
 
@@ -13,6 +14,7 @@ class SmallDisk:
     """`size` bytes, in memory, mounted at a folder."""
 
     def __init__(self, folder, size):
+        need_root()
         self.folder = str(folder)
         os.makedirs(self.folder, exist_ok=True)
         self._mount('-t', 'tmpfs', '-o', 'size=%d' % size, 'none', self.folder)

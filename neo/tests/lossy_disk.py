@@ -3,6 +3,7 @@
 Processes that are started with `environment()` write to `files` as to any folder: that is what the
 system has in memory.  `disk` is what would be there after a power cut (lossy_disk.c).
 """
+import atexit
 import os
 import shutil
 import struct
@@ -12,9 +13,8 @@ from pathlib import Path
 from random import Random
 from tempfile import gettempdir
 
-import pytest
-
 from .database_files import remove
+from .needs import need_program
 
 PAGE = 4096
 SOURCE = Path(__file__).with_suffix('.c')
@@ -22,11 +22,10 @@ SOURCE = Path(__file__).with_suffix('.c')
 
 @cache
 def _library() -> str:
+    need_program('cc')
     path = os.path.join(gettempdir(), 'neo-lossy-disk-%d.so' % os.getpid())
-    try:
-        subprocess.run(['cc', '-O1', '-shared', '-fPIC', '-o', path, SOURCE, '-ldl'], check=True)
-    except FileNotFoundError:
-        pytest.skip('there is no compiler')
+    subprocess.run(['cc', '-O1', '-shared', '-fPIC', '-o', path, SOURCE, '-ldl'], check=True)
+    atexit.register(os.unlink, path)
     return path
 
 

@@ -25,6 +25,7 @@ from pathlib import Path
 
 from ..local.ports import Port
 from .forkserver import CLONE_NEWNET, Fork, cover, enter, server
+from .needs import need_root
 
 ROOT = Path(__file__).parents[2]
 # Nobody else sees it, whatever is used outside.
@@ -137,6 +138,7 @@ class Network:
     each host have a hosts file of their own; that thread keeps the usual one."""
 
     def __init__(self, hosts, names=False):
+        need_root()
         server()                        # it is of all tests, and not to be of this network
         self._home = os.open('/proc/thread-self/ns/net', os.O_RDONLY)
         self.hosts = []

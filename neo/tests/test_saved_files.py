@@ -36,8 +36,7 @@ def save(path: Path, text: str, form: str) -> str:
 @pytest.fixture(scope='module')
 def previous() -> ModuleType:
     """Return the module `secret` of NEO 2.2."""
-    if not former.is_there():
-        pytest.skip('needs the git history, for NEO 2.2')
+    former.need_history()
     source = subprocess.check_output(['git', 'show', 'c4e74a39:neo/runtime/secret.py'],
                                      cwd=Path(__file__).parent, text=True)
     module = ModuleType('previous')

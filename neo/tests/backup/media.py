@@ -11,6 +11,7 @@ from neo.cluster.table.blob_settings import url_of
 from neo.protocol.types import Bucket
 
 from ..buckets import new_prefix, server
+from ..needs import need_program
 from ..servers.seaweedfs import ACCESS_KEY, SECRET_KEY
 
 # For a test with the fixture `site` or `single`.
@@ -40,6 +41,7 @@ def in_bucket(like: Bucket | None = None, **changes: Any) -> Any:
 
 def copy(source: Any, destination: Any) -> Any:
     """Copy a backup with rclone, and return the destination."""
+    need_program('rclone')
     environment, sides = {'RCLONE_CONFIG': '', 'PATH': '/usr/bin:/usr/local/bin'}, []
     for remote, side in ('from', source), ('to', destination):
         if isinstance(side, Prefix):

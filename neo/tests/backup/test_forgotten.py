@@ -320,7 +320,8 @@ def test_a_pin_needs_no_right_to_delete(site: Operator, store: Store) -> None:
 
 @pytest.mark.long
 def test_with_the_previous_release(tmp_path: Path, capsys: Any) -> None:
-    with Releases(NEO_2_2) as releases, Cluster(admin=True, spawn=releases) as cluster:
+    releases = Releases(NEO_2_2)
+    with Cluster(admin=True, spawn=releases) as cluster:
         def restart(is_upgraded: bool) -> None:
             for daemon in cluster.daemons:
                 daemon.stop()

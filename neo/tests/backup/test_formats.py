@@ -30,10 +30,10 @@ def formats(folder: Path, key: bytes | None = None) -> list[int]:
         return [file.format for _, file in sorted(directory.intact.items())]
 
 
-@pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
 def test_a_directory_of_2_1_is_restored_continued_and_expired(tmp_path: Path) -> None:
     folder = tmp_path / 'backup'
-    with former.Releases(NEO_2_1) as old, Cluster(admin=True, spawn=old) as cluster:
+    old = former.Releases(NEO_2_1)
+    with Cluster(admin=True, spawn=old) as cluster:
         def neobackup(releases: former.Releases, *arguments: object) -> tuple[int, str]:
             return old_programs.run(releases, cluster, 'neo.scripts.neobackup', *arguments)
         first = old_programs.commit(old, cluster, {0: b'root 1 2'}, {1: b'first', 2: b'stays'})
@@ -61,21 +61,21 @@ def test_a_directory_of_2_1_is_restored_continued_and_expired(tmp_path: Path) ->
         assert 'does not have the state' in site.refused('--at', hex(first))
         succeeds('--check', folder)
         path, blobs = str(tmp_path / 'Data.fs'), str(tmp_path / 'blobs')
-        with former.Releases(NEO_2_2) as previous:
-            status, said = neobackup(previous, '--restore', folder, '--to-filestorage', path,
-                                     '-b', blobs)
+        previous = former.Releases(NEO_2_2)
+        status, said = neobackup(previous, '--restore', folder, '--to-filestorage', path,
+                                 '-b', blobs)
         assert status == 0, said
         with closing(FileStorage(path, blob_dir=blobs, read_only=True)) as copy:
             assert contents(copy, Site.OIDS) == site.contents() == site.restored()
 
 
-@pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
 @pytest.mark.parametrize('key', [None, pytest.param(KEY, marks=pytest.mark.long, id='encrypted')])
 def test_neo_2_2_shares_a_backup_until_finalize(tmp_path: Path, key: bytes | None) -> None:
     (tmp_path / 'key').write_bytes(KEY)
     options = ('--encryption-key', tmp_path / 'key') if key else ()
     restore = '--restore', '--to-filestorage', tmp_path / 'Data.fs', '-b', tmp_path / 'blobs'
-    with former.Releases(NEO_2_2) as old, Cluster(admin=True, cluster_version='2.2') as cluster:
+    old = former.Releases(NEO_2_2)
+    with Cluster(admin=True, cluster_version='2.2') as cluster:
         def previous(*arguments: object) -> tuple[int, str]:
             return old_programs.run(old, cluster, 'neo.scripts.neobackup', site.folder, *options,
                                     *arguments)

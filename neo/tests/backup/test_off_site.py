@@ -171,11 +171,11 @@ def test_a_directory_is_copied_into_a_bucket_and_back(single: Site, proxy: Fault
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not former.is_there(), reason='needs the history of the repository')
 @pytest.mark.parametrize('release', [former.NEO_2_1, NEO_2_2])
 def test_the_backup_of_an_earlier_release_continues_in_a_bucket(tmp_path: Path,
                                                                 release: int) -> None:
-    with former.Releases(release) as old, Cluster(admin=True, spawn=old) as cluster:
+    old = former.Releases(release)
+    with Cluster(admin=True, spawn=old) as cluster:
         def neobackup(releases: former.Releases, *arguments: object) -> None:
             status, said = old_programs.run(releases, cluster, 'neo.scripts.neobackup', *arguments)
             assert status == 0, said
@@ -189,15 +189,15 @@ def test_the_backup_of_an_earlier_release_continues_in_a_bucket(tmp_path: Path,
         site.commit({}, {1: b'second'})
         assert '1 transaction added' in site.back_up('--keep', '1d')
         assert site.restored() == site.contents()
-        with former.Releases(NEO_2_2) as previous:
-            site.folder = copy(site.folder, tmp_path / 'back')
-            site.commit({}, {1: b'third'})
-            site.back_up('--full', '--keep', '1d')
-            site.commit({}, {1: b'fourth'})
-            neobackup(previous, site.folder, *address(cluster), '--keep', '1d')
-            neobackup(previous, '--check', site.folder, *address(cluster))
-            neobackup(previous, '--restore', site.folder, '--to-filestorage', tmp_path / 'Data.fs',
-                      '-b', tmp_path / 'blobs')
+        previous = former.Releases(NEO_2_2)
+        site.folder = copy(site.folder, tmp_path / 'back')
+        site.commit({}, {1: b'third'})
+        site.back_up('--full', '--keep', '1d')
+        site.commit({}, {1: b'fourth'})
+        neobackup(previous, site.folder, *address(cluster), '--keep', '1d')
+        neobackup(previous, '--check', site.folder, *address(cluster))
+        neobackup(previous, '--restore', site.folder, '--to-filestorage', tmp_path / 'Data.fs',
+                  '-b', tmp_path / 'blobs')
         assert ' 0 transactions added' in site.back_up()
         assert site.restored() == site.contents()
 

@@ -131,7 +131,8 @@ def test_resume_asks_on_a_terminal(single: Site, store: Store) -> None:
 
 
 def test_the_registry_survives_a_downgrade(tmp_path: Path) -> None:
-    with Releases(NEO_2_2) as releases, Cluster(admin=True, spawn=releases) as cluster:
+    releases = Releases(NEO_2_2)
+    with Cluster(admin=True, spawn=releases) as cluster:
         cluster.wait_running()          # so NEO 2.2 has created it
         releases.upgraded.update(COMMANDS)
 

@@ -1,8 +1,6 @@
 """--no-history and --no-blobs, from backups and from a running cluster."""
 import logging
 import shutil
-import subprocess
-import sys
 from contextlib import closing
 from io import StringIO
 from itertools import count
@@ -24,6 +22,7 @@ from neo.migrate.progress import Progress
 from neo.migrate.without_history import StateCopy
 from neo.protocol.types import HoldKind
 
+from ..commands import run_command
 from .media import on_both_media
 from .sites import Contents, Site, address, contents, fails, succeeds
 
@@ -47,9 +46,8 @@ def revisions(storage: Any) -> list[int]:
 
 
 def neomigrate(*arguments: Any) -> tuple[int, str]:
-    done = subprocess.run([sys.executable, '-m', 'neo.scripts.neomigrate', *map(str, arguments)],
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
-    return done.returncode, done.stdout
+    done = run_command('neomigrate', *arguments)
+    return done.returncode, done.stderr + done.stdout
 
 
 def test_restores(site: Site, caplog: pytest.LogCaptureFixture) -> None:

@@ -18,6 +18,7 @@ import pytest
 from ...local.process import Process
 from ..daemons import wait_for
 from ..forkserver import ROOT
+from ..needs import need_root
 from ..network import Host, Network, NoNetwork
 from .inside import EMPTY
 
@@ -39,6 +40,7 @@ def until(condition: Callable[[], object], what: str) -> None:
 class Engine:
 
     def __init__(self, directory: Path) -> None:
+        need_root()
         if any(Path(used).resolve().is_relative_to(hidden) for hidden in EMPTY
                for used in (ROOT, sys.prefix, sys.base_prefix)):
             pytest.skip('containers would not see this checkout or its Python')

@@ -188,7 +188,6 @@ def test_no_plone_image_keeps_a_file_storage(conf: str, tmp_path: Path) -> None:
     assert edit_zope_conf(tmp_path) == 1
 
 
-@pytest.mark.skipif(not former.is_there(), reason='the history lacks NEO 2.1')
 def test_volumes_of_2_1(engine: Engine) -> None:
     old, compose = ProjectOf21(engine), load('compose.yaml')
     # The name of a volume begins with that of the project, by default that of its directory.

@@ -177,8 +177,6 @@ class Kubernetes:
 @pytest.fixture
 def bucket(engine: Engine) -> Iterator[None]:
     """Provide the bucket, and the Secret with the files that the manual names."""
-    if not SeaweedFS.program():
-        pytest.skip('no S3 server: install micromamba, then run tools/install-s3-servers')
     (secret, key, credentials), = re.findall(
         r'create secret generic (\S+) --from-file=(\S+) --from-file=(\S+)', text('containers.md'))
     with SeaweedFS() as store, forwarded(store.endpoint, engine.host('backup').enter):

@@ -20,6 +20,7 @@ from neo.storage.engine.sqlite.sqlite import SqliteEngine, reset
 
 from ..database_files import large_bytes, large_paths
 from ..full_disk import SmallDisk
+from ..needs import need_root
 from .samples import add, all_records, break_page, clean, pack_all, record
 
 SIZE = 256 * KiB
@@ -380,6 +381,7 @@ def test_files_do_not_fill_the_disk_while_the_database_has_more_room(tmp_path: P
 
 def test_a_file_system_without_holes(engine: Any, path: str, tmp_path: Path) -> None:
     """New values stay in SQLite, and a file that was copied there goes with its last value."""
+    need_root()
     engine.close()
     (mounted := tmp_path / 'ramfs').mkdir()
     if subprocess.run(['mount', '-t', 'ramfs', 'none', mounted]).returncode:
@@ -398,6 +400,7 @@ def test_a_file_system_without_holes(engine: Any, path: str, tmp_path: Path) -> 
 
 def test_a_database_file_that_is_mounted_alone_keeps_its_values(path: str) -> None:
     """As in a container, whose own directories are discarded with it."""
+    need_root()
     with opened(path):
         Path(mounted := path + '.mounted').touch()
     if subprocess.run(['mount', '--bind', path, mounted]).returncode:

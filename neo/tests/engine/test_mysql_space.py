@@ -18,6 +18,7 @@ from neo.storage.engine.mysql.mysql_space import AHEAD, FULL, KEPT, LATEST, STEP
 from neo.tests.servers.mariadb import DISKS, PLUGINS
 
 from ..full_disk import Elsewhere, SmallServer
+from ..needs import need
 from .samples import add, all_records, everything, lock, metadata, pack_all, record
 
 DATA = random.Random(1).randbytes(MiB)
@@ -145,8 +146,7 @@ def test_no_server_ends_by_large_data(engine: Any, small: Any, database: str) ->
 # -- servers of other machines --------------------------------------------------------------------
 def test_a_server_that_tells_its_space(tmp_path: Any) -> None:
     """By its plugin, to users with the right for it."""
-    if not (PLUGINS / 'disks.so').exists():
-        pytest.skip('run tools/install-mariadb')
+    need('the plugin disks.so', (PLUGINS / 'disks.so').exists())
     with SmallServer(tmp_path, Elsewhere, *DISKS) as small:
         database = small.database(ROOM)
         engine = MysqlEngine(database)

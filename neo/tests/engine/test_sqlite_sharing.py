@@ -84,11 +84,11 @@ def test_only_readers_get_in(path: Path, engine: Any) -> None:
         assert reads.one(0, MAX_ID)[0][1] == 11
 
 
-@pytest.mark.skipif(not former.is_there(), reason='the history of the repository is missing')
 @pytest.mark.parametrize('version', former.COMMITS)
 def test_an_older_release_is_refused_before_it_rewrites_the_log(
         path: Path, engine: Any, tmp_path: Path, version: int) -> None:
-    with reader(engine) as other, former.Releases(version) as start:
+    start = former.Releases(version)
+    with reader(engine) as other:
         os.utime('%s-wal' % path, (1, 1))
         old = start('neo.scripts.neostorage', [
             '--cluster=test', '--masters=127.0.0.1:1', '--bind=127.0.0.1:0', '--database=%s' % path

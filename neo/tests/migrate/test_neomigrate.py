@@ -2,8 +2,6 @@
 import os
 import shutil
 import signal
-import subprocess
-import sys
 import time
 
 import pytest
@@ -15,6 +13,7 @@ from ZODB.utils import p64, u64, z64
 
 from ...client.Storage import Storage
 from ...cluster.ids import tid_at
+from ..commands import Command
 from ..daemons import Cluster, wait_for
 from ..full_disk import SmallDisk
 from . import databases
@@ -25,20 +24,13 @@ YEAR = 366 * 86400
 
 
 def command(*arguments):
-    return subprocess.Popen(
-        [sys.executable, '-m', 'neo.scripts.neomigrate', *map(str, arguments)],
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, stdin=subprocess.DEVNULL)
+    return Command('neomigrate', *arguments)
 
 
 def ended(process):
     """(status, output, errors)"""
-    try:
-        output, errors = process.communicate(timeout=LIMIT)
-    finally:
-        if process.poll() is None:
-            process.kill()
-            process.communicate()
-    return process.returncode, output, errors
+    done = process.finish()
+    return done.returncode, done.stdout, done.stderr
 
 
 def neomigrate(*arguments):
@@ -132,7 +124,7 @@ def wait_for_progress(cluster, process):
     storage = open_storage(cluster)
     try:
         wait_for(lambda: u64(storage.lastTransaction()), 'something was copied', LIMIT, POLL)
-        assert process.poll() is None, process.stderr.read()
+        assert process.runs, ended(process)
     finally:
         storage.close()
 
@@ -141,7 +133,7 @@ def test_interrupted_and_resumed(files, cluster):
     source = files / 'many.fs'
     process = command(*into(cluster, source))
     wait_for_progress(cluster, process)
-    process.send_signal(signal.SIGINT)
+    process.signal(signal.SIGINT)
     status, output, errors = ended(process)
     assert status == 130
     assert 'interrupted' in errors and 'To resume' in errors

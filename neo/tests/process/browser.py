@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from ..daemons import wait_for
+from ..needs import need_program
 
 KEYS = {'Tab': 9}
 
@@ -15,6 +16,7 @@ KEYS = {'Tab': 9}
 class Browser:
 
     def __init__(self, folder: Path) -> None:
+        need_program('chromium')
         # It reads from descriptor 3, writes to 4, and ends when they are closed.
         self._process = subprocess.Popen(
             ['sh', '-c', 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null', 'sh', 'chromium',

@@ -8,6 +8,7 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import contextmanager
+from functools import partial
 from itertools import takewhile
 from pathlib import Path
 
@@ -19,7 +20,10 @@ from neo.local.ports import Port
 from neo.local.process import LISTENS
 from neo.storage.engine import open_engine
 
+from .. import needs
+from ..commands import run_command
 from ..daemons import wait_for
+from ..forkserver import Fork
 
 ROOT = Path(__file__).parents[3]
 TIMEOUT = 60
@@ -37,11 +41,7 @@ def environment():
 @pytest.fixture
 def run(tmp_path):
     """Run a command to its end, in a folder of the test."""
-    def run(name, *arguments):
-        return subprocess.run(command(name, *arguments), cwd=tmp_path, capture_output=True,
-                              text=True, timeout=TIMEOUT, env=environment(),
-                              stdin=subprocess.DEVNULL)
-    return run
+    return partial(run_command, cwd=tmp_path)
 
 
 @pytest.fixture
@@ -60,6 +60,7 @@ def free():
 @contextmanager
 def running(tmp_path, name, *arguments):
     """A daemon, once it has said where it listens."""
+    needs.need(needs.DAEMONS)
     process = subprocess.Popen(command(name, *arguments), cwd=tmp_path, text=True,
                                stderr=subprocess.PIPE, env=environment())
     try:
@@ -207,7 +208,8 @@ def test_who_listens_everywhere_without_tls_is_warned(free):
 # -- a whole cluster --------------------------------------------------------------------------
 @pytest.fixture
 def cluster(tmp_path):
-    with LocalCluster(tmp_path / 'cluster', storages=2, replicas=1, partitions=4) as cluster:
+    with LocalCluster(tmp_path / 'cluster', storages=2, replicas=1, partitions=4,
+                      spawn=Fork) as cluster:
         yield cluster
 
 
@@ -306,7 +308,7 @@ def test_all_killed_and_started_again(cluster):
 
 
 def test_a_new_cluster_waits_for_the_operator(tmp_path, run):
-    cluster = LocalCluster(tmp_path / 'cluster', storages=1, autostart=False)
+    cluster = LocalCluster(tmp_path / 'cluster', storages=1, autostart=False, spawn=Fork)
     try:
         cluster.start()
         cluster.admin.wait_up()

@@ -2,7 +2,6 @@
 import subprocess
 import sys
 from pathlib import Path
-from shutil import which
 
 import pytest
 
@@ -10,7 +9,6 @@ from ..pages import DOCS
 from .browser import Browser
 
 
-@pytest.mark.skipif(not which('chromium'), reason='needs Chromium')
 def test_the_search_finds_an_emergency(tmp_path: Path) -> None:
     pytest.importorskip('sphinx')
     site = tmp_path / 'site'

@@ -19,6 +19,7 @@ from neo.client.Storage import Storage
 from neo.local.cluster import LocalCluster
 from neo.local.process import poll
 
+from ..forkserver import Fork
 from .test_masters import complete, primary
 
 THREADS = 3
@@ -26,7 +27,8 @@ THREADS = 3
 
 @pytest.fixture(scope='module')
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
-    with LocalCluster(tmp_path_factory.mktemp('masters'), replicas=1, masters=3) as cluster:
+    with LocalCluster(tmp_path_factory.mktemp('masters'), replicas=1, masters=3,
+                      spawn=Fork) as cluster:
         complete(cluster)
         yield cluster
 

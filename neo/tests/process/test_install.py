@@ -26,6 +26,7 @@ from ...local.ports import Port
 from ...local.process import Child, Process
 from ..daemons import wait_for
 from ..forkserver import Fork
+from ..needs import need_program
 from ..network import ADDRESS, Network, NoNetwork
 from ..pages import DOCS, files, text
 
@@ -209,10 +210,9 @@ def test_supervisor(machine: Machine) -> None:
 
 def test_units(machine: Machine) -> None:
     """As far as that can be seen where systemd does not run."""
+    analyze = 'systemd-analyze'
+    need_program(analyze)
     machine.copy('systemd/system')
-    analyze = shutil.which('systemd-analyze')
-    if analyze is None:
-        pytest.skip('there is no systemd-analyze')
     units = sorted((machine.root / 'etc/systemd/system').glob('*.service'))
     done = subprocess.run([analyze, 'verify', *units], text=True, capture_output=True)
     assert (done.returncode, done.stdout + done.stderr) == (0, '')

@@ -11,12 +11,14 @@ from neo.local.cluster import LocalCluster
 from neo.local.process import poll
 
 from ..daemons import Cluster
+from ..forkserver import Fork
 from .copies import wait_complete
 
 
 @pytest.fixture(scope='module')
 def cluster(tmp_path_factory):
-    with LocalCluster(tmp_path_factory.mktemp('masters'), replicas=1, masters=3) as cluster:
+    with LocalCluster(tmp_path_factory.mktemp('masters'), replicas=1, masters=3,
+                      spawn=Fork) as cluster:
         yield cluster
 
 
@@ -77,7 +79,7 @@ def test_who_knows_one_master_reaches_the_cluster(cluster):
 
 def test_nodes_that_know_one_master(tmp_path):
     """… which is gone when they look for the primary again."""
-    with LocalCluster(tmp_path, replicas=1, masters=3) as cluster:
+    with LocalCluster(tmp_path, replicas=1, masters=3, spawn=Fork) as cluster:
         complete(cluster)
         only = next(daemon for daemon in cluster.master_daemons if daemon is not primary(cluster))
         port = str(cluster.ports[cluster.master_daemons.index(only)])

@@ -12,6 +12,7 @@ from ...local.cluster import LocalCluster
 from ...local.ports import preferred
 from ...scripts import neosimple
 from ..daemons import wait_for
+from ..forkserver import Fork
 from .test_daemons import ROOT, TIMEOUT, command, environment
 
 CHILD = re.compile(r'neo\.local\.child')
@@ -139,7 +140,7 @@ def test_a_daemon_that_dies_again_and_again_is_reported(simple, tmp_path):
 @pytest.fixture
 def foreign(tmp_path):
     """Somebody else's cluster of the same name."""
-    with LocalCluster(tmp_path / 'foreign', storages=1) as cluster:
+    with LocalCluster(tmp_path / 'foreign', storages=1, spawn=Fork) as cluster:
         yield cluster
 
 

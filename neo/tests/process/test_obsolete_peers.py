@@ -37,26 +37,27 @@ def application(cluster: Cluster) -> Process:
 
 @both_releases
 def test_old_peers_connect(version: int, way: str) -> None:
-    with Releases(version) as releases:
-        releases.upgraded.update(['master', 'storage1', 'admin'])
-        with Cluster(admin=True, spawn=releases) as cluster:
-            cluster.wait_running()
-            storage = cluster.daemon('neostorage', 'old', '--bind', '127.0.0.1', '--database',
-                                     cluster.database(2))
-            cluster.others.append(storage.start())
-            for process in storage, application(cluster):
-                cluster.wait_log(process, way)
-            said, status = cluster.ctl('print', 'cluster')
-            assert status and way in said
-            for daemon in cluster.master, cluster.admin:
-                cluster.wait_log(daemon, way)
-                assert daemon.runs and daemon.log().count(way) == 1, daemon.log()
+    releases = Releases(version)
+    releases.upgraded.update(['master', 'storage1', 'admin'])
+    with Cluster(admin=True, spawn=releases) as cluster:
+        cluster.wait_running()
+        storage = cluster.daemon('neostorage', 'old', '--bind', '127.0.0.1', '--database',
+                                 cluster.database(2))
+        cluster.others.append(storage.start())
+        for process in storage, application(cluster):
+            cluster.wait_log(process, way)
+        said, status = cluster.ctl('print', 'cluster')
+        assert status and way in said
+        for daemon in cluster.master, cluster.admin:
+            cluster.wait_log(daemon, way)
+            assert daemon.runs and daemon.log().count(way) == 1, daemon.log()
 
 
 @both_releases
 def test_one_machine_skips_a_release(version: int, way: str) -> None:
     """No daemon of either release exits, and the old ones keep serving."""
-    with Releases(version) as releases, Cluster(
+    releases = Releases(version)
+    with Cluster(
             masters=3, admin=True, start=False, spawn=releases) as cluster:
         cluster.start()
         cluster.wait_state('RUNNING')
@@ -83,7 +84,8 @@ def test_one_machine_skips_a_release(version: int, way: str) -> None:
 
 @pytest.mark.parametrize('masters, version', [(1, NEO_2_1), (3, NEO_2_1), (1, NEO_2_0)])
 def test_deploy_names_an_old_application(masters: int, version: int) -> None:
-    with Releases(NEO_2_2) as releases, Cluster(
+    releases = Releases(NEO_2_2)
+    with Cluster(
             masters=masters, admin=True, placement='modulo', spawn=releases) as cluster:
         def clients() -> list[str]:
             return [node.id for node in cluster.describe().nodes if node.kind == NodeKind.CLIENT]
@@ -108,9 +110,9 @@ def test_deploy_names_an_old_application(masters: int, version: int) -> None:
 
 @pytest.mark.parametrize('name, id', [('master', 'M1'), ('storage1', 'S1')])
 def test_deploy_names_an_old_node(name: str, id: str) -> None:
-    with Releases(NEO_2_2) as releases:
-        releases.versions[name] = NEO_2_1
-        with Cluster(admin=True, spawn=releases) as cluster:
-            wait_complete(cluster)
-            with pytest.raises(UsageError, match=r'still used by %s \(%s\),' % (name, id)):
-                check_upgrade([(cluster.admin_port.host, cluster.admin_port.number)], None)
+    releases = Releases(NEO_2_2)
+    releases.versions[name] = NEO_2_1
+    with Cluster(admin=True, spawn=releases) as cluster:
+        wait_complete(cluster)
+        with pytest.raises(UsageError, match=r'still used by %s \(%s\),' % (name, id)):
+            check_upgrade([(cluster.admin_port.host, cluster.admin_port.number)], None)

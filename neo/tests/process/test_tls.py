@@ -26,6 +26,7 @@ from neo.runtime.security.tls import Certificates
 from neo.scripts import neoctl
 
 from ..daemons import Cluster, wait_for
+from ..forkserver import Fork
 from .copies import wait_complete
 from .test_daemons import command
 
@@ -47,7 +48,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope='module')
 def cluster(folder: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     with LocalCluster(tmp_path_factory.mktemp('cluster'), storages=2, replicas=1,
-                      tls=files(folder, 'node')) as cluster:
+                      tls=files(folder, 'node'), spawn=Fork) as cluster:
         yield cluster
 
 
@@ -185,7 +186,7 @@ def test_certificates_that_end_soon_are_told(folder: Path, tmp_path: Path) -> No
     """… by who asks how the cluster is; and SIGHUP tells of new files that are of no use."""
     issue(folder, 'short', 'node', [], 365, False, datetime.now(timezone.utc) - timedelta(345))
     ours = {key: str(shutil.copy(file, tmp_path)) for key, file in files(folder, 'short').items()}
-    with LocalCluster(tmp_path / 'cluster', storages=1, tls=ours) as cluster:
+    with LocalCluster(tmp_path / 'cluster', storages=1, tls=ours, spawn=Fork) as cluster:
         said = ours['cert'] + ' expires on '
         wait_for(lambda: said in show.summary(cluster.describe())['trouble'].get('S1', ''), 'S1')
         wait_for(lambda: 'WARNING ' + said in cluster.master.log(), 'the log of the master')
@@ -238,7 +239,7 @@ def test_a_secret_instead(tmp_path: Path) -> None:
         (tmp_path / name).write_text('%s: %s' % (name, secret))
     (tmp_path / 'all').write_text('\n'.join(['%s: %s' % item for item in secrets.items()]))
     with LocalCluster(tmp_path / 'cluster', storages=2, replicas=1,
-                      tls={'secret_file': str(tmp_path / 'all')}) as cluster:
+                      tls={'secret_file': str(tmp_path / 'all')}, spawn=Fork) as cluster:
         def open_db(name: str, **more: Any) -> Any:
             return closing(ZODB.DB(Storage(cluster.masters, 'test', wait_timeout=5, **more,
                                            secret_file=str(tmp_path / name))))

@@ -20,13 +20,16 @@ from neo.cluster.ids import moment, tid_text
 from neo.local.cluster import LocalCluster
 from neo.local.process import poll
 from neo.scripts.neoctl import main
+from ..commands import run_command
+from ..forkserver import Fork
 
 ROOT = Path(__file__).parents[3]
 
 
 @pytest.fixture
 def cluster(tmp_path):
-    with LocalCluster(tmp_path / 'cluster', storages=2, replicas=1, partitions=4) as cluster:
+    with LocalCluster(tmp_path / 'cluster', storages=2, replicas=1, partitions=4,
+                      spawn=Fork) as cluster:
         yield cluster
 
 
@@ -40,9 +43,7 @@ def db(cluster):
 
 def neoctl(cluster, *arguments):
     """`(exit status, what it says)`"""
-    done = subprocess.run(
-        [sys.executable, '-m', 'neo.scripts.neoctl', '-a', str(cluster.admin_port), *arguments],
-        capture_output=True, text=True, timeout=60, env={**os.environ, 'PYTHONPATH': str(ROOT)})
+    done = run_command('neoctl', '-a', cluster.admin_port, *arguments)
     return done.returncode, done.stdout + done.stderr
 
 
@@ -89,7 +90,7 @@ def test_what_is_removed_can_be_restored(tmp_path, kind):
     node, ours = secured(tmp_path, kind)
     options = [part for name, file in ours.items()
                for part in ('--' + name.replace('_', '-'), file)]
-    with LocalCluster(tmp_path / 'cluster', storages=1, tls=node) as cluster:
+    with LocalCluster(tmp_path / 'cluster', storages=1, tls=node, spawn=Fork) as cluster:
         def tids():
             with closing(Storage(cluster.masters, cluster.name, **ours)) as storage:
                 return [u64(found.tid) for found in storage.iterator()]

@@ -45,8 +45,8 @@ def main():
 
 @pytest.fixture
 def releases(request: pytest.FixtureRequest) -> Iterator[Releases]:
-    with Releases(getattr(request, 'param', NEO_2_2)) as releases:
-        yield releases
+    releases = Releases(getattr(request, 'param', NEO_2_2))
+    yield releases
 
 
 def speaks(daemon: Any) -> int:

@@ -82,8 +82,8 @@ def _remove_if_abandoned(path: Path) -> None:
 
 def require(program: str, package: str) -> None:
     if not shutil.which(program):
-        call('apt-get', '-qq', 'update')
-        call('apt-get', '-qq', 'install', '-y', '--no-install-recommends', package)
+        if subprocess.run([ROOT / 'tools/install-packages', package]).returncode:
+            raise Failure('%s is not installed' % package)
 
 
 def debian() -> Path:

@@ -9,6 +9,7 @@ import pytest
 
 from neo.runtime.threads.threaded import ThreadedNode
 
+from ..needs import need
 from .threads import ERRORS
 from .toys import Core, Echo, running
 
@@ -16,6 +17,7 @@ from .toys import Core, Echo, running
 @pytest.fixture(params=['127.0.0.1', '::1', 'localhost'])
 def host(request):
     if request.param == '::1':
+        need('IPv6')
         try:
             with socket.socket(socket.AF_INET6) as probe:
                 probe.bind(('::1', 0))

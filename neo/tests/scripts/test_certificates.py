@@ -17,6 +17,7 @@ from neo.runtime.security.tls import Certificates
 from neo.scripts import neoctl
 
 from ..advice import advised
+from ..needs import need_program
 from ..pages import text
 from ..process.test_operations import commands, pattern
 
@@ -191,6 +192,7 @@ def test_another_authority_is_refused() -> None:
 
 
 def test_openssl_is_content() -> None:
+    need_program('openssl')
     cert('init')
     cert('node storage_01')
     cert('client zope')

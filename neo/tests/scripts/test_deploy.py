@@ -25,7 +25,6 @@ from ...setup.grammar import add_setup_commands
 from ...setup.install import restarts
 from ...setup.install.environments import Environment
 from ...setup.install.release_switch import PREVIOUS
-from .. import former
 from ..daemons import wait_for
 from ..pages import DOCS, text
 from ..process.three_machines import ThreeMachines
@@ -66,7 +65,6 @@ def test_a_bundle_has_the_release(cluster: None) -> None:
     assert '--restart' in done.stdout, done.stderr
 
 
-@pytest.mark.skipif(not former.is_there(), reason='this checkout lacks the history')
 def test_neo_2_2_reads_the_bundles(cluster: None, tmp_path: Path) -> None:
     (SETTINGS / 'aws.conf').write_bytes(b'x' * (settings.MAX_SIZE - 1000))
     Path('neo.conf').write_bytes(renewed(HOSTS[0]).files[NEO_CONF])

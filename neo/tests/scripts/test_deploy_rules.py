@@ -18,6 +18,7 @@ from ...setup.bundles.release import PACKAGE, Release
 from ...setup.changes import Changes
 from ...setup.install import checks, configuration, release_switch, restarts
 from ..cluster.test_health import described
+from ..needs import need_program
 
 HOST = '192.0.2.1'              # nothing connects to it
 
@@ -187,6 +188,7 @@ def keep_the_previous_release() -> None:
 @pytest.mark.parametrize('scenario', [undo_unconfirmed_switches, keep_the_previous_release])
 def test_switches(scenario: Any) -> None:
     """Run a scenario in a mount namespace, where the directories for programs are empty."""
+    need_program('unshare')
     hidden = os.path.dirname(CURRENT), release_switch.LINKS
     needed = Path(sys.executable), Path(sys.executable).resolve(), PACKAGE
     if any(path.is_relative_to(directory) for path in needed for directory in hidden):

@@ -26,6 +26,7 @@ from ...setup.changes import Changes
 from ...setup.install import checks
 from ...setup.install.peers import compare_clock
 from ...setup.install.zope import ZopeConf
+from ..needs import need_program, need_root
 from ..pages import text
 
 HOSTS = ['192.0.2.%d' % number for number in range(1, 7)]       # nothing connects to them
@@ -178,8 +179,7 @@ def test_two_sites(init: Init) -> None:
 
 
 def test_units(init: Init, tmp_path: Path) -> None:
-    if shutil.which('systemd-analyze') is None:
-        pytest.skip('there is no systemd-analyze')
+    need_program('systemd-analyze')
     init(HOSTS[0], '--backup', '/srv/backup')
     for name, data in bundle(HOSTS[0]).files.items():
         path = tmp_path / name[1:]
@@ -231,8 +231,7 @@ def test_clocks(init: Init) -> None:
 
 
 def test_a_python_that_others_cannot_run(tmp_path: Path) -> None:
-    if os.geteuid():
-        pytest.skip('only root can act as another user')
+    need_root()
     tmp_path.chmod(0o700)
     (tmp_path / 'neostorage').symlink_to(shutil.which('true') or '')
     with pytest.raises(UsageError, match='the user neo cannot run .*Permission denied'):

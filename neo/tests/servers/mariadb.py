@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 from ...local.process import ClusterError, poll
+from ..needs import need_program
 
 PR_SET_PDEATHSIG = 1
 START_TIMEOUT = 60.0            # seconds
@@ -30,6 +31,7 @@ class MariaDB:
     name = 'mariadb'
 
     def __init__(self, *options, directory=None):
+        need_program('mariadbd')
         self._temporary = directory is None
         self.directory = Path(directory or tempfile.mkdtemp(prefix='neo-mariadb-', dir=in_memory()))
         self.socket = self.directory / 'socket'
@@ -55,7 +57,7 @@ class MariaDB:
     def _command(self, program):
         path = shutil.which(program, path=os.environ['PATH'] + ':/usr/sbin')
         if path is None:
-            raise ClusterError('%s is not installed: run tools/install-mariadb' % program)
+            raise ClusterError('%s is not installed: run tools/install-programs .venv' % program)
         # At its start, a server deletes all temporary tables in its `tmpdir`, also those of others.
         temporary = self.directory / 'tmp'
         temporary.mkdir(exist_ok=True)

@@ -11,6 +11,7 @@ from contextlib import ExitStack, closing
 from typing import Any, NamedTuple, Self
 
 from ...local.ports import Port
+from ..needs import need
 
 ACCESS_KEY, SECRET_KEY = 'GK' + '0e' * 12, '5ec2e7' + '0' * 58         # Garage requires this form
 REGION = 'us-east-1'
@@ -45,6 +46,7 @@ class S3Server:
     program_name: str
 
     def __init__(self, parent: str | None = None) -> None:
+        need('%s from conda-forge' % self.package, self.program() is not None)
         self._stack = ExitStack()
         self.directory = self._stack.enter_context(
             tempfile.TemporaryDirectory(prefix='neo-s3-', dir=parent))

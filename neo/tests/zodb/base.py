@@ -23,8 +23,9 @@ class ClusterTest:
     def setUp(self):
         self.clusters = []
         self.addCleanup(self._close_clusters)
-        super().setUp()
+        # First: if this ends the test, nobody would leave the directory that ZODB's setUp enters.
         self.cluster = self.new_cluster()
+        super().setUp()
         self.open()
 
     def _close_clusters(self):

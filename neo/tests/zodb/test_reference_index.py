@@ -309,9 +309,9 @@ def test_other_packs_remove_revisions_before_they_are_read(site: Site, times: in
             assert collector.garbage().oids == [3]
 
 
-@pytest.mark.skipif(not former.is_there(), reason='needs the git history')
 def test_a_database_of_neo_2_1_gets_an_index(caplog: Any) -> None:
-    with former.Releases(former.NEO_2_1) as releases, Cluster(
+    releases = former.Releases(former.NEO_2_1)
+    with Cluster(
             storages=2, replicas=1, spawn=releases, mysql=(2,)) as cluster:
         graph = star(30) | {29: [INDEX_SPAN], INDEX_SPAN: [], 40: []}
         old_programs.commit(releases, cluster, {oid: pickled(graph[oid], 10_000) for oid in graph})

@@ -19,6 +19,7 @@ from ...client.session.cache_file import (BLOCK, LATEST, MAGIC, SHARE, CacheFile
                                           reason)
 from ...runtime.system.locks import Once
 from ..daemons import Cluster, wait_for
+from ..needs import need_root
 from .calls import commit
 
 SMALL, LARGE = range(1, BLOCK[1] + 2), range(2001, 2004)        # oids
@@ -148,10 +149,9 @@ def test_a_name_that_no_file_can_have(name: str) -> None:
 
 
 def test_the_file_of_another_user_is_not_loaded(one: Application, next_one: Application) -> None:
+    need_root()
     one.load([1])
     one.save()
-    if os.geteuid():
-        pytest.skip('only root can give a file away')
     os.chown(one.path, 12345, -1)
     next_one.file._load(str(one.path))
     assert not len(next_one.storage._access.core.cache) and 'another user' in next_one.said[0][1]

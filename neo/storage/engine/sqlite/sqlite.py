@@ -475,7 +475,7 @@ def _connect(path, settings, wait, shared=False):
 # -- as an adapter, see __init__.py -----------------------------------------------------------
 def open_engine(database, engine, wait, shared):
     _check_choice(engine)
-    return SqliteEngine(database, shared=shared)
+    return SqliteEngine(database, FREE_SPACE_RESERVE, shared)
 
 
 def public(database):

@@ -1,0 +1,28 @@
+"""Declare what a test needs beyond Python.  `make test` leaves such a test to `make test-all`.
+
+The helpers that start servers or make namespaces call `need` themselves.  Only a test that runs a
+system program or acts as root without a helper has to say so.
+"""
+import os
+import shutil
+from collections.abc import Callable
+
+DAEMONS = 'real daemons'
+
+# Set by selection.py.  The tools that use the same helpers report missing programs themselves.
+on_need: Callable[[str, bool], None] | None = None
+
+
+def need(what: str, present: bool = True) -> None:
+    """End the running test if this run leaves out such tests, or if `what` is not `present`."""
+    if on_need is not None:
+        on_need(what, present)
+
+
+def need_program(name: str) -> None:
+    directories = os.pathsep.join([*os.get_exec_path(), '/usr/sbin'])
+    need(name, shutil.which(name, path=directories) is not None)
+
+
+def need_root() -> None:
+    need('root', os.geteuid() == 0)

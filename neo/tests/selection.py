@@ -1,0 +1,132 @@
+"""The pytest plugin that divides the tests between `make test` and `make test-all`.
+
+With --quick, a test is deselected as soon as it declares a need (needs.py) or imports one of
+PACKAGES, whether or not this machine has it.  So `make test` runs the same tests everywhere.
+"""
+import os
+import sys
+from collections import defaultdict
+from importlib.machinery import PathFinder
+
+import pytest
+
+from . import needs
+
+# The packages of the extra `test` that the extra `quick` lacks.
+PACKAGES = {
+    'AccessControl', 'MySQLdb', 'OFS', 'PIL', 'Products', 'Testing', 'Zope2', 'boto3', 'botocore',
+    'check_jsonschema', 'eventlet', 'gevent', 'jsonschema', 'kubernetes_validate', 'pymysql',
+    'relstorage', 'sphinx', 'supervisor', 'uv', 'webob', 'yaml', 'zodbupdate', 'zodbverify'}
+LEFT_OUT = 'left to `make test-all`: '
+PASSED = 'neo/passed_quick'             # a key of pytest's cache
+
+
+def reason_of(report):
+    return report.longrepr[2].removeprefix('Skipped: ')
+
+
+def is_left_out(report):
+    return report.skipped and isinstance(report.longrepr, tuple) and LEFT_OUT in reason_of(report)
+
+
+class Selection:
+
+    def __init__(self, config):
+        self._config = config
+        self._is_quick = config.getoption('quick')
+        self._is_essential = False      # the running test
+        needs.on_need = self._on_need
+        sys.meta_path.insert(0, self)
+
+    # -- needs ------------------------------------------------------------------------------------
+    def _on_need(self, what, present):
+        is_allowed = self._is_essential and what == needs.DAEMONS
+        if self._is_quick and not is_allowed:
+            pytest.skip(LEFT_OUT + what, allow_module_level=True)
+        if not present:
+            pytest.skip('needs %s: see `make test-all` in TESTS.txt' % what,
+                        allow_module_level=True)
+
+    def find_spec(self, name, path=None, target=None):
+        """As a finder of modules, treat the import of one of PACKAGES as a need."""
+        if name in PACKAGES:
+            self._on_need(name, PathFinder.find_spec(name) is not None)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_setup(self, item):
+        is_long = item.get_closest_marker('long') is not None
+        self._is_essential = item.get_closest_marker('essential') is not None and not is_long
+        if is_long:
+            needs.need('time')
+
+    def pytest_collection_modifyitems(self, items):
+        if self._config.getoption('after_quick'):
+            passed = set(self._config.cache.get(PASSED, ()))
+            items[:] = [item for item in items if item.nodeid not in passed]
+
+    # -- skips that are failures ------------------------------------------------------------------
+    def _refuse_skip(self, report, is_essential):
+        # An expected failure is reported as skipped too: that one is meant.
+        if not report.skipped or hasattr(report, 'wasxfail'):
+            return
+        if is_left_out(report):
+            if not is_essential:
+                return
+            rule = 'an essential test may need nothing but daemons'
+        elif self._is_quick:
+            rule = '`make test` skips nothing: declare what the test needs (neo/tests/needs.py)'
+        elif os.environ.get('CI') == 'true':
+            rule = 'CI does not allow skips'
+        else:
+            return
+        report.longrepr = '%s was skipped (%s), but %s' % (report.nodeid, reason_of(report), rule)
+        report.outcome = 'failed'
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_makereport(self):
+        report = yield
+        self._refuse_skip(report, self._is_essential)
+        return report
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_make_collect_report(self):
+        report = yield
+        self._refuse_skip(report, is_essential=False)
+        return report
+
+    # -- the output -------------------------------------------------------------------------------
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_report_teststatus(self, report):
+        if is_left_out(report):
+            return 'deselected', '', 'DESELECTED'
+        return None
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_terminal_summary(self, terminalreporter):
+        stats = terminalreporter.stats
+        # These are modules that import one of PACKAGES.
+        for report in [report for report in stats.get('skipped', ()) if is_left_out(report)]:
+            stats['skipped'].remove(report)
+            stats.setdefault('deselected', []).append(report)
+        if not stats.get('skipped'):
+            stats.pop('skipped', None)
+        if self._is_quick and hasattr(self._config, 'cache'):
+            self._config.cache.set(PASSED, [report.nodeid for report in stats.get('passed', ())])
+        return (yield)
+
+    def pytest_unconfigure(self, config):
+        """End the output with the tests that have not run, and with what they need."""
+        terminal = config.pluginmanager.get_plugin('terminalreporter')
+        if terminal is None or hasattr(config, 'workerinput'):
+            return
+        if self._is_quick and terminal.stats.get('deselected'):
+            terminal.write_line('`make test-all` also runs the deselected tests: long ones, and'
+                                ' those with more daemons, MariaDB, S3, Zope or root.')
+        files = defaultdict(list)
+        for report in terminal.stats.get('skipped', ()):
+            reason = ' '.join(reason_of(report).split())
+            files[reason].append(os.path.basename(report.fspath))
+        if files:
+            terminal.write_line('SKIPPED: ' + '; '.join(
+                '%d in %s (%s)' % (len(names), ', '.join(sorted(set(names))), reason)
+                for reason, names in files.items()), yellow=True)
