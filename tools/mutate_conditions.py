@@ -1,7 +1,8 @@
 """tools/mutate --conditions: force each condition of a module to be true and to be false, move
 each boundary (`<` to `<=`, and back), and drop each call whose result is unused, except logging.
 
-The modules and their tests are listed in tools/conditions.toml.  No file is changed: a module is
+tools/conditions.toml lists the modules that may have no survivors, and their tests.  Any other
+module can be named, and gets the tests of its package.  No file is changed: a module is
 rewritten while it is imported, so that each of its conditions passes through `Switch`.  One run of
 the tests records in which tests each mutant would make a difference.  Each mutant then runs in a
 fork of the process that has collected the tests, with only those tests, until one fails.
@@ -398,22 +399,40 @@ class Campaign:
 
 
 # -- the command ------------------------------------------------------------------------------
-def listed(root: Path, wanted: list[str]) -> list[Module]:
-    """Return the modules at or below the `wanted` paths, or all.  Raise ValueError on errors."""
+def package_tests(root: Path, file: str) -> list[str]:
+    """Return the test directory of the innermost package of `file` that has one, or []."""
+    for package in reversed(Path(file).parent.parts):
+        if (root / 'neo' / 'tests' / package).is_dir():
+            return ['neo/tests/' + package]
+    return []
+
+
+def choose(root: Path, wanted: list[str], tests: list[str] | None,
+           fallback: list[str]) -> list[Module]:
+    """Return the `wanted` modules.  A directory stands for the listed modules in it, [] for all.
+
+    `tests` replace the usual tests of each module.  An unlisted module whose package has no tests
+    gets `fallback`.  Raise ValueError on errors."""
     entries = tomllib.loads((root / 'tools' / 'conditions.toml').read_text())['module']
     chosen: dict[str, Any] = {}
     for path in wanted or ['']:
         found = {entry['file']: entry for entry in entries
                  if Path(entry['file']).is_relative_to(path)}
-        if not found:
-            raise ValueError('tools/conditions.toml does not list %s' % path)
-        chosen |= found
+        if found:
+            chosen |= found
+        elif path.endswith('.py'):
+            chosen[path] = {'file': path, 'tests': package_tests(root, path) or fallback}
+        else:
+            raise ValueError('tools/conditions.toml lists no module in %s: name a file' % path)
+    if tests:
+        for entry in chosen.values():
+            entry['tests'] = tests
     return [Module(root, entry) for entry in chosen.values()]
 
 
-def main(root: Path, wanted: list[str], resume: Path | None, only_list: bool, match: str) -> int:
-    """Returns 1 if a mutant survives, and 2 if the tests fail without one.  Raises ValueError."""
-    modules = listed(root, wanted)
+def main(root: Path, modules: list[Module], resume: Path | None, only_list: bool,
+         match: str) -> int:
+    """Returns 1 if a mutant survives, and 2 if the tests fail without one."""
     for module in modules:
         for name in sorted(module.harmless.keys() - module.mutants.keys()):
             print('%s has no mutant %r any more: remove it from the list' % (module.file, name))
