@@ -2,6 +2,7 @@
 from collections.abc import Iterator
 from contextlib import closing
 
+import msgpack
 import pytest
 
 from neo.client.blobs.bucket.names import Reference, marker_key
@@ -9,11 +10,13 @@ from neo.client.blobs.bucket.prefix import Unfinished
 from neo.client.blobs.deletion import lists, ownership, pins
 from neo.client.core.primary_requests import Question
 from neo.cluster.table.blob_settings import pin_of
+from neo.protocol.checksum import checksum
 from neo.protocol.packets import PinStandby, SetBlobStore
 from neo.protocol.types import PinnedStandby
 from neo.simulation.inventory import Thread
 
-from .test_disturbed_rounds import GRACE, LEFT, OTHER, SEALING, Scene, store_the_content
+from .test_disturbed_rounds import (DELETING, GRACE, LEFT, MARKING, OTHER, SEALING, Scene,
+                                    store_the_content)
 
 
 @pytest.fixture
@@ -67,6 +70,60 @@ def test_a_pin_is_named_as_soon_as_it_blocks(scene: Scene) -> None:
     end_the_grace_period_exactly(scene)
     scene.run()
     assert (scene.results[-1].pin, scene.results[-1].blocked) == ('backup', 0)
+
+
+@pytest.mark.parametrize('round, is_kept', [(MARKING, True), (SEALING, False), (DELETING, False)])
+def test_a_pin_keeps_what_was_sealed_after_the_round_that_it_has_confirmed(
+        scene: Scene, round: int, is_kept: bool) -> None:
+    pins.confirm(scene.bucket, 'backup', 'a backup', scene.jobs[round].key, ())
+    scene.run()
+    assert scene.has(LEFT) == is_kept
+
+
+def test_a_pin_that_has_confirmed_an_unknown_round_keeps_everything(scene: Scene) -> None:
+    """The round may be a very old one, or that of another cluster."""
+    pins.confirm(scene.bucket, 'backup', 'a backup', 5, ())
+    scene.run()
+    assert scene.has(LEFT) and scene.results[-1].pin == 'backup'
+
+
+@pytest.mark.parametrize('late', ['first', 'second'])
+def test_a_pin_does_not_confirm_for_another(scene: Scene, late: str) -> None:
+    for name in 'first', 'second':
+        round = MARKING if name == late else SEALING
+        pins.confirm(scene.bucket, name, 'a backup', scene.jobs[round].key, ())
+    scene.run()
+    assert scene.has(LEFT) and scene.results[-1].pin == late
+
+
+def test_a_pin_keeps_what_it_needed_in_an_earlier_round(scene: Scene) -> None:
+    pins.confirm(scene.bucket, 'backup', 'a backup', scene.jobs[SEALING].key, [LEFT])
+    scene.run(more_rounds=1)
+    assert scene.has(LEFT) and scene.results[-1].pinned == 1
+
+
+def test_a_corrupt_pin_keeps_everything(scene: Scene) -> None:
+    scene.store.write(pins.PINS + 'backup', b'corrupt')
+    scene.run()
+    assert scene.has(LEFT) and scene.results[-1].pin == 'backup'
+
+
+@pytest.mark.parametrize('part', ['head', 0])
+def test_nothing_is_deleted_by_a_list_with_a_wrong_checksum(scene: Scene, part: str | int) -> None:
+    key = lists.key_of(scene.jobs[SEALING].key, part)
+    data = scene.bucket.get(key)
+    scene.store.write(key, bytes(16) + data[16:])
+    scene.run()
+    assert scene.has(LEFT) and not scene.results[-1].failure
+
+
+def test_nothing_is_deleted_by_a_list_of_a_later_format(scene: Scene) -> None:
+    key = lists.key_of(scene.jobs[SEALING].key, 'head')
+    _, head = msgpack.unpackb(scene.bucket.get(key)[16:])
+    data = msgpack.packb((lists.FORMAT + 1, head))
+    scene.store.write(key, checksum(data) + data)
+    scene.run()
+    assert scene.has(LEFT) and not scene.results[-1].failure
 
 
 def test_an_upload_has_the_whole_grace_period(scene: Scene) -> None:
