@@ -1,8 +1,10 @@
 """Each event that should stop a chore of the expiry, before each of its steps."""
+import errno
 import os
 import tempfile
+import threading
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from itertools import count, islice
 from math import inf
 from pathlib import Path
@@ -10,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from neo.backup.retention.consolidation import consolidate
-from neo.backup.retention.merging import remove_merged
+from neo.backup.retention.merging import MANY, merge, remove_merged
 from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.store.directory import Directory
@@ -18,8 +20,9 @@ from neo.backup.store.errors import Damaged
 from neo.backup.store.file_format import START
 from neo.tests.servers.mariadb import in_memory
 
+from ..daemons import DEADLINE
 from .handmade import add, on_disk, path_of, summary
-from .test_consolidation import DAY, FORK, night, objects, state_on
+from .test_consolidation import DAY, FORK, night, objects, state_on, tid
 from .test_sweep import entries, left, replace_a_full_backup
 
 KEEP = 10 * DAY
@@ -40,6 +43,20 @@ def rewriting(folder: Directory) -> Chore:
     night(folder, 2, {1: b'new'}, packed=2)
     folder.record_extent()
     return consolidate(folder, state_on(12), KEEP, print)
+
+
+def cutting(folder: Directory) -> Chore:
+    """Branch 2 continues from the first day, so the second day of branch 1 expires."""
+    night(folder, 1, {1: b'one'})
+    night(folder, 2, {1: b'new'})
+    night(folder, 3, {2: b'two'}, **FORK)
+    return consolidate(folder, state_on(30), KEEP, print)
+
+
+def merging(folder: Directory) -> Chore:
+    for after in range(MANY):
+        add(folder, summary(after, after + 1))
+    return merge(folder)
 
 
 def removing_rewritten(folder: Directory) -> Chore:
@@ -76,6 +93,30 @@ def at_each_step(start: Start) -> Iterator[tuple[Directory, Chore]]:
                 return
             print('step', steps)
             yield folder, chore
+
+
+@contextmanager
+def during_fsync(chore: Chore, error: OSError | None = None) -> Iterator[None]:
+    """Run the chore until it yields while the disk holds up the first fsync of its thread.  That
+    fsync returns, or raises `error`, when the block ends."""
+    has_begun, may_end = threading.Event(), threading.Event()
+    real_fsync = os.fsync
+
+    def slow_fsync(descriptor: int) -> None:
+        if not has_begun.is_set() and threading.current_thread() is not threading.main_thread():
+            has_begun.set()
+            assert may_end.wait(DEADLINE)
+            if error is not None:
+                raise error
+        real_fsync(descriptor)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, 'fsync', slow_fsync)
+        try:
+            assert any(has_begun.is_set() for _ in chore), 'no step lets others run during an fsync'
+            yield
+        finally:
+            may_end.set()
 
 
 @pytest.mark.parametrize('start', [expiring, removing_rewritten, removing_merged, sweeping])
@@ -138,6 +179,35 @@ def test_a_branch_begins_before_the_horizon() -> None:
         list(chore)
         list(remove_merged(folder, inf))
         assert objects(folder) == {1: b'one', 2: b'two'}
+
+
+def test_a_branch_begins_before_the_horizon_during_the_fsync(folder: Directory) -> None:
+    chore = rewriting(folder)
+    with during_fsync(chore):
+        night(folder, 12, {2: b'two'}, **FORK)
+    list(chore)
+    list(remove_merged(folder, inf))
+    assert objects(folder) == {1: b'one', 2: b'two'}
+
+
+def test_a_branch_begins_in_an_expired_end_during_the_fsync(folder: Directory) -> None:
+    chore = cutting(folder)
+    with during_fsync(chore):
+        night(folder, 30, {3: b'three'}, after=2, branch=3, parent=1, fork=tid(2), history=b'third')
+    list(chore)
+    list(remove_merged(folder, inf))
+    assert objects(folder) == {1: b'new', 3: b'three'}
+
+
+@pytest.mark.parametrize('start', [rewriting, cutting, merging])
+def test_the_fsync_of_a_replacement_fails(folder: Directory, start: Start) -> None:
+    """Linux reports a write error only once, so a second fsync would succeed."""
+    chore = start(folder)
+    with during_fsync(chore, OSError(errno.EIO, 'Input/output error')):
+        before = on_disk(folder)
+    with pytest.raises(OSError, match='Input/output error'):
+        list(chore)
+    assert on_disk(folder) == before
 
 
 def test_a_file_is_lost_while_it_is_rewritten() -> None:
