@@ -83,6 +83,25 @@ def test_candidates_are_ripe_for_the_collection_that_waited_for_them() -> None:
     assert second.are_ripe and second.candidates == first.key
 
 
+@pytest.mark.parametrize('primary_changes', [False, True])
+@pytest.mark.parametrize('age', [LIMITS.grace / 2, LIMITS.grace])
+def test_new_candidates_do_not_inherit_the_age_of_older_ones(age: float,
+                                                             primary_changes: bool) -> None:
+    """A worker also makes a new list before the old one is ripe, if that one is lost."""
+    site = collecting()
+    complete(site, spares=True)
+    site.order(SetPolicy('collect-every', 1000))
+    site.jump(age)
+    listing = complete(site, spares=True)
+    if primary_changes:
+        site.next_term()
+        assert not complete(site).objects       # a new primary looks for blob chunks
+    site.jump(LIMITS.grace - 1)
+    early = complete(site)
+    assert early.objects and early.candidates == listing.key
+    assert not early.are_ripe
+
+
 def test_a_due_collection_goes_before_overdue_chunks() -> None:
     site = collecting()
     complete(site)

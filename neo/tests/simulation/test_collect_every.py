@@ -106,6 +106,43 @@ def test_garbage_goes_after_the_grace_period(scene: Scene) -> None:
     assert not scene.left() and not scene.status().problem
 
 
+def link(scene: Scene, oids: list[int]) -> Generator[Any, Any, None]:
+    """Let the root refer to exactly these objects."""
+    work, root = scene.sim.work('C1'), scene.trees.oids[0]
+    yield from work.read(root)
+    work.write(root, oids)
+    yield from work.commit()
+
+
+@pytest.mark.parametrize('delay', [GRACE - EVERY - 5, GRACE - 5], ids=['unripe', 'ripe'])
+def test_later_garbage_has_a_grace_period_of_its_own(scene: Scene, delay: int) -> None:
+    """The next run finds it while the list of the earlier garbage is unripe, or ripe.  Its revision
+    is older than that list."""
+    scene.do(link(scene, scene.oids[:1]))
+    scene.collect_every()
+    scene.sim.run_for(delay)
+    scene.do(link(scene, []))
+    scene.sim.run_for(GRACE)
+    assert scene.left() == 1
+    assert scene.sim.run_for(GRACE, lambda: not scene.left())
+
+
+@pytest.mark.parametrize('use', ['linked', 'written'])
+def test_a_candidate_that_was_used_again_loses_its_age(scene: Scene, use: str) -> None:
+    def write() -> Generator[Any, Any, None]:
+        work = scene.sim.work('C1')
+        yield from work.read(scene.oids[0])
+        work.write(scene.oids[0], [])
+        yield from work.commit()
+    scene.collect_every()
+    scene.sim.run_for(5)
+    scene.do(link(scene, scene.oids[:1]) if use == 'linked' else write())
+    scene.sim.run_for(EVERY)
+    scene.do(link(scene, []))
+    scene.sim.run_for(GRACE)
+    assert scene.left() == 1
+
+
 def test_a_new_primary_collects_nothing_until_the_standby_reports(scene: Scene) -> None:
     """The standby may have been promoted.  A collection here would then prevent a failback."""
     def report() -> Generator[Any, Any, Any]:
