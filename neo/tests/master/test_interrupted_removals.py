@@ -1,10 +1,12 @@
-"""The copies on S1 stay while they may be needed, before whichever step the need arises."""
+"""Copies stay while they may be needed, before whichever step the need arises."""
+from typing import Any
+
 import pytest
 
 from neo.protocol import packets
 from neo.protocol.types import MAX_TID, CheckedRow
 
-from .conversation import begin, finish
+from .conversation import Party, begin, finish
 from .interruptions import (FOREVER, Event, Procedure, Steps, cluster_stops, interrupt_each_step,
                             table_is_pending, term_ends)
 
@@ -60,6 +62,37 @@ class Replacement(Removal):
             self.step()
 
 
+class RebuiltCopies(Removal):
+    """The copies of S1 were rebuilt on S4, and S1 has just returned."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.storages.append(self.connect_storage('disk4'))
+        self.answer_all()
+        self.admin.say(packets.AddStorages(()))
+        self.admin.say(packets.SetPolicy('rebuild-after', 1))
+        self.storages[0].leave()
+        while self.tables.in_force.letters('S4') != 'UU':
+            self.step()
+        self.answer_all()
+        self.reconnect(0)
+
+    def connect_storage(self, name: str, **claims: Any) -> Party:
+        """Give each storage a machine of its own."""
+        address = '10.0.0.' + name.removeprefix('disk'), 20000 + len(self.talk.parties)
+        return self.talk.storage(name=name, address=address, **claims)
+
+    def is_decided(self) -> bool:
+        return not self.tables.newest.rows_of('S4')
+
+
+class Release(RebuiltCopies):
+    """The first half of that removal: the copies on S4 become FEEDING until all are compared."""
+
+    def is_decided(self) -> bool:
+        return not set(self.tables.newest.letters('S4')) <= {'U', 'O'}
+
+
 def lose(removal: Removal, index: int) -> Steps:
     removal.storages[index].leave()
     yield None
@@ -112,6 +145,12 @@ def departing_copy_becomes_the_reference(removal: Removal) -> Steps:
         removal.withheld = {(departing, packets.Digest), (departing, packets.DigestRows)}
         yield None
         removal.withheld.clear()
+
+
+def remaining_copy_is_drained(removal: Removal) -> Steps:
+    removal.admin.say(packets.Retire(('S2',), False, True))
+    if not removal.admin.hears(packets.Error):
+        yield FOREVER
 
 
 def drop_is_cancelled(removal: Removal) -> Steps:
@@ -170,3 +209,20 @@ def test_the_removal_of_surplus_copies_stops(event: Event) -> None:
     old_disk_is_in_maintenance, new_disk_is_in_maintenance, rebuilds_are_turned_off, cluster_stops])
 def test_a_replaced_disk_does_not_retire(event: Event) -> None:
     interrupt_each_step(Replacement, event)
+
+
+@pytest.mark.parametrize('event', [remaining_copy_is_lost, remaining_copy_is_corrupt])
+def test_the_removal_of_rebuilt_copies_stops(event: Event) -> None:
+    interrupt_each_step(RebuiltCopies, event)
+
+
+@pytest.mark.parametrize('storage', ['S1', 'S2', 'S4'])
+def test_rebuilt_copies_are_not_released_during_a_maintenance(storage: str) -> None:
+    interrupt_each_step(Release, lambda removal: maintain(removal, storage))
+
+
+@pytest.mark.parametrize('event', [
+    remaining_copy_is_lost, remaining_copy_is_drained, new_copy_is_lost, more_replicas_are_wanted,
+    rebuilds_are_turned_off])
+def test_rebuilt_copies_are_not_released(event: Event) -> None:
+    interrupt_each_step(Release, event)
