@@ -8,10 +8,15 @@ After each step, the oracle checks that:
 - the cluster version changes only by `neoctl finalize`;
 - no request has taken effect twice, and no daemon or reader has crashed.
 
+Some operations run while client processes commit (load.py).  These keep running until an operation
+of another kind follows; only then does the model learn of their commits, and are states compared.
+
 To add an operation, write a function with `@operation` in one of the modules of `operations`.  The
 seed decides the steps, but the daemons are real: a race may need several runs.
 """
+import itertools
 import re
+import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack, closing
@@ -27,8 +32,12 @@ from ZODB.utils import p64, u64
 from ...cluster.table.cluster_version import PREVIOUS, is_finalized
 from ...local.process import Process, poll
 from ...protocol.types import MAX_TID, Bucket
+from ..network import Network
+from .client import create_graph, write_graph
 from .clocks import Clock
-from .model import EMPTY, Model, Version, Violation, dangling
+from .load import Load, Workload
+from .model import EMPTY, Model, Version, Violation, dangling, references
+from .presets import DEFAULT, Preset
 from .requests import Request
 from .sites import DEADLINE, Site
 
@@ -37,6 +46,7 @@ if TYPE_CHECKING:
 
 STEPS = 40
 ATTEMPTS = 10
+PAST = 20                       # versions that are read again after a load
 
 
 @dataclass
@@ -45,17 +55,20 @@ class Operation:
     weight: float
     when: Callable[['Life'], object]
     then: list[str]
+    load: Workload | None
 
 
 OPERATIONS: dict[str, Operation] = {}
 
 
-def operation(weight: float, when: Callable[['Life'], object] = bool, then: str = '') -> Callable[
+def operation(weight: float, when: Callable[['Life'], object] = bool, then: str = '',
+              load: Workload | None = None) -> Callable[
         [Callable[['Life'], None]], Callable[['Life'], None]]:
     """Register a step that is possible `when` that is true.  `then` names the operations that are
-    most likely to expose its mistakes: one of them often follows."""
+    most likely to expose its mistakes: one of them often follows.  With a `load`, client
+    processes commit during the step, which must not use the model or commit anything itself."""
     def register(run: Callable[['Life'], None]) -> Callable[['Life'], None]:
-        OPERATIONS[run.__name__] = Operation(run, weight, when, then.split())
+        OPERATIONS[run.__name__] = Operation(run, weight, when, then.split(), load)
         return run
     return register
 
@@ -64,9 +77,11 @@ class Life:
     """`live` is the site that applications use; `other` is its standby, or idle."""
 
     def __init__(self, seed: int, directory: Path, say: Callable[[str], None],
-                 names: Collection[str] = ()) -> None:
+                 names: Collection[str] = (), preset: Preset = DEFAULT) -> None:
         self.seed, self.directory, self._say = seed, directory, say
-        self.names = sorted(names or OPERATIONS)
+        self.preset = preset
+        self.names = sorted(names or preset.operations.split() or OPERATIONS)
+        self.pace = 1.0                         # scales the duration of faults and of policies
         self.rnd = rnd = Random(seed)
         self.clock = Clock()                    # the true time
         self.backup_clock = Clock(self.clock)
@@ -82,17 +97,25 @@ class Life:
         self.has_workers = False                # they may commit between two requests
         # An application that lists both sites, and the generations of their clusters.
         self.roaming: tuple[Any, set[tuple[str, int]]] | None = None
+        self.has_cut_links = False
+        self.commands: int | None = None        # those before the live site was left unattended
+        self._load: Load | None = None
         self._numbers: Counter[str] = Counter()
         self._step = self._depth = 0
-        version: Any = PREVIOUS if seed % 2 else None
+        shapes: list[dict[str, Any]] = [preset.shape, {}]
+        if not preset.shape:
+            shapes = [dict(storages=2, replicas=1, masters=rnd.choice([1, 3]),
+                           partitions=rnd.choice([1, 3, 5]),
+                           cluster_version=PREVIOUS if seed % 2 else None) for _ in range(2)]
         with ExitStack() as stack:
+            self.network: Any = None
+            if preset.hosts:
+                hosts = max(preset.shape['masters'], preset.shape['storages'])
+                self.network = stack.enter_context(closing(Network(hosts)))
             self.live, self.other, self.catalog = [
-                stack.enter_context(closing(Site(name, directory, self.clock, **shape)))
-                for name, shape in [
-                    *[(name, dict(storages=2, replicas=1, masters=rnd.choice([1, 3]),
-                                  partitions=rnd.choice([1, 3, 5]), cluster_version=version))
-                      for name in ('paris', 'lyon')],
-                    ('catalog', dict(partitions=1))]]
+                stack.enter_context(closing(
+                    Site(name, directory, self.clock, network=self.network, **shape)))
+                for name, shape in zip(['paris', 'lyon', 'catalog'], [*shapes, {'partitions': 1}])]
             self._stack = stack.pop_all()
 
     def close(self) -> None:
@@ -112,11 +135,13 @@ class Life:
         return '%s%d' % (prefix, self._numbers[prefix])
 
     # -- steps --------------------------------------------------------------------------------
-    def run(self, steps: int = STEPS) -> None:
-        self._begin()
+    def run(self, steps: int = STEPS, seconds: float | None = None) -> None:
+        """Live for so many steps, or for so many seconds if they are given."""
+        self.begin()
+        end = time.monotonic() + (seconds or 0)
         suggested: list[str] = []
         finalizes_at = Random('finalize %d' % self.seed).randint(1, max(1, steps))
-        for self._step in range(1, steps + 1):
+        for self._step in itertools.count(1) if seconds else range(1, steps + 1):
             if self._step == finalizes_at:
                 self.one_of(['finalize'])
             # A race in one step does not shift the random numbers of later ones.
@@ -127,7 +152,15 @@ class Life:
             if OPERATIONS['copy_again'].when(self):
                 self.do('copy_again')
             self.check()
+            if seconds and time.monotonic() > end:
+                break
+        self.end()
+
+    def end(self) -> None:
         self._step += 1
+        self.stop_load()
+        for name in self.preset.last.split():
+            self.do(name)
         while self.requests:
             self.do('finish_request')
         for name in 'catch_up', 'stop_continuous_backup', 'verify_backups':
@@ -136,7 +169,7 @@ class Life:
         self.check()
         self.check_readers()
 
-    def _begin(self) -> None:
+    def begin(self) -> None:
         for site in *self.sites, self.catalog:
             site.cluster.start()
         for site in *self.sites, self.catalog:
@@ -148,6 +181,8 @@ class Life:
         self.serve(Request.upload)
         if self.seed % 3 == 2:
             self.one_of(['set_blob_store'])
+        for name in self.preset.first.split():
+            self.do(name)
 
     def one_of(self, names: Iterable[str], weighted: bool = False) -> str | None:
         """Run one of these operations, if any is enabled and possible now; return its name."""
@@ -160,10 +195,47 @@ class Life:
         return name
 
     def do(self, name: str) -> None:
+        workload = OPERATIONS[name].load
+        if workload is None:
+            self.stop_load()
+        else:
+            self.start_load(workload)
         self.say(name)
         self._depth += 1
         OPERATIONS[name].run(self)
         self._depth -= 1
+
+    # -- client processes ---------------------------------------------------------------------
+    @property
+    def load(self) -> Load:
+        assert self._load, 'this operation was registered without a load'
+        return self._load
+
+    def start_load(self, workload: Workload) -> None:
+        if self._load and self._load.workload == workload:
+            return
+        self.stop_load()
+        if 'graph' not in references(self.live.head.objects[0]):
+            self.serve(create_graph)
+        self._load = Load(self.live, workload, self.unique)
+        self._load.await_commits()
+
+    def stop_load(self) -> None:
+        load, site = self._load, self.live
+        if load is None:
+            return
+        self._load = None
+        self.say('the clients have committed %d times' % load.stop(self.model))
+        if self.commands is None:       # else a policy may pack these versions at any time
+            with closing(site.client(read_only=True)) as storage:
+                for version in itertools.islice(site.head.history(), PAST):
+                    if version.tid > load.packed:
+                        self.model.identify(storage, version.tid, site.name)
+        self.serve(write_graph)         # no lock may be left
+
+    def pause(self, longest: float) -> None:
+        """Let the clients work for up to so many seconds, most often for a short time."""
+        self.load.run_for(self.pace * longest * self.rnd.random() ** 2)
 
     # -- applications -------------------------------------------------------------------------
     def attempt(self, work: Callable[[Request], object], site: Site, name: str,
@@ -242,6 +314,9 @@ class Life:
                     raise Violation('crash', storage.tail(20))
             if site.copier and site.connected and not site.copier.runs:
                 raise Violation('crash', site.copier.tail(20))
+        if self._load:
+            self._load.check()
+            return
         for site in self.sites:
             found = self.offered_by(site)
             if not site.upstream and found is not site.head:
@@ -299,7 +374,7 @@ class Life:
 
     def check_reads(self, request: Request) -> None:
         """All that a request has read must be of one version: the last one when it began."""
-        versions = [request.snapshot] if request.snapshot else self.model.versions
+        versions = [request.snapshot] if request.snapshot else self.model.versions[::-1]
         if not any(all(version.objects.get(oid) == value for oid, value in request.seen.items())
                    for version in versions):
             raise Violation('mixed reads', '%s, which began at %s, has read %.600r' % (

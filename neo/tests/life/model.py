@@ -6,6 +6,7 @@ import io
 import pickle
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, NamedTuple
 
 from ZODB.blob import is_blob_record
@@ -65,18 +66,26 @@ def misdirected(objects: Objects) -> list[str]:
 @dataclass(eq=False, repr=False)
 class Version:
     """The database after one transaction.  `objects` includes garbage; `mounted` are the objects
-    that only another database refers to; `time` is the true time of the commit."""
+    that only another database refers to; `time` is the true time of the commit.  A concurrent
+    transaction is that of a client process, and may have resolved a conflict."""
 
     tid: int = 0
     what: str = 'nothing'
     time: float = 0
     parent: 'Version | None' = None
     written: Objects = field(default_factory=dict)
-    objects: Objects = field(default_factory=dict)
     mounted: tuple[int, ...] = ()
+    is_concurrent: bool = False
 
     def __repr__(self) -> str:
         return '%#018x (%s)' % (self.tid, self.what)
+
+    @cached_property
+    def objects(self) -> Objects:
+        objects: Objects = {}
+        for version in reversed(list(self.history())):
+            objects.update(version.written)
+        return objects
 
     @property
     def roots(self) -> tuple[int, ...]:
@@ -113,8 +122,13 @@ class Model:
         if tid <= parent.tid:
             raise Violation('tid order', '%s got %#018x after %s' % (what, tid, parent))
         self.versions.append(Version(tid, what, self._now(), parent, written,
-                                     {**parent.objects, **written}, parent.mounted + mounted))
+                                     parent.mounted + mounted))
         return self.versions[-1]
+
+    def ends(self) -> list[Version]:
+        """List the last version of each branch."""
+        parents = {version.parent for version in self.versions}
+        return [version for version in self.versions if version not in parents]
 
     def identify(self, storage: Any, tid: int, who: str) -> Version:
         """Return the version that `storage` has at its transaction `tid`, which must be one."""

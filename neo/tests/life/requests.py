@@ -1,11 +1,11 @@
 """What an application does: requests that read and change folders, documents and blobs.
 
 The root has folders, a folder has documents, a document may have a blob.  Each object is stored
-under its unique name, so a reference to the wrong object shows.
+under its unique name, so a reference to the wrong object shows.  client.py adds a graph.
 """
 from collections.abc import Callable
 from random import Random
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import transaction
 from persistent import Persistent
@@ -15,7 +15,9 @@ from ZODB.utils import p64, u64
 
 from ...protocol.limits import BLOB_CHUNK
 from .model import Objects, Ref, Value, Violation, references
-from .sites import Site
+
+if TYPE_CHECKING:
+    from .sites import Site
 
 FOLDERS = 'news', 'events', 'archive'
 
@@ -31,7 +33,7 @@ def value_of(item: Any) -> Value:
 class Request:
     """One attempt.  `seen` is what it has read, `written` what it has changed."""
 
-    def __init__(self, site: Site, name: str, rnd: Random, db: Any = None) -> None:
+    def __init__(self, site: 'Site', name: str, rnd: Random, db: Any = None) -> None:
         self.site, self.name, self.rnd = site, name, rnd
         self.manager = transaction.TransactionManager()
         self.connection = (db or site.db).open(self.manager)
@@ -40,6 +42,7 @@ class Request:
         self.snapshot = None if site.upstream else site.head
         self.seen: Objects = {}
         self.written: Objects = {}
+        self.created: set[int] = set()
         self.mounted: tuple[int, ...] = ()
         self.chosen: Any = None         # a document that it will link to
         self.outlived = False           # a pack may have removed its snapshot
@@ -62,7 +65,8 @@ class Request:
         return [self.get(oid) for _, oid in sorted(references(value_of(item)).items())]
 
     def folders(self) -> list[Any]:
-        return self.children(self.get(0))
+        children = sorted(references(value_of(self.get(0))).items())
+        return [self.get(oid) for name, oid in children if name in FOLDERS]
 
     def pick(self) -> tuple[Any, Any]:
         """Return a folder and one of its documents; (None, None) if all are empty."""
@@ -91,6 +95,7 @@ class Request:
         if oid in self.site.oids:
             raise Violation('oid reused', '%s hands out %#x again' % (self.site, oid))
         self.site.oids.add(oid)
+        self.created.add(oid)
         self.wrote(item)
         return item
 
@@ -150,7 +155,7 @@ class Request:
         self.mounted = u64(self.new(PersistentMapping(name=self.name))._p_oid),
 
     # -- other resources in the same transaction ----------------------------------------------
-    def count_in(self, catalog: Site) -> None:
+    def count_in(self, catalog: 'Site') -> None:
         """Count this request in a second database."""
         self._connections.append(catalog.db.open(self.manager))
         root = self._connections[-1].root()

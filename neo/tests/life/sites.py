@@ -1,7 +1,7 @@
 """A cluster of real daemons, with its application, and what the model expects of it."""
 import json
-from collections.abc import Callable, Iterable
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -10,13 +10,14 @@ from ZODB.utils import u64, z64
 
 from ...client.Storage import Storage
 from ...cluster.ids import standby_key
+from ...cluster.monitoring.summary import pack as pack_state
 from ...local.process import Process, poll
 from ...protocol.types import NodeKind
 from ...runtime.ask import NoAnswer
 from ...runtime.system import clock
 from ..daemons import Cluster
 from ..database_files import remove
-from ..process.copies import wait_complete
+from ..process.copies import stop, wait_complete
 from . import copier
 from .clocks import Clock
 from .model import EMPTY, Violation
@@ -29,10 +30,13 @@ class Site:
     handed out by it, or by the clusters whose history it continues.  `packed` is the version up to
     which it was packed while it served, `imported` the last one of a restore or a migration."""
 
-    def __init__(self, name: str, directory: Path, true: Clock, **shape: Any) -> None:
+    def __init__(self, name: str, directory: Path, true: Clock, zones: int = 0,
+                 **shape: Any) -> None:
         self.name, self.clock = name, Clock(true)
         self.cluster = Cluster(name=name, directory=directory / name, admin=True, start=False,
                                spawn=self.clock.spawn, mysql=(), **shape)
+        for number, storage in enumerate(self.cluster.storages if zones else []):
+            storage.arguments += ['--topology', 'zone%d/%s' % (number % zones, storage.name)]
         self.head = self.packed = self.imported = EMPTY
         self.is_finalized = not shape.get('cluster_version')
         self.oids: set[int] = set()
@@ -64,6 +68,41 @@ class Site:
         self.start()
         if connected:
             self.connect()
+
+    @contextmanager
+    def stopped(self) -> Iterator[None]:
+        """Run `neoctl stop`, and start the cluster again afterwards."""
+        connected = self.connected
+        self.disconnect()
+        self.wait()
+        stop(self.cluster)
+        yield
+        self.start()
+        if connected:
+            self.connect()
+
+    def force_start(self) -> None:
+        if not poll(lambda: not self.ctl('start', '--force', '-y')[1], DEADLINE, .1):
+            self.must('start', '--force', '-y')
+        self.cluster.wait_running()
+
+    def files(self, daemon: Process) -> list[Path]:
+        """List the database of a storage, or the state of a master."""
+        return [path for suffix in ('.sqlite*', '.state*')
+                for path in self.cluster.directory.glob(daemon.name + suffix)]
+
+    def erase(self, daemon: Process) -> None:
+        for path in self.files(daemon):
+            remove(path)
+
+    def start_spare(self, lost: Process, name: str) -> str:
+        """Start an empty storage instead of a lost one, and return its id."""
+        cluster = self.cluster
+        place = cluster.storages.index(lost)
+        cluster.databases[place] = cluster.directory / (name + '.sqlite')
+        cluster.storages[place] = cluster.daemon(
+            'neostorage', name, '--bind', cluster.here.host, '--database', cluster.databases[place])
+        return self.node_id(cluster.storages[place].start())
 
     def replace(self) -> None:
         """Lose all machines, and create an empty cluster at the same addresses."""
@@ -127,15 +166,19 @@ class Site:
         self.wait()
         return '%08x' % standby_key(self.cluster.describe().cluster_id)
 
-    def expect(self, rule: str, condition: Callable[[Any], Any]) -> Any:
+    def expect(self, rule: str, condition: Callable[[Any], Any], seconds: float = DEADLINE) -> Any:
         """Return what `condition` gives for the cluster's description, once that is true."""
         def result() -> Any:
             with suppress(NoAnswer):
                 description = self.cluster.describe()
                 return description.table and condition(description)
-        if not (found := poll(result, DEADLINE, .1)):
+        if not (found := poll(result, seconds, .1)):
             raise Violation(rule, '%s: %s' % (self, self.ctl('print', 'summary')[0]))
         return found
+
+    def await_pack(self) -> None:
+        self.expect('the pack does not end',
+                    lambda it: (pack_state(it) or {}).get('state', 'done') == 'done')
 
     # -- the line to the other site: an admin node that does nothing but copy -------------------
     def prepare_copier(self, other: 'Site') -> None:

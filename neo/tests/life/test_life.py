@@ -17,8 +17,9 @@ from .operations.history import pack_site
 from .operations.standby import take_over
 from .requests import Request
 
-# These wait for the timeouts of real daemons.
-SLOW = {'drill', 'lose_site', 'back_up_standby_twice', 'abandon_connection'}
+# These wait for the timeouts of real daemons, or have their tests in test_presets.py.
+SLOW = {'drill', 'lose_site', 'back_up_standby_twice', 'abandon_connection', 'compare_copies',
+        *[name for name, operation in OPERATIONS.items() if operation.load]}
 
 
 @pytest.mark.parametrize('seed', [1, 2, 6])

@@ -1,14 +1,18 @@
 """Hosts that are cut off from each other, as networks do it: what is sent is lost, and nobody is
 told; tools/stress --hosts does more of it, for longer."""
+from contextlib import closing
+from dataclasses import replace
+
 import pytest
 
 from neo.protocol.types import ClusterState
 
 from ..daemons import Cluster, wait_for
+from ..life.life import Life
+from ..life.load import BUSY
+from ..life.operations.faults import isolated, primary_host
+from ..life.presets import PRESETS
 from ..network import Network, NoNetwork
-from .copies import wait_complete
-from .faults import Isolate, primary_host
-from .stress import Stress
 
 
 @pytest.fixture(autouse=True)
@@ -19,33 +23,30 @@ def possible():
         pytest.skip(str(error))
 
 
-def test_one_of_three_is_cut_off():
-    with Stress(1, print, hosts=True) as stress:
-
-        def faults():
-            hosts = stress.network.hosts
-            for how, distance in ('cut off', 0), ('silence', 1):
-                wait_complete(stress.cluster)
-                victim = (hosts.index(primary_host(stress.cluster)) + distance) % 3
-                client = stress.bank.clients[victim]
-                said = len(client.log())
-                # Others may go on as soon as this client notices: it has to say so before the end.
-                yield (fault := Isolate(stress, how, [hosts[victim]], 4))
-                assert fault.others_went_on
-                assert 'waiting for ' in client.log()[said:]
-                stress.everybody_goes_on()
-
-        stress.run(faults())
+def test_one_of_three_is_cut_off(tmp_path):
+    with closing(Life(1, tmp_path, print, preset=PRESETS['hosts'])) as life:
+        life.begin()
+        life.start_load(BUSY)
+        hosts = life.network.hosts
+        for how, distance in ('cut off', 0), ('silence', 1):
+            victim = (hosts.index(primary_host(life)) + distance) % 3
+            client = life.load.clients[victim]
+            warnings = client.log().count('waiting for ')
+            with isolated(life, how, hosts[victim]) as others_continue:
+                assert others_continue
+                life.live.cluster.wait_log(client, 'waiting for ', warnings + 1)
+            life.load.await_commits()
+        life.end()
 
 
-class Halve(Isolate):
-    """The half that goes on is seen by nobody else; the other one says for whom it waits."""
-
-    def strike(self):
-        super().strike()
-        there, = self.others
-        number = self.stress.network.hosts.index(there)
-        cluster = self.stress.cluster
+def test_two_halves(tmp_path):
+    """The half with the primary continues; the other one says which nodes it waits for."""
+    preset = replace(PRESETS['hosts'], shape={'masters': 2, 'storages': 2, 'replicas': 1})
+    with closing(Life(2, tmp_path, print, preset=preset)) as life:
+        life.begin()
+        life.start_load(BUSY)
+        cluster, here = life.live.cluster, primary_host(life)
+        number = life.network.hosts.index(here)
         names = cluster.master_daemons[number].name, cluster.storages[number].name
 
         def waits():
@@ -53,22 +54,14 @@ class Halve(Isolate):
             return (found.state == ClusterState.RECOVERING
                     and found.reason.startswith('waiting for ')
                     and all(name in found.reason for name in names))
-        wait_for(waits, 'the other half waits for %s and %s' % names, interval=.1)
 
-
-def test_two_halves():
-    with Stress(2, print, masters=2, storages=2, hosts=True) as stress:
-
-        def faults():
-            wait_complete(stress.cluster)
-            here = primary_host(stress.cluster)
-            yield (fault := Halve(stress, 'cut off', stress.network.others(here), 1))
-            assert fault.others_went_on
-            stress.everybody_goes_on()
-            wait_complete(stress.cluster)
-            assert primary_host(stress.cluster) is here
-
-        stress.run(faults())
+        # The admin node is on the operator's host, which stays with the other half.
+        with isolated(life, 'cut off', *life.network.others(here)) as others_continue:
+            assert others_continue
+            wait_for(waits, 'the other half waits for %s and %s' % names, interval=.1)
+        life.load.await_commits()
+        assert primary_host(life) is here
+        life.end()
 
 
 def test_other_tests_are_not_concerned():

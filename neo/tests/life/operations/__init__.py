@@ -1,6 +1,7 @@
 """What can happen to a site.  Importing a module registers its operations."""
-from . import (backups, buckets, collecting, commits, history, holds, machines, managed_sites,
-               masters, policies, readers, roaming, standby, upgrades)
+from . import (backups, buckets, collecting, commits, faults, history, holds, machines,
+               managed_sites, masters, policies, readers, roaming, standby, unattended, upgrades)
 
-__all__ = ['backups', 'buckets', 'collecting', 'commits', 'history', 'holds', 'machines',
-           'managed_sites', 'masters', 'policies', 'readers', 'roaming', 'standby', 'upgrades']
+__all__ = ['backups', 'buckets', 'collecting', 'commits', 'faults', 'history', 'holds', 'machines',
+           'managed_sites', 'masters', 'policies', 'readers', 'roaming', 'standby', 'unattended',
+           'upgrades']

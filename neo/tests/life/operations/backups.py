@@ -22,7 +22,7 @@ from ..clocks import DAY
 from ..life import Life, operation
 from ..model import (EMPTY, Version, Violation, dangling, difference, load, misdirected, read,
                      references)
-from ..requests import Request
+from ..requests import FOLDERS, Request
 from ..sites import DEADLINE, Site
 from .history import empty, recent
 
@@ -190,7 +190,7 @@ def stop_continuous_backup(life: Life) -> None:
     site, generation, path, process = life.continuous
     life.continuous = None
     # It may have seen any version, also those that were truncated within one operation.
-    backup = Backup(path, list(life.model.versions))
+    backup = Backup(path, [*life.model.ends(), site.head])
     if site is not life.live or site.generation != generation:
         process.kill()
         return
@@ -384,7 +384,7 @@ def restore_object(life: Life) -> None:
     branch, version = life.rnd.choice(backup.points())
     at = '--at', hex(version.tid), '--branch', branch
     then = _restored(life, backup, *at).objects
-    oid = life.rnd.choice(sorted(references(site.head.objects[0]).values()))
+    oid = life.rnd.choice(sorted(references(site.head.objects[0])[name] for name in FOLDERS))
     if life.command('neobackup', '--restore', *backup.place, *site.address, '--object', hex(oid),
                     *at)[1]:
         return

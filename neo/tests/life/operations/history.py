@@ -11,10 +11,9 @@ from ZODB.serialize import referencesf
 
 from ....client.writing.undo import id_of
 from ....cluster.ids import time_of
-from ....cluster.monitoring.summary import pack as pack_state
 from ....cluster.monitoring.summary import policies
 from ....local.process import poll
-from ...daemons import DEADLINE, wait_for
+from ...daemons import DEADLINE
 from ..life import Life, operation
 from ..model import EMPTY, Version, Violation, dangling, reachable
 from ..sites import Site
@@ -35,6 +34,8 @@ def undo(life: Life) -> None:
     candidates = []
     for version in list(site.head.history())[:-2]:
         assert version.parent
+        if version.is_concurrent:       # the model does not resolve the conflicts of an undo
+            continue
         before = {oid: version.parent.objects.get(oid) for oid in version.written}
         objects = {**site.head.objects, **before}
         # Any storage lets an undo remove an object that a later transaction refers to.
@@ -118,8 +119,7 @@ def keep_no_history(life: Life) -> None:
     life.say(policies(site.cluster.describe())['keep-history']['status'])
     site.must('set', 'keep-history', 'all')
     record_worker(life, site)
-    wait_for(lambda: (pack_state(site.cluster.describe()) or {}).get('state', 'done') == 'done',
-             'the end of the pack')
+    site.await_pack()
     packed = site.cluster.describe().table.packed
     site.packed = max([site.packed, *[it for it in site.head.history() if it.tid <= packed]],
                       key=lambda it: it.tid)

@@ -1,12 +1,11 @@
 """What happens to machines: restarts, wrong clocks, lost disks and lost records."""
 import sqlite3
 from contextlib import closing
-from pathlib import Path
 
 from ....cluster.table.partition_table import PartitionTable
 from ....local.process import poll
 from ...daemons import wait_for
-from ...database_files import remove
+from ...process.copies import check_copies
 from ..clocks import DAY
 from ..life import Life, operation
 from ..model import Violation
@@ -73,23 +72,26 @@ def forced_start(life: Life) -> None:
     cluster.kill()
     cluster.start([daemon for daemon in cluster.daemons if daemon is not lost])
     site.node_id(stale)
-    if not poll(lambda: not site.ctl('start', '--force', '-y')[1], DEADLINE, .1):
-        site.must('start', '--force', '-y')
-    cluster.wait_running()
+    site.force_start()
     found = life.offered_by(site)
     life.say('%s goes back to %s' % (site, found))
     if not (site.head.descends_from(found) and found.descends_from(safe)):
         raise Violation('wrong state', '%s is not between %s and %s' % (found, safe, site.head))
     site.head = found
 
-    place, name = cluster.storages.index(lost), life.unique('spare')
-    cluster.databases[place] = cluster.directory / (name + '.sqlite')
-    cluster.storages[place] = cluster.daemon(
-        'neostorage', name, '--bind', '127.0.0.1', '--database', cluster.databases[place]).start()
-    site.must('add', site.node_id(cluster.storages[place]))
+    site.must('add', site.start_spare(lost, life.unique('spare')))
     site.must('drop', '--now', lost_id)
     site.must('tweak')
     site.wait()
+
+
+@operation(.5, then='finish_request')
+def compare_copies(life: Life) -> None:
+    """After a clean stop, nothing is locked, and all copies of each partition are equal."""
+    site = life.live
+    site.await_pack()
+    with site.stopped():
+        check_copies(site.cluster)
 
 
 @operation(1, then='verify_backups pack catch_up')
@@ -158,14 +160,12 @@ def replace_disk(life: Life) -> None:
     """Give a storage an empty disk during maintenance: it then takes the old one's place."""
     site, cluster = life.live, life.live.cluster
     site.wait()
-    place = life.rnd.randrange(2)
-    storage, database = cluster.storages[place], Path(cluster.databases[place])
+    storage = cluster.storages[life.rnd.randrange(2)]
     old = site.node_id(storage)
     site.must('set', 'rebuild-after', '1s')
     site.must('maintenance', storage.name)
     storage.kill()
-    for path in database.parent.glob(database.name + '*'):
-        remove(path)
+    site.erase(storage)
     life.one_of(['commit', 'blob', 'delete'])
     cluster.start([storage])
     site.must('maintenance', old, '--end')

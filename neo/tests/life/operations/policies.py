@@ -1,10 +1,7 @@
 """All policies at once, while machines fail."""
 import time
-from pathlib import Path
 
-from ....cluster.monitoring.summary import pack as pack_state
 from ...daemons import wait_for
-from ...database_files import remove
 from ..life import Life, operation
 from ..sites import DEADLINE, Site
 from .history import outlive, pack_site, record_worker
@@ -15,12 +12,10 @@ OFF = 'keep-history all', 'collect-every never', 'check-every 7d', 'rebuild-afte
 
 def _lose_disk(life: Life) -> None:
     site, cluster = life.live, life.live.cluster
-    place = life.rnd.randrange(2)
-    storage, database = cluster.storages[place], Path(cluster.databases[place])
+    storage = cluster.storages[life.rnd.randrange(2)]
     old = site.node_id(storage)
     storage.kill()
-    for path in database.parent.glob(database.name + '*'):
-        remove(path)
+    site.erase(storage)
     cluster.start()
     wait_for(lambda: old not in [node.id for node in cluster.describe().nodes],
              old + ' is replaced', DEADLINE, .05)
@@ -61,7 +56,6 @@ def switch_off(life: Life, site: Site) -> None:
     for setting in OFF:
         site.must('set', *setting.split())
     record_worker(life, site)
-    wait_for(lambda: (pack_state(site.cluster.describe()) or {}).get('state', 'done') == 'done',
-             'the end of the pack')
+    site.await_pack()
     site.packed = max(site.packed, site.head.at(site.cluster.describe().table.packed),
                       key=lambda it: it.tid)
