@@ -118,11 +118,13 @@ class Network:
             delay *= 30
         if self.slow:
             delay *= max(self.slow.get(source.name, 1), self.slow.get(target.name, 1))
-        return min(delay, SLOWEST)
+        return delay if delay < SLOWEST else SLOWEST
 
     def fly(self, end, chunk):
         end.flight.append(chunk)
-        end.last = max(end.last, self.scheduler.now + self.delay(end.peer_machine, end.machine))
+        arrival = self.scheduler.now + self.delay(end.peer_machine, end.machine)
+        if arrival > end.last:
+            end.last = arrival
         self.scheduler.at(end.last, end.arrive)
 
     # -- connections ----------------------------------------------------------------------

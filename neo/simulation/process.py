@@ -172,6 +172,8 @@ class Process:
             yield events.Connected(connection, end.address)
         elif chunk is FIN:
             yield self._ended(end, 'closed by the other side')
+        elif decoded := end.decoder.alone(chunk):       # the shortcut that neo.runtime takes
+            yield events.Received(connection, *decoded)
         else:
             end.decoder.feed(chunk)
             whole, known = False, end.decoder.version is not None
@@ -214,27 +216,30 @@ class Process:
         packet = effect.packet
         if end is None:
             return
-        if not self.world.lawless:
-            watch(self, packet, end.other.process.lies)
-        for oracle in self.world.packet_oracles:
-            oracle(self, end.other.process, packet, effect.request_id)
-        if self.world.on_send is not None:
-            self.world.on_send(self, packet)
+        world = self.world
+        receiver = end.other.process
+        if not world.lawless:
+            watch(self, packet, receiver.lies)
+        for oracle in world.packet_oracles:
+            oracle(self, receiver, packet, effect.request_id)
+        if world.on_send is not None:
+            world.on_send(self, packet)
         version = end.decoder.version
-        if packet.introduced > (version or OLDEST) and not end.other.process.lies:
-            self.world.violation('%s sends %s to who does not know it' % (self.label, packet))
+        if packet.introduced > (version or OLDEST) and not receiver.lies:
+            world.violation('%s sends %s to who does not know it' % (self.label, packet))
         data = codec.encode(packet, effect.request_id, version)
-        trace = self.world.trace
+        trace = world.trace
         if trace.show is not None:      # what may not be said shows where it is said
             codec.decode(data[codec.HEADER_SIZE:], version=version or OLDEST)
         trace.bytes(data)
-        trace.note('%s -> %s #%d' % (self.label, end.other.process.label, effect.request_id),
-                   packet)
-        self.world.counts[type(packet).__name__] += 1
-        self.world.counts['messages'] += 1
-        self.world.counts['bytes sent'] += len(data)
+        trace.note(f'{self.label} -> {receiver.label} #{effect.request_id}', packet)
+        counts = world.counts
+        counts[type(packet).__name__] += 1
+        counts['messages'] += 1
+        counts['bytes sent'] += len(data)
         end.write(data)
-        self._point('send')
+        if self.doom is not None:
+            self._point('send')
 
     def _broadcast(self, effect):
         for send in events.sends_of(effect):

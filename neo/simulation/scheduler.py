@@ -21,7 +21,11 @@ class Scheduler:
         return entry
 
     def after(self, delay, function, *args):
-        return self.at(self.now + delay, function, *args)
+        """As `at`, which it does not call: half of all events come through here."""
+        self._order += 1
+        entry = [self.now + delay if delay > 0 else self.now, self._order, function, args]
+        heappush(self._heap, entry)
+        return entry
 
     @staticmethod
     def cancel(entry):

@@ -174,8 +174,8 @@ def orders_pack(process, packet):
 
 
 # What others rely on, whatever becomes of who says it.
-DURABLE = (Filled, Lock.Answer, RemoveAbove.Answer, RequestTerm, RequestTerm.Answer,
-           ReserveOids.Answer, Settle.Answer, TableInForce, WriteTable, WriteTable.Answer)
+DURABLE = {Filled, Lock.Answer, RemoveAbove.Answer, RequestTerm, RequestTerm.Answer,
+           ReserveOids.Answer, Settle.Answer, TableInForce, WriteTable, WriteTable.Answer}
 WITNESSES = {OrderPack: orders_pack,
              RequestTerm.Answer: promises, WriteTable: throws_away, NodesChanged: doubts,
              TableInForce: puts_in_force, Finish.Answer: commits, WhatBecameOf.Answer: commits,

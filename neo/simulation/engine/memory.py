@@ -19,6 +19,7 @@ from .memory_reads import MemoryReads, size_of
 from .memory_snapshots import MemorySnapshots
 
 ROW = 100       # bytes, roughly: what a row takes beside its data
+SEQUENCES = list, tuple
 
 
 def _counted(method):
@@ -226,8 +227,9 @@ class MemoryEngine(MemoryIndex, MemoryReads, MemoryPacks):
 
     def put(self, name, value):
         value = _frozen(value)
+        old = self._values.get(name)
         # Their types count as well: True is not 1.
-        if name not in self._values or repr(self._values[name]) != repr(value):
+        if name not in self._values or old != value or repr(old) != repr(value):
             self._set(self._values, name, value)
 
     # -- transactions on their way --------------------------------------------------------
@@ -526,7 +528,9 @@ for _name in METHODS - {'close'}:
 
 
 def _frozen(value):
-    return tuple(map(_frozen, value)) if isinstance(value, (list, tuple)) else value
+    if not isinstance(value, SEQUENCES):
+        return value
+    return tuple([_frozen(item) if isinstance(item, SEQUENCES) else item for item in value])
 
 
 def _remove(items, item):
