@@ -27,7 +27,7 @@ from ...protocol.limits import BLOB_CHUNK, WAIT_TIMEOUT
 from .model import Objects, references
 from .requests import Request, value_of
 
-SMALL, LARGE = 20, 50           # nodes: the graph only grows below the first, never above the other
+SMALL, LARGE = 20, 80           # nodes: the graph only grows below the first, never above the other
 KEPT = 50                       # nodes that were cut off, and may be linked again
 TIMEOUT = WAIT_TIMEOUT + 15     # seconds for an attempt: it waits for nodes, on a busy machine
 
@@ -64,7 +64,7 @@ def read_graph(request: Request) -> list[Any]:
         node._p_activate()
         if not isinstance(node, Blob) and node._p_oid not in nodes:
             nodes[node._p_oid] = request.get(u64(node._p_oid))
-            pending += [node[key] for key in references(value_of(node))]
+            pending += [item for item in node.values() if not isinstance(item, str)]
     return list(nodes.values())
 
 
@@ -116,9 +116,10 @@ def _prepare(request: Request, cut: list[int], relinks: bool) -> Attempt:
     nodes = read_graph(request)
     for _ in range(request.rnd.randint(1, 3)):
         _change(request, nodes, cut)
-        nodes = read_graph(request)
         # A node that this request has created does not exist if it fails.
         cut[:] = [oid for oid in cut[-KEPT:] if relinks and oid not in request.created]
+    if relinks:
+        read_graph(request)             # a pack may have deleted a part of what was linked again
     return Attempt(request.name, count, pickle.dumps(request.seen), request.written)
 
 

@@ -19,6 +19,8 @@ def _lived(name: str, directory: Path) -> Iterator[Life]:
     """Run each operation of a preset once, and yield the life after its end."""
     with closing(Life(1, directory, print, preset=PRESETS[name])) as life:
         life.pace = .05
+        for storage in life.live.cluster.storages:
+            storage.arguments += ['--background-share', 100]
         life.begin()
         for step in life.names:
             life.do(step)

@@ -151,7 +151,7 @@ def lose_machines(life: Life) -> None:
     site, cluster, rnd = life.live, life.live.cluster, life.rnd
     assert cluster.replicas, 'without replicas, a lost storage loses data'
     site.wait()
-    life.load.await_commits(rnd.randint(1, 20))
+    life.load.await_commits(rnd.randint(1, 10))
     storages = rnd.sample(cluster.storages, cluster.replicas)
     masters = rnd.sample(cluster.master_daemons, len(cluster.master_daemons) * 2 // 3)
     life.say(' '.join(daemon.name for daemon in storages + masters))
@@ -182,14 +182,14 @@ def _await_exit(process: Process, seconds: float) -> None:
 
 @operation(.7, load=RELINKING, then='undo back_up catch_up finish_request')
 def pack_under_load(life: Life) -> None:
-    """Pack while clients link garbage again.  Some packers are killed, and some daemons."""
+    """Pack while clients link garbage again.  One packer is killed, and one loses daemons."""
     site, cluster, rnd = life.live, life.live.cluster, life.rnd
-    for _ in range(rnd.randint(2, 4)):
-        life.load.await_commits(rnd.randint(5, 30))
+    for fault in rnd.sample(['', 'packer', 'daemons'], 3):
+        life.load.await_commits(3)
+        life.pause(4)
         life.load.packed = site.last_tid()
         process = cluster.process(life.unique('packer'), packer.__name__, cluster.masters,
                                   site.name, time_of(life.load.packed) + 1e-5)
-        fault = rnd.choice(['', '', 'packer', 'packer', 'daemons'])
         if fault:
             _await_exit(process, rnd.random() ** 2)
         if fault == 'packer':
