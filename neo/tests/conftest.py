@@ -1,8 +1,10 @@
 """What holds for every test."""
 import gc
 import os
+import shutil
 import signal
 import sys
+import tempfile
 
 import pytest
 import transaction
@@ -11,6 +13,8 @@ from hypothesis import settings
 from . import daemons, databases
 from .selection import Selection
 from .servers.seaweedfs import isolate_aws
+
+TEMPORARY = pytest.StashKey[str]()
 
 # How long an example takes depends on what else this machine does.
 settings.register_profile('neo', deadline=None)
@@ -44,8 +48,17 @@ def pytest_addoption(parser):
                      help='leave out the tests that have passed in the last run with --quick')
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_configure(config):
     config.pluginmanager.register(Selection(config))
+    if config.option.basetemp is None:
+        # pytest's own choice would stay after a successful run.
+        config.option.basetemp = config.stash[TEMPORARY] = tempfile.mkdtemp(prefix='neo-tests-')
+
+
+def pytest_sessionfinish(session):
+    if TEMPORARY in session.config.stash and not session.testsfailed:
+        shutil.rmtree(session.config.stash[TEMPORARY], ignore_errors=True)
 
 
 def pytest_collection_finish():

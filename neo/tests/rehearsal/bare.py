@@ -1,6 +1,8 @@
 """README's first steps, on a Debian that has only the packages that README names."""
+import time
+
 from .cache import Failure
-from .lab import APT_INSTALL, Lab, wait_until
+from .lab import APT_INSTALL, REPOSITORY, Lab, wait_until
 from .machine import Machine
 
 SECTION = 'README', 'NEO'
@@ -23,6 +25,17 @@ SIOCSIFFLAGS = 0x8914
 fcntl.ioctl(socket.socket(), SIOCSIFFLAGS, struct.pack('16sH22x', b'lo', 0x49))
 '''
 BESIDE_THE_CLUSTER = 'cd neo; nsenter --net --target $(cat ../make.pid) '
+# An account without sudo, and with a clone of its own.
+ADD_USER = '''
+echo guest:x:1000:1000::/home/guest:/bin/bash >>/etc/passwd
+echo guest:x:1000: >>/etc/group
+git clone --quiet %s /home/guest/neo
+chown -R guest: /home/guest
+''' % REPOSITORY
+AS_USER = ('cd /home/guest/neo; setpriv --reuid guest --regid guest --init-groups'
+           ' env HOME=/home/guest USER=guest LOGNAME=guest PATH=/usr/local/bin:/usr/bin:/bin ')
+FILES_OUTSIDE = ('find / /dev/shm -xdev -path /home/guest/neo -prune'
+                 ' -o -user guest ! -path /home/guest -print')
 # One for each kind of program that the set-up installs.
 TESTS = ['engine/test_mysql.py::test_the_driver_is_named_with_its_own_version',
          'process/test_page.py::test_names_are_text',
@@ -37,10 +50,22 @@ def rehearse(lab: Lab) -> None:
     machine = lab.machine('laptop', [lab.layer('bare', ONLY_NAMED_PACKAGES)], online=True)
     lab.type(machine, ['git clone --quiet REPOSITORY neo'])
     run, test = lab.manual.block(*SECTION)
+    machine.run(ADD_USER)
+    _expect_advice(lab, machine, test, 'sudo apt-get install python3.11-venv')
     _run_cluster(lab, machine, run)
-    _run_tests(lab, machine, test)
+    _run_tests_as_user(lab, machine, test)
+    _expect_advice(lab, machine, 'make test-all', 'sudo apt-get install --no-install-recommends')
+    _set_up_all_tests(lab, machine)
     if obstacles := machine.run('find neo -type l -xtype d -o ! -type l ! -type d ! -type f'):
         raise Failure('`scp -r` cannot copy these:\n' + obstacles)
+
+
+def _expect_advice(lab: Lab, machine: Machine, command: str, advice: str) -> None:
+    lab.say('%s$ %s' % (machine.name, command))
+    status, output = machine.attempt(AS_USER + command)
+    print(output, flush=True)
+    if not status or advice not in output:
+        raise Failure('`%s` does not name the packages that it lacks' % command)
 
 
 def _run_cluster(lab: Lab, machine: Machine, command: str) -> None:
@@ -64,14 +89,27 @@ def _run_cluster(lab: Lab, machine: Machine, command: str) -> None:
     wait_until(lambda: machine.run('! grep -s "neo[.]scripts" /proc/[0-9]*/cmdline'), timeout=60)
 
 
-def _run_tests(lab: Lab, machine: Machine, command: str) -> None:
-    lab.substitute('`make test` runs only a few tests')
+def _run_tests_as_user(lab: Lab, machine: Machine, command: str) -> None:
+    lab.say('%s$ %s' % (machine.name, command))
+    began = time.monotonic()
+    output = machine.run(AS_USER + command)
+    print(*output.splitlines()[-2:], sep='\n')
+    lab.say('`%s` has taken %d s' % (command, time.monotonic() - began))
+    if 'skipped' in output:
+        raise Failure('`%s` has skipped tests' % command)
+    if files := machine.run(FILES_OUTSIDE):
+        raise Failure('`%s` has left files outside the checkout:\n%s' % (command, files))
+
+
+def _set_up_all_tests(lab: Lab, machine: Machine) -> None:
+    lab.substitute('`make test-all` runs only a few tests, and CI=true answers its question')
     tests = ' '.join('neo/tests/' + name for name in [*TESTS, S3_TESTS])
-    lab.say('%s# %s' % (machine.name, command))
-    output = machine.run("cd neo; %s JOBS=1 ARGS='%s'" % (command, tests), SETUP_TIMEOUT)
+    lab.say('%s# make test-all' % machine.name)
+    machine.run('cd neo; CI=true make .venv/.installed-test', SETUP_TIMEOUT)
+    output = machine.run("cd neo; make test-all JOBS=1 ARGS='%s'" % tests)
     print(output, flush=True)
     last_line = output.splitlines()[-1]
-    if not (last_line.startswith('SKIPPED') and 'install micromamba' in last_line):
+    if not (last_line.startswith('SKIPPED') and 'from conda-forge' in last_line):
         raise Failure('the last line does not say how to get the tests of S3: ' + last_line)
     if any(test.partition('::')[0].rpartition('/')[2] in last_line for test in TESTS):
         raise Failure('the set-up has missed something: ' + last_line)
