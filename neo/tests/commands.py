@@ -7,7 +7,7 @@ from subprocess import CompletedProcess
 
 from ..local.process import Process
 from .forkserver import Fork
-from .needs import DAEMONS, need
+from .needs import CLUSTER, need
 
 TIMEOUT = 120.0
 
@@ -16,7 +16,7 @@ class Command(Process):
     """A command, such as `neoctl`, that has been started with the environment of this process."""
 
     def __init__(self, name, *arguments, cwd=None):
-        need(DAEMONS)
+        need(CLUSTER)
         self._outputs = tempfile.TemporaryDirectory(prefix='neo-command-')
         spawn = partial(Fork, errors=os.path.join(self._outputs.name, 'errors'),
                         environment=dict(os.environ))

@@ -17,7 +17,7 @@ from ..local.process import POLL, Process, poll
 from ..protocol.packets import SetPackMetadata, SetPolicy
 from .databases import EVERYTHING, server
 from .forkserver import Fork
-from .needs import DAEMONS, need
+from .needs import CLUSTER, need
 from .servers.mariadb import in_memory
 
 DEADLINE = 30.0
@@ -57,7 +57,7 @@ class Cluster(LocalCluster):
     def __init__(self, storages=1, replicas=0, partitions=12, name='test', admin=False,
                  start=True, databases=None, directory=None, masters=1, network=None, mysql=None,
                  spawn=Fork, tls=None, placement=None, cluster_version=None):
-        need(DAEMONS)
+        need(CLUSTER)
         self._own_directory = None if directory else tempfile.mkdtemp(
             prefix='neo-', dir=in_memory())
         # Does each storage hold everything?

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from ..configuration import options
 from ..protocol.declare import BY_CODE
-from .needs import DAEMONS, need
+from .needs import CLUSTER, need
 
 PR_SET_PDEATHSIG = 1
 CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
@@ -164,7 +164,7 @@ class Fork:
 
     def __init__(self, module, arguments, directory, output, network=None, files=None, errors=None,
                  environment=None):
-        need(DAEMONS)
+        need(CLUSTER)
         self.pid = server().start(
             module=module, arguments=arguments, directory=directory, output=output, network=network,
             files=files, errors=errors, environment=environment)

@@ -7,7 +7,8 @@ import os
 import shutil
 from collections.abc import Callable
 
-DAEMONS = 'real daemons'
+# Real or simulated.  These tests take long, so `make test` runs only those marked `essential`.
+CLUSTER = 'a whole cluster'
 
 # Set by selection.py.  The tools that use the same helpers report missing programs themselves.
 on_need: Callable[[str, bool], None] | None = None

@@ -17,6 +17,8 @@ PACKAGES = {
     'AccessControl', 'MySQLdb', 'OFS', 'PIL', 'Products', 'Testing', 'Zope2', 'boto3', 'botocore',
     'check_jsonschema', 'eventlet', 'gevent', 'jsonschema', 'kubernetes_validate', 'pymysql',
     'relstorage', 'sphinx', 'supervisor', 'uv', 'webob', 'yaml', 'zodbupdate', 'zodbverify'}
+# Layers whose clusters do not all come from a helper that declares the need.
+WHOLE_CLUSTERS = 'advice', 'process', 'simulation'
 LEFT_OUT = 'left to `make test-all`: '
 PASSED = 'neo/passed_quick'             # a key of pytest's cache
 
@@ -40,7 +42,7 @@ class Selection:
 
     # -- needs ------------------------------------------------------------------------------------
     def _on_need(self, what, present):
-        is_allowed = self._is_essential and what == needs.DAEMONS
+        is_allowed = self._is_essential and what == needs.CLUSTER
         if self._is_quick and not is_allowed:
             pytest.skip(LEFT_OUT + what, allow_module_level=True)
         if not present:
@@ -58,6 +60,8 @@ class Selection:
         self._is_essential = item.get_closest_marker('essential') is not None and not is_long
         if is_long:
             needs.need('time')
+        if item.path.parent.name in WHOLE_CLUSTERS:
+            needs.need(needs.CLUSTER)
 
     def pytest_collection_modifyitems(self, items):
         if self._config.getoption('after_quick'):
@@ -72,7 +76,7 @@ class Selection:
         if is_left_out(report):
             if not is_essential:
                 return
-            rule = 'an essential test may need nothing but daemons'
+            rule = 'an essential test may need nothing but a cluster'
         elif self._is_quick:
             rule = '`make test` skips nothing: declare what the test needs (neo/tests/needs.py)'
         elif os.environ.get('CI') == 'true':
@@ -120,8 +124,8 @@ class Selection:
         if terminal is None or hasattr(config, 'workerinput'):
             return
         if self._is_quick and terminal.stats.get('deselected'):
-            terminal.write_line('`make test-all` also runs the deselected tests: long ones, and'
-                                ' those with more daemons, MariaDB, S3, Zope or root.')
+            terminal.write_line('`make test-all` also runs the deselected tests: long ones, more'
+                                ' clusters, and those that need MariaDB, S3, Zope or root.')
         files = defaultdict(list)
         for report in terminal.stats.get('skipped', ()):
             reason = ' '.join(reason_of(report).split())

@@ -20,7 +20,6 @@ from neo.local.ports import Port
 from neo.local.process import LISTENS
 from neo.storage.engine import open_engine
 
-from .. import needs
 from ..commands import run_command
 from ..daemons import wait_for
 from ..forkserver import Fork
@@ -60,7 +59,6 @@ def free():
 @contextmanager
 def running(tmp_path, name, *arguments):
     """A daemon, once it has said where it listens."""
-    needs.need(needs.DAEMONS)
     process = subprocess.Popen(command(name, *arguments), cwd=tmp_path, text=True,
                                stderr=subprocess.PIPE, env=environment())
     try:
