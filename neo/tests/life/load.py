@@ -75,8 +75,9 @@ class Load:
             self.check()
             return all(now >= then + count for now, then in zip(self.counts(numbers), before))
         if not poll(have_committed, seconds, .01):
-            raise Violation('no progress', 'from %s to %s commits in %.0f s: %s' % (
-                before, self.counts(numbers), seconds, self.site.ctl('print', 'summary')[0]))
+            raise Violation('no progress', 'from %s to %s commits in %.0f s: %s\n%s' % (
+                before, self.counts(numbers), seconds, [it.tail(1) for it in self.clients],
+                self.site.ctl('print', 'summary')[0]))
 
     def stop(self, model: Model) -> int:
         """Stop the clients, add their commits to the model, and return how many there were."""
