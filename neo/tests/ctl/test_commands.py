@@ -21,9 +21,11 @@ from neo.scripts import neoctl, neosimple
 PORT = Port()
 NOBODY = '-a', str(PORT)
 
+PARSER = neoctl.parser()
+
 
 def parsed(*arguments):
-    return neoctl.parser().parse_args(arguments)
+    return PARSER.parse_args(arguments)
 
 
 @pytest.mark.parametrize('typed, request_', [

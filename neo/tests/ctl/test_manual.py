@@ -26,7 +26,8 @@ def options(parser: argparse.ArgumentParser) -> set[str]:
     return {option for action in parser._actions for option in action.option_strings}
 
 
-COMMANDS = dict(commands(neoctl.parser()))
+PARSER = neoctl.parser()
+COMMANDS = dict(commands(PARSER))
 
 
 def test_there_is_a_section_for_each_command() -> None:
@@ -35,7 +36,7 @@ def test_there_is_a_section_for_each_command() -> None:
 
 @pytest.mark.parametrize('command', COMMANDS)
 def test_all_options_are_explained(command: str) -> None:
-    general = options(neoctl.parser())
+    general = options(PARSER)
     assert all(re.search(r'[` ]%s[`, ]' % option, SECTIONS['Options'])
                for option in general - {'-h', '--help'})
     for option in options(COMMANDS[command]) - general:

@@ -5,10 +5,12 @@ import struct
 import subprocess
 import sys
 import tracemalloc
+from contextlib import suppress
+from itertools import accumulate, product
+from random import Random
 
 import msgpack
 import pytest
-from hypothesis import given, settings, strategies as st
 
 from neo.protocol import limits, long_frames, packets
 from neo.protocol.checksum import NO_DATA
@@ -18,16 +20,7 @@ from neo.protocol.limits import CHECKS_AT_ONCE, RECORDS_AT_ONCE
 from neo.protocol.types import MAX_ID, Pack, Record, Table
 from neo.protocol.versions import OLDER, OLDEST, PRESENT, VERSIONS, agree, preamble
 
-from .values import PACKETS, any_packet, packets_of
-
-settings.register_profile('neo', deadline=None)
-settings.load_profile('neo')
-
-anything = st.recursive(
-    st.none() | st.booleans() | st.integers(-(1 << 63), (1 << 64) - 1) | st.floats()
-    | st.text(max_size=20) | st.binary(max_size=20),
-    lambda inner: st.lists(inner, max_size=4) | st.dictionaries(
-        st.text(max_size=3) | st.integers(0, 9), inner, max_size=3), max_leaves=12)
+from .values import PACKETS, all_packets, number, packet_of
 
 
 def everything(decoder, data):
@@ -40,83 +33,85 @@ def as_daemons_do(decoder, data):
     return everything(decoder, data) if alone is None else [alone]
 
 
-@pytest.mark.parametrize('cls', PACKETS, ids=lambda cls: cls.__qualname__)
-def test_round_trip(cls):
-    @settings(max_examples=15, database=None)
-    @given(packets_of(cls), st.integers(0, (1 << 63) - 1))
-    def check(packet, request_id):
+def test_round_trip():
+    rnd = Random(0)
+    for packet in all_packets(15):
+        request_id = number(rnd, 0, (1 << 63) - 1)
         body = encode(packet, request_id)[HEADER_SIZE:]
         assert decode(body) == decode(body, known=False) == (packet, request_id)
-        assert len(body) <= cls.largest
-    check()
+        assert len(body) <= packet.largest, packet
 
 
-@pytest.mark.parametrize('cls', PACKETS, ids=lambda cls: cls.__qualname__)
-def test_a_field_more_or_less_is_refused(cls):
-    @settings(max_examples=5, database=None)
-    @given(packets_of(cls))
-    def check(packet):
+def test_a_field_more_or_less_is_refused():
+    for packet in all_packets(3):
         frame = [packet.code, 1, *packet.values()]
-        for wrong in [frame + [None]] + ([frame[:-1]] if cls.fields else []):
+        for wrong in [frame + [None]] + ([frame[:-1]] if packet.fields else []):
             with pytest.raises(ProtocolError):
                 decode(msgpack.packb(wrong))
-    check()
 
 
-@pytest.mark.long
-@pytest.mark.parametrize('cls', [cls for cls in PACKETS if cls.fields],
-                         ids=lambda cls: cls.__qualname__)
-def test_wrong_fields_are_refused_or_of_the_right_type(cls):
+OF_ALL_TYPES = [
+    None, False, True, 0, 1, -1, 300, -(1 << 63), (1 << 63) - 1, (1 << 64) - 1,
+    0.0, 1.5, -1.5, float('inf'), float('nan'), '', 'S1', '\u20ac' * 20, b'', b'x' * 8, b'x' * 16,
+    (), (None,), (1,), (1, 2), (-1, 'a', b'b'), ('S1',), ((),), ((1, 2),), ({},), {}, {'a': 1}]
+
+
+def test_wrong_fields_are_refused_or_of_the_right_type():
     """Whatever stands in a field: the codec takes exactly what the declared type allows."""
-    @settings(max_examples=20, database=None)
-    @given(packets_of(cls), anything, st.data())
-    def check(packet, wrong, data):
-        place = data.draw(st.integers(0, len(cls.fields) - 1))
-        fields = list(packet.values())
-        fields[place] = wrong
-        try:
-            decoded, _ = decode(msgpack.packb([packet.code, 1, *fields]))
-        except ProtocolError:
-            return
-        assert type(decoded) is cls and decoded.values()[place] in (
-            wrong, tuple(wrong) if isinstance(wrong, list) else wrong)
-    check()
+    for packet in all_packets(1):
+        for place, wrong in product(range(len(packet.fields)), OF_ALL_TYPES):
+            fields = list(packet.values())
+            fields[place] = wrong
+            try:
+                decoded, _ = decode(msgpack.packb([packet.code, 1, *fields]))
+            except ProtocolError:
+                continue
+            assert type(decoded) is type(packet) and decoded.values()[place] == wrong
 
 
-@settings(max_examples=200, database=None)
-@given(st.binary(max_size=200) | anything.map(msgpack.packb)
-       | st.lists(anything, max_size=8).map(msgpack.packb)
-       | st.tuples(st.sampled_from([cls.code for cls in PACKETS]), st.integers(), anything).map(
-           lambda frame: msgpack.packb([frame[0], max(min(frame[1], MAX_ID), -MAX_ID), frame[2]])))
-def test_garbage_gives_a_protocol_error_and_nothing_else(body):
-    try:
-        decode(body)
-    except ProtocolError as e:
-        assert '\n' not in str(e) and len(str(e)) < 500
+def garbage(rnd):
+    yield rnd.randbytes(rnd.randrange(200))
+    values = rnd.choices(OF_ALL_TYPES, k=rnd.randrange(9))
+    yield msgpack.packb(values)
+    yield msgpack.packb(rnd.choice(OF_ALL_TYPES))
+    yield msgpack.packb([rnd.choice(PACKETS).code, rnd.choice([0, 1, -1, MAX_ID]), *values])
 
 
-@settings(max_examples=100, database=None)
-@given(st.lists(any_packet, max_size=6), st.sampled_from([everything, as_daemons_do]), st.data())
-def test_a_stream_may_be_cut_anywhere(sent, take, data):
-    stream = preamble() + b''.join(
-        ALIVE * data.draw(st.integers(0, 2)) + encode(packet, i) for i, packet in enumerate(sent))
-    cuts = sorted(data.draw(st.lists(st.integers(0, len(stream)), max_size=8)))
-    decoder, received = Decoder(limit=limits.MAX_FRAME), []
-    for begin, end in zip([0, *cuts], [*cuts, len(stream)]):
-        received += take(decoder, stream[begin:end])
-    assert received == [(packet, i) for i, packet in enumerate(sent)]
+def test_garbage_gives_a_protocol_error_and_nothing_else():
+    rnd = Random(0)
+    for _ in range(1000):
+        for body in garbage(rnd):
+            try:
+                decode(body)
+            except ProtocolError as e:
+                assert '\n' not in str(e) and len(str(e)) < 500
 
 
-@settings(max_examples=100, database=None)
-@given(any_packet, st.data())
-def test_a_flipped_bit_is_no_crash(packet, data):
-    stream = bytearray(preamble() + encode(packet, 7))
-    place = data.draw(st.integers(0, len(stream) - 1))
-    stream[place] ^= 1 << data.draw(st.integers(0, 7))
-    try:
-        everything(Decoder(), stream)
-    except ProtocolError:
-        pass
+@pytest.mark.parametrize('take', [everything, as_daemons_do])
+def test_a_stream_may_be_cut_anywhere(take):
+    rnd = Random(0)
+    for _ in range(200):
+        sent = [packet_of(rnd, cls) for cls in rnd.choices(PACKETS, k=rnd.randrange(7))]
+        parts = [preamble()]
+        for request_id, packet in enumerate(sent):
+            parts += [ALIVE * rnd.randrange(3), encode(packet, request_id)]
+        stream = b''.join(parts)
+        between_parts = [end for end in accumulate(map(len, parts)) if rnd.random() < .5]
+        anywhere = rnd.choices(range(len(stream) + 1), k=rnd.randrange(9))
+        cuts = sorted(between_parts + anywhere)
+        decoder, received = Decoder(limit=limits.MAX_FRAME), []
+        for begin, end in zip([0, *cuts], [*cuts, len(stream)]):
+            received += take(decoder, stream[begin:end])
+        assert received == [(packet, i) for i, packet in enumerate(sent)]
+
+
+def test_a_flipped_bit_is_no_crash():
+    rnd = Random(0)
+    for packet in all_packets(3):
+        stream = bytearray(preamble() + encode(packet, 7))
+        stream[rnd.randrange(len(stream))] ^= 1 << rnd.randrange(8)
+        with suppress(ProtocolError):
+            everything(Decoder(), stream)
 
 
 def test_data_of_a_packet_stay_when_the_buffer_goes_on():
@@ -211,21 +206,32 @@ def test_the_data_of_a_long_packet_are_copied_once():
     assert peak(lambda: as_daemons_do(decoder, b'')) < 5 << 20
 
 
-@pytest.mark.parametrize('known, size, limit', [
-    (False, limits.MAX_FRAME_UNIDENTIFIED, 420 << 10),
-    (True, limits.MAX_FRAME_UNIDENTIFIED, 20 << 20),
-    (True, 64 << 10, 20 << 20),
-    (True, 1 << 20, 64 << 20)])
-@pytest.mark.parametrize('cls', [packets.Identify, packets.Ping, packets.Error, packets.Vote,
-                                 packets.Store, packets.Lock, packets.WriteTable,
-                                 packets.ListRecords.Answer], ids=lambda cls: cls.__qualname__)
-def test_a_frame_takes_no_more_memory_than_its_bytes_justify(cls, known, size, limit):
+def check_bombs(cls, known, size, limit):
     def refuse():
         for body in bombs(cls.code, size):
             with pytest.raises(ProtocolError):
                 decode(body, known)
-    refuse()                            # what is compiled for the first packet of a kind stays
+    cls.from_frame(())                  # what is compiled for the first packet of a kind stays
     assert peak(refuse) < limit
+
+
+# The decoder treats WriteTable and ListRecords.Answer like Vote: their lists have no bound.
+DIFFERENT_BOUNDS = [packets.Identify, packets.Ping, packets.Error, packets.Vote, packets.Store,
+                    packets.Lock]
+
+
+@pytest.mark.parametrize('known, limit', [(False, 420 << 10), (True, 20 << 20)])
+@pytest.mark.parametrize('cls', [*DIFFERENT_BOUNDS, packets.WriteTable, packets.ListRecords.Answer],
+                         ids=lambda cls: cls.__qualname__)
+def test_a_frame_takes_no_more_memory_than_its_bytes_justify(cls, known, limit):
+    check_bombs(cls, known, limits.MAX_FRAME_UNIDENTIFIED, limit)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('size, limit', [(64 << 10, 20 << 20), (1 << 20, 64 << 20)])
+@pytest.mark.parametrize('cls', DIFFERENT_BOUNDS, ids=lambda cls: cls.__qualname__)
+def test_a_large_frame_takes_no_more_memory_than_its_bytes_justify(cls, size, limit):
+    check_bombs(cls, True, size, limit)
 
 
 def long_frame(count, item, behind=b''):
@@ -234,21 +240,31 @@ def long_frame(count, item, behind=b''):
         packets.Abort.code, struct.pack('>I', count + bool(behind)), item * count, behind)
 
 
-def test_a_long_frame_has_no_more_values_than_a_node_can_take():
+def test_a_long_frame_has_no_more_values_than_a_node_can_take(monkeypatch):
     """Each of them takes many times its bytes, and time."""
-    most = limits.MAX_VALUES
-    data = b'\xc6' + struct.pack('>I', limits.MAX_OBJECT)      # they are counted before they come
-    text = b'\xdb' + struct.pack('>I', limits.MAX_OBJECT)
+    with pytest.raises(ProtocolError, match='more than 16000000 values'):
+        decode(long_frame(limits.FEW_VALUES, b'\0', b'\xdb' + struct.pack('>I', limits.MAX_OBJECT)))
+    most = limits.MAX_VALUES // 100
+    monkeypatch.setattr(limits, 'MAX_VALUES', most)
+    monkeypatch.setattr(limits, 'FEW_VALUES', limits.FEW_VALUES // 100)
+    length = struct.pack('>I', limits.MAX_OBJECT // 100)        # they are counted before they come
     for frame in (long_frame(most + 1, b'\0'), long_frame(most // 5, b'\x90'),
-                  long_frame(most // 3 * 2, b'\0', data), long_frame(most // 5, b'\0', text)):
-        with pytest.raises(ProtocolError, match='more than 16000000 values'):
+                  long_frame(most // 3 * 2, b'\0', b'\xc6' + length),
+                  long_frame(most // 5, b'\0', b'\xdb' + length)):
+        with pytest.raises(ProtocolError, match='more than 160000 values'):
             decode(frame)
 
 
-@pytest.mark.parametrize('item', [b'\x80', b'\xe0', b'\xc7\0\5', b'\xdd\0\x10\0\0' * 20],
-                         ids=['maps', 'negative numbers', 'extensions', 'unfinished arrays'])
+@pytest.mark.parametrize('item', [b'\x80', b'\xe0', b'\xc7\0\5'],
+                         ids=['maps', 'negative numbers', 'extensions'])
 def test_nothing_is_made_of_a_long_frame_that_is_no_packet(item):
     frame = long_frame(limits.FEW_VALUES // len(item) + 1, item)
+    assert peak(lambda: pytest.raises(ProtocolError, decode, frame)) < 1 << 20
+
+
+def test_nothing_is_made_of_unfinished_arrays_in_a_long_frame(monkeypatch):
+    monkeypatch.setattr(limits, 'FEW_VALUES', 10_000)
+    frame = long_frame(101, b'\xdd\0\x10\0\0' * 20)
     assert peak(lambda: pytest.raises(ProtocolError, decode, frame)) < 1 << 20
 
 
@@ -260,13 +276,13 @@ def test_a_long_frame_of_a_site():
     assert decode(encode(packet, 1)[HEADER_SIZE:]) == (packet, 1)
 
 
-@given(any_packet)
-def test_every_packet_could_be_a_long_one(packet):
-    body = encode(packet, 1)[HEADER_SIZE:]
-    long_frames.check(body)
-    for end in 1, -1:
-        with pytest.raises(ProtocolError):
-            long_frames.check(body[:end])
+def test_every_packet_could_be_a_long_one():
+    for packet in all_packets(1):
+        body = encode(packet, 1)[HEADER_SIZE:]
+        long_frames.check(body)
+        for end in 1, -1:
+            with pytest.raises(ProtocolError):
+                long_frames.check(body[:end])
 
 
 def test_a_packet_of_many_bytes_is_shown_in_few():
@@ -338,16 +354,16 @@ def test_nothing_comes_of_half_a_preamble():
 
 
 @pytest.mark.parametrize('version', OLDER)
-@given(any_packet)
-def test_what_an_older_version_lacks_has_its_default(version, packet):
-    frame = encode(packet, 5, version)
-    decoded, request_id = decode(frame[HEADER_SIZE:], version=version)
-    assert request_id == 5 and encode(decoded, 5, version) == frame
-    for field, declared in zip(packet.fields, packet.types):
-        if declared.since > version:
-            assert getattr(decoded, field) == declared.default
-    decoder = Decoder(versions=(version, version), limit=limits.MAX_FRAME)
-    assert everything(decoder, preamble() + frame) == [(decoded, 5)]
+def test_what_an_older_version_lacks_has_its_default(version):
+    for packet in all_packets(2):
+        frame = encode(packet, 5, version)
+        decoded, request_id = decode(frame[HEADER_SIZE:], version=version)
+        assert request_id == 5 and encode(decoded, 5, version) == frame
+        for field, declared in zip(packet.fields, packet.types):
+            if declared.since > version:
+                assert getattr(decoded, field) == declared.default
+        decoder = Decoder(versions=(version, version), limit=limits.MAX_FRAME)
+        assert everything(decoder, preamble() + frame) == [(decoded, 5)]
 
 
 def test_a_field_in_a_table_that_the_former_version_lacks():

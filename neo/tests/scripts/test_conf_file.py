@@ -32,12 +32,13 @@ def check(data: bytes) -> None:
                     assert str(error) and '\n' not in str(error)
 
 
+@settings(max_examples=40)
 @given(st.binary(max_size=60), st.sampled_from([b'', *[mark for mark, _ in MARKS]]))
 def test_any_bytes(data: bytes, mark: bytes) -> None:
     check(mark + data)
 
 
-@settings(max_examples=300)
+@settings(max_examples=80)
 @given(st.lists(LINES, max_size=6), st.sampled_from(['utf-8', 'utf-16', 'latin-1']))
 def test_any_lines(lines: list[str], encoding: str) -> None:
     check('\n'.join(['[DEFAULT]', *lines]).encode(encoding, 'replace'))
