@@ -7,11 +7,14 @@ import tarfile
 import tomllib
 import zipfile
 from importlib import metadata
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
+
+from .needs import need
 
 ROOT = Path(__file__).parents[2]
 FILES = ROOT / 'neo/setup/files'
@@ -30,7 +33,9 @@ def files(root: Path, *directories: str) -> set[str]:
             if path.is_file() and '__pycache__' not in path.parts}
 
 
+@pytest.mark.long
 def test_sdist_and_wheel(tmp_path: Path) -> None:
+    need('uv', find_spec('uv') is not None)
     source = shutil.copytree(ROOT, tmp_path / 'source', ignore=lambda directory, names: [
         name for name in names if name == '__pycache__' or directory == str(ROOT) and (
             name.startswith('.') or name.endswith('.egg-info') or name in ('var', 'build'))])
@@ -56,6 +61,7 @@ def test_sdist_and_wheel(tmp_path: Path) -> None:
     assert list(venv.glob('lib/*/site-packages/neo/setup/files/tested.txt'))
 
 
+@pytest.mark.long
 def test_releases_built_in_one_checkout_do_not_mix(tmp_path: Path) -> None:
     """Upgrades and downgrades run `pip install .` in the same checkout.  NEO 2.1 installs whatever
     is in build/lib, where a package of a later release would shadow its module of that name."""
@@ -71,6 +77,7 @@ def test_releases_built_in_one_checkout_do_not_mix(tmp_path: Path) -> None:
     assert files(tmp_path / 'installed', 'neo') == files(source, 'neo')
 
 
+@pytest.mark.long
 def test_no_link_to_a_directory(tmp_path: Path) -> None:
     """`scp -r` fails on them.  A checkout also has the virtual environment of `make run`."""
     subprocess.run([ROOT / 'tools/make-venv', tmp_path / 'venv'], check=True,
@@ -93,6 +100,9 @@ def test_deploy_has_the_service_files_of_bundles(directory: str) -> None:
 
 @pytest.mark.parametrize('python', ['3.11', '3.12', '3.13', '3.14'])
 def test_all_dependencies_are_pinned(python: str) -> None:
+    for name in 'boto3', 'pymysql', 'MySQLdb':          # their metadata is read
+        need(name, find_spec(name) is not None)
+
     def applying(lines: list[str], extras: set[str]) -> list[Requirement]:
         environments = [{'python_version': python, 'python_full_version': python + '.0',
                          'extra': extra} for extra in {'', *extras}]

@@ -435,6 +435,7 @@ def check_written(path, told):
     engine.close()
 
 
+@pytest.mark.long
 def test_a_killed_process_leaves_all_it_has_committed(path):
     for lines, mode in zip((1, 2, 7, 60, 300), cycle(['shared', 'exclusive'])):
         with subprocess.Popen([sys.executable, '-m', 'neo.tests.engine.writer', path, mode],
@@ -456,6 +457,7 @@ def pages_written(engine, call):
     return engine._write_files('PRAGMA wal_checkpoint(PASSIVE)')[0][1]
 
 
+@pytest.mark.long
 def test_locks_and_drops_cost_their_rows_and_not_their_bytes(path):
     engine = SqliteEngine(path)
     data = b'x' * (1 << 20)

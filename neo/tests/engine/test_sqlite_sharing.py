@@ -144,6 +144,7 @@ def test_a_removed_index_only_keeps_new_readers_out(path: Path, engine: Any) -> 
     assert os.listdir(path.parent) == [path.name] and last_tid(path) == 11
 
 
+@pytest.mark.long
 def test_the_log_stays_short_under_continuous_reads(path: Path, engine: Any) -> None:
     with ExitStack() as stack:
         readers = [stack.enter_context(reader(engine)) for _ in range(3)]

@@ -24,6 +24,7 @@ def fill_in() -> None:
     CREDENTIALS.write_text(CREDENTIALS.read_text().replace(' =\n', ' = hush\n'))
 
 
+@pytest.mark.long
 def test_only_one_machine_gets_the_secrets(init: Init) -> None:
     assert 'nobody can restore it' in init(*HOSTS[:2], *BUCKET)
     assert {path.stat().st_mode & 0o777 for path in (KEY, CREDENTIALS)} == {0o600}
@@ -41,6 +42,7 @@ def test_only_one_machine_gets_the_secrets(init: Init) -> None:
         assert not bundle(holder).settings and 's3' not in bundle(holder).extras
 
 
+@pytest.mark.long
 def test_the_key_is_never_replaced(init: Init) -> None:
     init(HOSTS[0], '--backup', '/srv/backup')
     init(*BUCKET)

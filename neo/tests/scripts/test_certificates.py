@@ -442,6 +442,7 @@ BLOCKS = re.findall(r'^```\w*\n(.*?)^```', text('security.md'), re.S | re.M)
 
 def test_what_security_shows() -> None:
     """Its commands, as they stand there."""
+    need_program('openssl')
     _, _, certificates, secret = BLOCKS
     for line in certificates.splitlines():
         cert(line.removeprefix('neoctl cert '))
@@ -459,6 +460,7 @@ def test_what_security_shows() -> None:
 
 def test_an_authority_without_a_revocation_list() -> None:
     """As people make them with OpenSSL."""
+    need_program('openssl')
     for typed in 'init', 'node node', 'init --dir own', 'client zope --dir own':
         cert(typed)
     for name in 'zope.crt', 'zope.key':

@@ -107,6 +107,7 @@ def test_wrong_cluster(init: Init, arguments: str, expected: str) -> None:
     assert expected in said and said.count('\n') == 1 and not os.listdir()
 
 
+@pytest.mark.long
 def test_wrong_changes(init: Init) -> None:
     init(HOSTS[0], '--backup', '/b')
     before = all_files()
@@ -120,6 +121,7 @@ def test_wrong_changes(init: Init) -> None:
         assert expected in said and said.count('\n') == 1 and all_files() == before
 
 
+@pytest.mark.long
 def test_growing_and_shrinking(init: Init) -> None:
     init(HOSTS[0], '--port', '20000', '--data', '/srv/data')
     first = bundle(HOSTS[0])
@@ -145,6 +147,7 @@ def test_growing_and_shrinking(init: Init) -> None:
     init('--add', HOSTS[1])
 
 
+@pytest.mark.long
 def test_two_sites(init: Init) -> None:
     init(*HOSTS[:2])
     init(HOSTS[2], '-c', 'lyon', '--out', 'lyon')
