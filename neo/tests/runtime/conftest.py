@@ -1,5 +1,6 @@
 """What runs in these tests: a node that answers, at one of the addresses of this machine, and a
 client with threads."""
+import gc
 import socket
 import sys
 from contextlib import contextmanager
@@ -12,6 +13,22 @@ from neo.runtime.threads.threaded import ThreadedNode
 from ..needs import need
 from .threads import ERRORS
 from .toys import Core, Echo, running
+
+
+@pytest.fixture(autouse=True)
+def frozen_heap():
+    """`Loop.run` collects garbage at its start and unfreezes the heap at its end.  Without this,
+    each run would look at every object of the test session."""
+    gc.freeze()
+
+
+@pytest.fixture(scope='module', autouse=True)
+def collected_garbage():
+    """Free the garbage that `frozen_heap` has kept."""
+    yield
+    gc.unfreeze()
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(params=['127.0.0.1', '::1', 'localhost'])
