@@ -2,6 +2,7 @@
 import ast
 import re
 import sys
+from functools import cache
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 from random import Random
@@ -69,16 +70,27 @@ STORAGE_HANDLERS = {'neo.storage.' + name for name in (
     'commit.validation', 'replication.digests')}
 
 
+@cache
 def modules():
+    found = []
     for path in sorted(ROOT.rglob('*.py')):
         parts = ('neo', *path.relative_to(ROOT).with_suffix('').parts)
-        yield path, '.'.join(parts[:-1] if parts[-1] == '__init__' else parts)
+        found.append((path, '.'.join(parts[:-1] if parts[-1] == '__init__' else parts)))
+    return found
+
+
+def statements(node):
+    """Yield the statements of a tree, without visiting its expressions."""
+    for field in 'body', 'handlers', 'orelse', 'finalbody', 'cases':
+        for child in getattr(node, field, ()):
+            yield child
+            yield from statements(child)
 
 
 def imports(path, module):
     """Names of modules imported anywhere in a file, functions included, as `a.b` or `a.b.name`."""
     package = module if path.name == '__init__.py' else module.rpartition('.')[0]
-    for node in ast.walk(ast.parse(path.read_text())):
+    for node in statements(ast.parse(path.read_text())):
         if isinstance(node, ast.Import):
             yield from ((node.lineno, alias.name) for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -93,6 +105,7 @@ def within(name, packages):
     return any(name == package or name.startswith(package + '.') for package in packages)
 
 
+@cache
 def floor(name):
     return max((package for package in MAY_IMPORT if within(name, [package])), key=len)
 

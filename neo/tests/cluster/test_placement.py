@@ -1,5 +1,6 @@
 """Which partition an object or a transaction belongs to."""
 import ast
+import re
 import sqlite3
 from collections import Counter
 from contextlib import closing
@@ -22,6 +23,10 @@ OTHER_REMAINDERS = {
     ('storage/trails.py', 'len(self._index)'), ('master/members.py', 'self.width')}
 
 
+# A `%` after a quote formats a string.
+NUMERIC_REMAINDER = re.compile(r'''[^'"\s]\s+% ''')
+
+
 def test_no_other_module_computes_a_partition() -> None:
     root, found = Path(neo.__file__).parent, []
     for path in root.rglob('*.py'):
@@ -31,7 +36,7 @@ def test_no_other_module_computes_a_partition() -> None:
         text = path.read_text()
         if 'id % ?' in text:
             found.append(name)
-        for node in ast.walk(ast.parse(text)) if ' % ' in text else ():
+        for node in ast.walk(ast.parse(text)) if NUMERIC_REMAINDER.search(text) else ():
             if isinstance(node, ast.BinOp) and isinstance(node.op, ast.Mod) and not any(
                     isinstance(it, ast.Constant) and isinstance(it.value, str)
                     for it in ast.walk(node.left)):

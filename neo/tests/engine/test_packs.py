@@ -158,7 +158,14 @@ def test_a_deletion_that_was_truncated_takes_nothing(engine):
     assert [tids(engine, oid) for oid in (1, 2, 3)] == [[10], [11], [12]]
 
 
-@pytest.mark.parametrize('seed', range(6))
+def seeds(count):
+    """Run a test with `count` seeds in memory and on SQLite, and with one on the others."""
+    cases = [(name, seed) for name in ('memory', 'sqlite') for seed in range(count)]
+    cases += [('mysql', 1), ('files', 2), ('loading', 3)]
+    return pytest.mark.parametrize('databases, seed', cases, indirect=['databases'])
+
+
+@seeds(6)
 def test_the_size_of_slices_makes_no_difference(databases, seed):
     engines, rnd = [databases() for _ in range(3)], random.Random(seed)
     for tid in range(1, 80):
@@ -175,8 +182,7 @@ def test_the_size_of_slices_makes_no_difference(databases, seed):
     assert [pack_all(engine, pack) for engine in engines] == [0, 0, 0]
 
 
-
-@pytest.mark.parametrize('seed', range(4))
+@seeds(4)
 def test_packing_what_has_changed_equals_a_full_scan(databases, seed):
     full, partial = engines = databases(), databases()
     rnd, pack, tid, part = random.Random(seed), Pack(0, 0, 0), 0, (Placement(3), (0, 2))

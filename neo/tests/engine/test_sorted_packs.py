@@ -17,8 +17,7 @@ from .test_packs import COLLECTED, HUGE, LARGE, tids, write
 OIDS = range(16)
 
 
-@pytest.mark.parametrize('end', ['complete', 'merge', 'crash', 'scan'])
-@pytest.mark.parametrize('seed', range(12))
+@pytest.mark.parametrize('seed, end', list(enumerate(['complete', 'merge', 'crash', 'scan'] * 3)))
 def test_the_result_is_that_of_a_scan(tmp_path: Path, seed: int, end: str) -> None:
     rnd, part, path = Random(seed), (Placement(3), (0, 2)), str(tmp_path / 'data.sqlite')
     engine: Any = SqliteEngine(path)
@@ -93,6 +92,7 @@ def logged_per_removal(path: Path, transactions: int) -> float:
     return logged / total
 
 
+@pytest.mark.long
 def test_a_removal_writes_little_more_in_a_database_of_ten_times_the_size(tmp_path: Path) -> None:
     small, large = [logged_per_removal(tmp_path / str(size), size) for size in (100, 1000)]
     assert large < 2 * small

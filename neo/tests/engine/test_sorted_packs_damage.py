@@ -1,4 +1,5 @@
 """A large pack must not leave the oid index deferred because of a page that it never changed."""
+import shutil
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -14,15 +15,35 @@ from neo.storage.engine.sqlite.sqlite_opening import OID_INDEX
 from .samples import add, break_page, record
 from .test_packs import tids
 
+LAST = 10_000
 
-@pytest.mark.parametrize('page', range(10, 18))
-def test_the_index_is_restored_after_the_sort_met_a_corrupt_page(tmp_path: Path, page: int) -> None:
-    path = str(tmp_path / 'data.sqlite')
-    engine: Any
+
+@pytest.fixture(scope='module')
+def many_objects(tmp_path_factory: pytest.TempPathFactory) -> str:
+    path = str(tmp_path_factory.mktemp('objects') / 'data.sqlite')
     with closing(SqliteEngine(path)) as engine:
         for tid in 1, 2, 3:
             add(engine, tid, tid, records=[record(oid) for oid in range(6000)])
         engine.commit()
+    return path
+
+
+@pytest.fixture(scope='module')
+def long_history(tmp_path_factory: pytest.TempPathFactory) -> str:
+    path = str(tmp_path_factory.mktemp('history') / 'data.sqlite')
+    with closing(SqliteEngine(path)) as engine:
+        add(engine, 1, 1, records=[record(1)])
+        add(engine, 2, LAST, records=[record(1)._replace(tid=tid) for tid in range(2, LAST)])
+        add(engine, 3, LAST + 1, records=[record(oid) for oid in range(2, 4000)])
+        engine.commit()
+    return path
+
+
+@pytest.mark.parametrize('page', range(10, 18))
+def test_the_index_is_restored_after_the_sort_met_a_corrupt_page(
+        many_objects: str, tmp_path: Path, page: int) -> None:
+    path = shutil.copy(many_objects, str(tmp_path))
+    engine: Any
     break_page(path, OID_INDEX, page)
     with closing(SqliteEngine(path)) as engine:
         assert engine.defer_index_for_pack(1000)
@@ -39,21 +60,16 @@ def test_the_index_is_restored_after_the_sort_met_a_corrupt_page(tmp_path: Path,
 
 @pytest.mark.parametrize('page', range(13, 17))
 def test_the_corrupt_page_may_be_in_the_history_of_a_sorted_object(
-        tmp_path: Path, page: int) -> None:
-    path, last = str(tmp_path / 'data.sqlite'), 10_000
+        long_history: str, tmp_path: Path, page: int) -> None:
+    path = shutil.copy(long_history, str(tmp_path))
     engine: Any
-    with closing(SqliteEngine(path)) as engine:
-        add(engine, 1, 1, records=[record(1)])
-        add(engine, 2, last, records=[record(1)._replace(tid=tid) for tid in range(2, last)])
-        add(engine, 3, last + 1, records=[record(oid) for oid in range(2, 4000)])
-        engine.commit()
     break_page(path, OID_INDEX, page)
     with closing(SqliteEngine(path)) as engine:
         assert engine.defer_index_for_pack(800)
         with pytest.raises(BrokenData):
             for _ in range(99):
                 engine.commit()
-                engine.pack_superseded((0, MAX_ID), Pack(last, last, last), Placement(1), (0,), 500)
+                engine.pack_superseded((0, MAX_ID), Pack(LAST, LAST, LAST), Placement(1), (0,), 500)
         while engine.build_index(1000):
             engine.commit()
         engine.commit()
