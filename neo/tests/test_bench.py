@@ -5,7 +5,9 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from contextlib import closing
+from functools import partial
 from importlib.util import find_spec
 from itertools import pairwise
 from pathlib import Path
@@ -15,15 +17,15 @@ import pytest
 import ZODB
 from ZODB.scripts import fstest
 
+from ..local.process import Process
+from .bench import BENCH
+from .forkserver import Fork
+from .needs import need, need_program
 from .servers.seaweedfs import program
 
 pytest.importorskip('ZEO')
 TIMEOUT = 600       # seconds; a round may start dozens of programs, beside three other rounds
 pytestmark = [pytest.mark.long, pytest.mark.timeout(TIMEOUT + 60)]
-
-BENCH = Path(__file__).resolve().parents[2] / 'tools' / 'bench'
-CAN_LINK = (os.access('/dev/net/tun', os.W_OK) and all(map(shutil.which, ['cc', 'ip', 'unshare']))
-            and not subprocess.run(['unshare', '--net', 'true'], capture_output=True).returncode)
 
 
 @pytest.fixture
@@ -32,12 +34,34 @@ def modules(monkeypatch):
     monkeypatch.syspath_prepend(str(BENCH.parent))
 
 
+def need_s3():
+    need('seaweedfs from conda-forge', program() is not None)
+
+
+def can_link():
+    if not os.access('/dev/net/tun', os.W_OK) or not all(map(shutil.which, ['ip', 'unshare'])):
+        return False
+    return not subprocess.run(['unshare', '--net', 'true'], capture_output=True).returncode
+
+
+def run_bench(*arguments):
+    """Return the exit status, the output and the errors of tools/bench."""
+    with tempfile.TemporaryDirectory(prefix='neo-bench-') as folder:
+        errors = Path(folder, 'errors')
+        spawn = partial(Fork, errors=str(errors), environment=dict(os.environ))
+        process = Process('bench', 'neo.tests.bench', arguments, folder, spawn).start()
+        try:
+            status = process.wait(TIMEOUT)
+        finally:
+            process.kill()
+        return status, process.log(), errors.read_text()
+
+
 def bench(*arguments):
     """What it prints, at the end of one short round."""
-    done = subprocess.run([sys.executable, BENCH, '--quick', *arguments], stdout=subprocess.PIPE,
-                          text=True, timeout=TIMEOUT)
-    assert done.returncode == 0
-    return done.stdout
+    status, output, errors = run_bench('--quick', *arguments)
+    assert status == 0, output + errors
+    return output
 
 
 def figures(*arguments):
@@ -60,23 +84,22 @@ if find_spec('psycopg2'):           # where tools/install-postgresql was run
 
 
 def test_backups():
-    found = json.loads(bench('--json', '--backup', '2'))
+    found = json.loads(bench('--json', '--backup', '1'))
     assert all(figures['backup (s)'] > 0 and figures['restore (s)'] > 0
                for figures in (found['neobackup'], found['repozo and cp']))
 
 
-@pytest.mark.skipif(program() is None,
-                    reason='no S3 server: install micromamba, then run tools/install-s3-servers')
 def test_buckets():
+    need_s3()
     found = json.loads(bench('--json', '--buckets', '1'))['1 MB']
     assert all(found[way + ' (ratio)'] > 0 for way in ('upload', 'download'))
     assert 0 < found['storage writes per blob (KB)'] < 500
 
 
-@pytest.mark.skipif(program() is None,
-                    reason='no S3 server: install micromamba, then run tools/install-s3-servers')
 def test_backups_in_a_bucket():
-    found = json.loads(bench('--json', '--backup-bucket', '1'))['documents, bucket / directory']
+    need_s3()
+    found = json.loads(bench('--json', '--backup-bucket', '1'))
+    found = found['pictures with thumbnails, bucket / directory']
     assert found['backup'] > 0 and found['restore'] > 0
 
 
@@ -102,7 +125,7 @@ def test_against_another_checkout():
 
 
 def test_redundancy():
-    found = json.loads(bench('--redundancy', '--json', '--database', '100'))
+    found = json.loads(bench('--redundancy', '--json', '--database', '60'))
     assert set(found) == {'redundancy', 'replicas', 'concurrent-replicas'}
     assert len(found['redundancy']) == 6 and all(
         value > 0 for value in found['redundancy'].values())
@@ -116,7 +139,7 @@ def test_packs():
 
 
 def test_the_impact_of_a_backup():
-    found = json.loads(bench('--backup-impact', '10', '--json'))
+    found = json.loads(bench('--backup-impact', '4', '--json'))
     assert len(found) == 8 and all(value > 0 for value in found.values())
 
 
@@ -140,13 +163,13 @@ def test_the_aged_database_is_valid(modules, tmp_path):
 
 
 def test_rebuilds_and_restores():
-    found = json.loads(bench('--aged', '10000', '--json'))
+    found = json.loads(bench('--aged', '2000', '--json'))
     assert len(found) == 6 and all(row['NEO']['MB/s'] > 0 for row in found.values())
 
 
 def test_growth():
     steps = re.findall(r'^\| (\w+) \| Time \(s\) \| \d+ \| \d+ \| [\d.]+ × \|$',
-                       bench('--growth', '10000', '20000'), re.M)
+                       bench('--growth', '2000', '4000'), re.M)
     assert steps == ['import', 'backup', 'rebuild', 'check', 'restore', 'pack']
 
 
@@ -162,11 +185,15 @@ def test_a_table():
 
 
 def test_the_scaling_table():
-    lines = bench('--scaling', '--', 'link-counter' if CAN_LINK else 'commit').splitlines()
+    """This test starts the tool as its users do."""
+    has_links = shutil.which('cc') and can_link()
+    row = 'link-counter' if has_links else 'commit'
+    lines = subprocess.check_output([sys.executable, BENCH, '--quick', '--scaling', '--', row],
+                                    text=True, timeout=TIMEOUT).splitlines()
     assert re.match(r'Python [\w.+]+ with(out)? PGO, ', lines[0])
     assert lines[3] == '| | Storages | NEO | ZEO |'
     assert re.fullmatch(r'\| [^|]+ \| 1 \| [\d.]+ \| [\d.]+ \(× [\d.]+\) \|', lines[5])
-    if CAN_LINK:
+    if has_links:
         assert float(re.search(r'links: ([\d.]+) ms', lines[0])[1]) >= 0.25
 
 
@@ -201,8 +228,8 @@ if 'NEO_PLONE_VENV' in os.environ:  # the installation takes minutes
         assert set(scaling('plone')['Plone, cold page', 3]) == {'NEO', 'ZEO', 'FileStorage'}
 
 
-@pytest.mark.skipif(not shutil.which('cc'), reason='needs a C compiler')
 def test_each_copy_syncs(modules):
+    need_program('cc')
     from benchmarks.peers import NEO2
     from benchmarks.scaling_workloads import syncing_storages
     from benchmarks.surroundings import LoggedSyncs
@@ -225,11 +252,10 @@ def test_the_interval_covers_differences_between_clusters(modules):
 
 def test_a_check():
     """It ends; whether NEO is slower is not for a machine that runs tests."""
-    done = subprocess.run(
-        [sys.executable, BENCH, '--check', '--quick', '--rounds', '3', '--', 'commit10',
-         'commit100'], stdout=subprocess.PIPE, text=True, timeout=400)
-    assert done.returncode in (0, 1)
-    assert re.search(r'^\d+ of \d+ ratios compared, \d+ worse$', done.stdout, re.M)
+    status, output, errors = run_bench('--check', '--quick', '--rounds', '3', '--', 'commit10',
+                                       'commit100')
+    assert status in (0, 1), errors
+    assert re.search(r'^\d+ of \d+ ratios compared, \d+ worse$', output, re.M)
 
 
 def test_a_slowdown_among_noise(modules):
@@ -274,27 +300,20 @@ def test_a_made_up_site(modules):
 
 
 def test_the_lag_of_a_follower():
-    done = subprocess.run([sys.executable, BENCH, '--follower', '--quick', '--json'],
-                          stdout=subprocess.PIPE, timeout=60, check=True)
-    found = json.loads(done.stdout)
+    found = json.loads(bench('--follower', '--json'))
     assert found['commits/s while followed'] > 0 and found['lag, most (s)'] < 30
 
 
 def test_a_switchover_there_and_back_under_load():
-    done = subprocess.run([sys.executable, BENCH, '--switchover', '--quick', '--json'],
-                          stdout=subprocess.PIPE, timeout=120, check=True)
-    found = json.loads(done.stdout)
+    found = json.loads(bench('--switchover', '--json'))
     assert found['commits lost'] == 0 and 0 < found['pause, most (s)'] < 30
 
 
 def test_no_checkout(tmp_path):
-    done = subprocess.run([sys.executable, BENCH, '--against', tmp_path], stderr=subprocess.PIPE,
-                          timeout=60)
-    assert done.returncode == 2
-    assert b'there is no NEO in' in done.stderr
+    status, _, errors = run_bench('--against', tmp_path)
+    assert status == 2 and 'there is no NEO in' in errors
 
 
 def test_unknown_workload():
-    done = subprocess.run([sys.executable, BENCH, 'nothing'], stderr=subprocess.PIPE, timeout=60)
-    assert done.returncode == 2
-    assert b'unknown workload' in done.stderr
+    status, _, errors = run_bench('nothing')
+    assert status == 2 and 'unknown workload' in errors

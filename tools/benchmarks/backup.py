@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from . import launch
 from .peers import NEO, BenchError, RelStoragePostgreSQL, of_checkout
 from .postgresql import programs
 from .work import make_file_with_blobs
@@ -42,7 +43,7 @@ def run(*command: Any) -> tuple[float, float]:
     os.sync()
     began = time.perf_counter()
     with tempfile.TemporaryFile('w+') as said:
-        process = subprocess.Popen(list(map(str, command)), stdout=said, stderr=said)
+        process = launch.popen(list(map(str, command)), stdout=said, stderr=said)
         memory = peak_memory(process.pid)
         if process.wait():
             said.seek(0)
@@ -64,7 +65,7 @@ def restores(kind: type[NEO], neobackup: list[Any], is_large: bool) -> Figures:
         found['restore into two storages (s)'], _ = run(*into(empty))
     with kind() as empty:
         with suppress(subprocess.TimeoutExpired):
-            subprocess.run(into(empty), capture_output=True, timeout=.75 * found['restore (s)'])
+            launch.run(into(empty), capture_output=True, timeout=.75 * found['restore (s)'])
         found['resuming after a kill at 75 % (s)'], _ = run(*into(empty))
     with tempfile.TemporaryDirectory(prefix='bench-') as folder:
         found['restore into a FileStorage (s)'], _ = run(

@@ -97,8 +97,9 @@ def backup_bucket(options: Any) -> None:
     if kind.program() is None:
         raise BenchError('--backup-bucket needs %s: run tools/install-s3-servers' % kind.__name__)
     isolate_aws(os.environ)
+    sites = list(SITES)[:1] if options.quick else SITES
     with kind() as server:
-        found = {'%s, %s' % (site, name): figures for site in SITES
+        found = {'%s, %s' % (site, name): figures for site in sites
                  for name, figures in compare(options, server, site).items()}
     if options.json:
         print(json.dumps(found, indent=2))

@@ -15,6 +15,7 @@ from functools import partial
 from statistics import median
 from typing import Any
 
+from . import launch
 from .backup import Figures, run
 from .pack import commits
 from .peers import NEO, ROOT, BenchError
@@ -60,8 +61,8 @@ class Setup:
                 raise BenchError('neobackup --follow has exited')
             directory.refresh()
             return directory
-        with subprocess.Popen([*self.neobackup, '--follow', '--full'], stdout=subprocess.DEVNULL,
-                              stderr=subprocess.DEVNULL) as process:
+        with launch.popen([*self.neobackup, '--follow', '--full'], stdout=subprocess.DEVNULL,
+                          stderr=subprocess.DEVNULL) as process:
             try:
                 yield look
             finally:

@@ -12,6 +12,8 @@ import ZODB
 from persistent.mapping import PersistentMapping
 from persistent.TimeStamp import TimeStamp
 
+from .peers import local_spawn
+
 from neo.client.Storage import Storage
 from neo.local.cluster import LocalCluster
 from neo.protocol.packets import SetClusterState
@@ -77,8 +79,9 @@ def measure(upstream: Any, follower: Any, seconds: float) -> dict[str, float]:
 
 
 def follower_lag(quick: bool) -> dict[str, float]:
-    with tempfile.TemporaryDirectory() as folder, LocalCluster(Path(folder, 'a'), 1) as upstream:
-        follower = LocalCluster(Path(folder, 'b'), 1, name='second')
+    with (tempfile.TemporaryDirectory() as folder,
+          LocalCluster(Path(folder, 'a'), 1, spawn=local_spawn()) as upstream):
+        follower = LocalCluster(Path(folder, 'b'), 1, name='second', spawn=local_spawn())
         follower.admin = follower.daemon(
             'neoadmin', 'admin', '--bind', follower.admin_port, '--upstream-cluster', 'test',
             '--upstream-masters', upstream.masters)

@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from . import history_free
+from . import history_free, launch
 from .network import CLONE_NEWNET, LIBC, NAMESPACE
 from .peers import NEO, BenchError, of_checkout
 
@@ -63,7 +63,7 @@ class Site:
                 'MB': (transferred() - before[2]) / 1e6}
 
     def _neoctl(self, *arguments: str) -> None:
-        done = subprocess.run([*self._cluster.neoctl, *arguments], capture_output=True, text=True)
+        done = launch.run([*self._cluster.neoctl, *arguments], capture_output=True, text=True)
         if done.returncode:
             raise BenchError('neoctl %s failed: %s' % (' '.join(arguments), done.stderr[-2000:]))
 

@@ -21,13 +21,14 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
+from . import launch  # noqa: E402
 from .postgresql import PostgreSQL  # noqa: E402
 
 from neo.cluster.nodes.roles import NODE, OPERATOR  # noqa: E402
 from neo.cluster.table.partition_table import PartitionTable  # noqa: E402
 from neo.local.cluster import LocalCluster  # noqa: E402
 from neo.local.ports import Port  # noqa: E402
-from neo.local.process import poll  # noqa: E402
+from neo.local.process import Child, poll  # noqa: E402
 from neo.protocol.types import NodeState  # noqa: E402
 from neo.runtime.ask import NoAnswer  # noqa: E402
 from neo.scripts.neosimple import files, make_certificates  # noqa: E402
@@ -114,8 +115,8 @@ class Peer:
     def run(self, name, *command):
         """Start a server; what it says is kept in its folder until the end."""
         with open(os.path.join(self.dir, name + '.log'), 'wb') as log:
-            server = subprocess.Popen(command, cwd=self.dir, stdin=subprocess.DEVNULL,
-                                      stdout=log, stderr=log, preexec_fn=end_with_parent)
+            server = launch.popen(command, cwd=self.dir, stdin=subprocess.DEVNULL,
+                                  stdout=log, stderr=log, preexec_fn=end_with_parent)
         server.name = name
         self.servers.append(server)
         if self.profiler:
@@ -229,9 +230,9 @@ class Peer:
             raise BenchError('there is no time left')
         errors = os.path.join(self.dir, 'client%d.log' % len(self.clients))
         with open(errors, 'wb') as log:
-            client = subprocess.Popen(command, cwd=self.dir, text=True, stderr=log,
-                                      stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                      env={**os.environ, 'NEO_BENCH_ROOT': str(self.root)})
+            client = launch.popen(command, cwd=self.dir, text=True, stderr=log,
+                                  stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                  env={**os.environ, 'NEO_BENCH_ROOT': str(self.root)})
         client.errors = lambda: Path(errors).read_text(errors='replace')[-2000:]
         self.clients.append(client)
         if self.profiler:
@@ -280,11 +281,16 @@ class Spawn:
         command = str(self.root / module.rpartition('.')[2])
         host = self.on_storage_host() if command.endswith('neostorage') else nullcontext()
         with host, open(output, 'ab') as log:
-            child = subprocess.Popen(
+            child = launch.popen(
                 [sys.executable, command, *arguments], cwd=directory, stdin=subprocess.DEVNULL,
                 stdout=log, stderr=log, preexec_fn=end_with_parent)
         child.reap = child.wait
         return child
+
+
+def local_spawn():
+    """Return the `spawn` for a LocalCluster of this checkout."""
+    return Spawn(ROOT) if launch.uses_forks() else Child
 
 
 class WatchedCluster(LocalCluster):
@@ -323,7 +329,7 @@ class Cluster(WatchedCluster):
                        *as_options(self.tls)]
 
     def why_not_running(self):
-        found = subprocess.run([*self.neoctl, 'print', 'cluster'], capture_output=True, text=True)
+        found = launch.run([*self.neoctl, 'print', 'cluster'], capture_output=True, text=True)
         state = (found.stdout or found.stderr).strip()
         return None if state == 'RUNNING' else state
 
@@ -397,8 +403,8 @@ class NEO2(NEO):
 @cache
 def offers(root, command, option):
     """Return whether a command of this checkout has the option."""
-    return option in subprocess.run([sys.executable, str(root / command), '--help'],
-                                    capture_output=True, text=True).stdout
+    return option in launch.run([sys.executable, str(root / command), '--help'],
+                                capture_output=True, text=True).stdout
 
 
 def of_checkout(root, kind):

@@ -9,7 +9,7 @@ import statistics
 import threading
 import time
 
-from .peers import DEFAULT_PARTITIONS, WatchedCluster
+from .peers import DEFAULT_PARTITIONS, WatchedCluster, local_spawn
 from .work import Work
 
 from neo.local.process import poll
@@ -24,7 +24,7 @@ class Machines(WatchedCluster):
 
     def __init__(self, directory, machines, storages=None, replicas=1):
         super().__init__(directory, storages or machines, replicas, DEFAULT_PARTITIONS, 'bench',
-                         masters=machines)
+                         masters=machines, spawn=local_spawn())
 
     def primary(self):
         found = self.describe()

@@ -16,6 +16,9 @@ from persistent.mapping import PersistentMapping
 from transaction.interfaces import TransientError
 from ZODB.blob import Blob
 
+from . import launch
+from .peers import local_spawn
+
 from neo.client.Storage import Storage
 from neo.local.cluster import LocalCluster
 from neo.local.process import poll
@@ -47,8 +50,8 @@ def write(sites: list[LocalCluster], number: int, stop: Any, longest: Any, count
 
 
 def neoctl(site: LocalCluster, typed: str) -> None:
-    subprocess.run([sys.executable, '-m', 'neo.scripts.neoctl', '-a', str(site.admin_port),
-                    *typed.split()], check=True, stdout=subprocess.DEVNULL)
+    launch.run([sys.executable, '-m', 'neo.scripts.neoctl', '-a', str(site.admin_port),
+                *typed.split()], check=True, stdout=subprocess.DEVNULL)
 
 
 def measure(sites: list[LocalCluster], switches: int, seconds: float) -> dict[str, float]:
@@ -91,7 +94,8 @@ def measure(sites: list[LocalCluster], switches: int, seconds: float) -> dict[st
 
 def switchover_pause(quick: bool) -> dict[str, float]:
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
-        sites = [LocalCluster(Path(folder, name), 1, name=name) for name in ('paris', 'lyon')]
+        sites = [LocalCluster(Path(folder, name), 1, name=name, spawn=local_spawn())
+                 for name in ('paris', 'lyon')]
         for site, other in sites, sites[::-1]:
             site.admin = site.daemon(
                 'neoadmin', 'admin', '--bind', site.admin_port, '--upstream-cluster', other.name,

@@ -13,6 +13,7 @@ from typing import Any
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
+from .. import launch
 from ..peers import DEFAULT_PARTITIONS, LOOPBACK, BenchError, Cluster, end_with_parent
 from .database import SAMPLES, Contents, checksum, is_garbage
 from .meter import Meter
@@ -138,8 +139,8 @@ class Site:
             if (node.name, node.state) == (name, state)])[0]
 
     def _neoctl(self, *arguments: str) -> None:
-        done = subprocess.run([*self._cluster.neoctl, '-t', str(PATIENCE), *arguments],
-                              stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        done = launch.run([*self._cluster.neoctl, '-t', str(PATIENCE), *arguments],
+                          stdin=subprocess.DEVNULL, capture_output=True, text=True)
         if done.returncode:
             raise BenchError('neoctl %s failed: %s' % (' '.join(arguments), done.stderr))
 
@@ -157,7 +158,7 @@ class Site:
         """Measure until the program has ended, and the cluster is ready."""
         meter = self._begin()
         with self._output.open('wb') as output:
-            process = subprocess.Popen(
+            process = launch.popen(
                 [sys.executable, self._root / program, *map(str, arguments)],
                 stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=end_with_parent)
         try:
