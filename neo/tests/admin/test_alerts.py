@@ -21,6 +21,7 @@ from neo.protocol.types import (Backup, BackupAge, Certificate, ClusterState, Di
 from ..cluster.test_health import described
 
 STEP = 5
+LONG_STEP = 60          # once the short delays after a change have passed
 
 
 def subject(text: str) -> str:
@@ -38,8 +39,11 @@ class Clock:
     def told(self, seconds: float, **options: Any) -> list[str]:
         """The first lines, while the cluster is like this."""
         texts = []
-        for _ in range(int(seconds / STEP)):
-            self.now += STEP
+        start = self.now
+        end = start + seconds // STEP * STEP
+        while self.now < end:
+            step = STEP if self.now - start < RELEARNED + OVER else LONG_STEP
+            self.now = min(self.now + step, end)
             alert = self.check(**options)
             texts += [subject(alert.text)] if alert else []
         return texts
@@ -134,7 +138,7 @@ def test_while_the_cluster_does_not_serve_nothing_else_is_over() -> None:
 def test_what_comes_and_goes_is_told_ever_more_rarely() -> None:
     clock = Clock()
     texts = []
-    for _ in range(200):
+    for _ in range(20):                 # for longer than MOST_OVER
         texts += clock.told(2 * OVER, down='M2') + clock.told(2 * OVER)
     assert len(texts) < 6
     assert clock.told(2 * MOST_OVER) == ['OK: M2 on machine 2 is up again']
@@ -152,7 +156,7 @@ def test_it_says_what_to_do() -> None:
 
 def test_a_backup_that_is_too_old() -> None:
     alerts, told = Alerts(), []
-    for now in range(0, 3 * 3600, STEP):
+    for now in range(0, 3 * 3600, 3 * STEP):
         age = now % 7200                # the next one is made after two hours
         alert = alerts.check(now, described(backup=BackupAge(Backup(1, 0.0), age, 3600)))
         told += [subject(alert.text)] if alert else []

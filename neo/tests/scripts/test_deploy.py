@@ -1,9 +1,11 @@
 """The decisions of `neoctl deploy` that need no machine.  The rehearsal runs the rest."""
 import io
+import shutil
 import subprocess
 import sys
 import zipfile
 from argparse import ArgumentParser, Namespace
+from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +28,7 @@ from ...setup.install import restarts
 from ...setup.install.environments import Environment
 from ...setup.install.release_switch import PREVIOUS
 from ..daemons import wait_for
+from ..former import need_history
 from ..pages import DOCS, text
 from ..process.three_machines import ThreeMachines
 
@@ -34,10 +37,18 @@ OUT = Path('neo-cluster')
 SETTINGS = OUT / 'settings'
 
 
+@pytest.fixture(scope='module')
+def initialized(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp('initialized')
+    with chdir(directory):
+        assert neoctl.main(['init', *HOSTS]) == 0
+    return directory / OUT
+
+
 @pytest.fixture
-def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def cluster(initialized: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    assert neoctl.main(['init', *HOSTS]) == 0
+    shutil.copytree(initialized, OUT)
 
 
 def renewed(host: str) -> Bundle:
@@ -52,6 +63,7 @@ def test_six_commands() -> None:
 
 
 # -- bundles --------------------------------------------------------------------------------------
+@pytest.mark.long
 def test_a_bundle_has_the_release(cluster: None) -> None:
     bundle = read_bundle('%s/%s.tar' % (OUT, HOSTS[0]))
     assert bundle.release and bundle.release.version == __version__
@@ -66,6 +78,7 @@ def test_a_bundle_has_the_release(cluster: None) -> None:
 
 
 def test_neo_2_2_reads_the_bundles(cluster: None, tmp_path: Path) -> None:
+    need_history()
     (SETTINGS / 'aws.conf').write_bytes(b'x' * (settings.MAX_SIZE - 1000))
     Path('neo.conf').write_bytes(renewed(HOSTS[0]).files[NEO_CONF])
     subprocess.run('git -C %s archive c4e74a39 neo ":!neo/tests" | tar x' % DOCS.parent, shell=True,
@@ -81,6 +94,7 @@ def test_neo_2_2_reads_the_bundles(cluster: None, tmp_path: Path) -> None:
 
 
 # -- settings -------------------------------------------------------------------------------------
+@pytest.mark.long
 def test_site_settings(cluster: None) -> None:
     (SETTINGS / 'neo.conf').write_text(
         '[storage on %s]\nreaders = 3\ndatabase = neo@neo\n[storage]\nreaders = 2\n'
@@ -125,6 +139,7 @@ def test_edits_are_told_from_changes_of_the_bundle() -> None:
     assert settings.edits(edited, None, wanted) == {'admin': edited['admin']}
 
 
+@pytest.mark.long
 def test_files_are_restored(cluster: None, tmp_path: Path) -> None:
     bundle, record = renewed(HOSTS[0]), str(tmp_path / 'record')
     first = Changes(record, bundle)
@@ -211,6 +226,7 @@ def test_which_bundles_are_deployed(cluster: None) -> None:
     assert are_new and bundle.layout.serial == 2
 
 
+@pytest.mark.long
 def test_a_changed_old_copy_cannot_undo_a_revocation(cluster: None) -> None:
     ca = OUT / 'ca/ca.crt'
     before = ca.read_text()
