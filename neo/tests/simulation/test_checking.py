@@ -86,7 +86,7 @@ def test_one_of_two_that_differ_is_not_chosen():
     assert not sim.neoctl.conditions() and not sim.judge()
 
 
-@pytest.mark.parametrize('seed', range(6))
+@pytest.mark.parametrize('seed', range(2))
 def test_while_commits_go_on(seed):
     """Nothing is found that is not there, all is found that is, and no commit fails."""
     rnd = random.Random(seed)

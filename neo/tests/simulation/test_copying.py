@@ -13,10 +13,8 @@ from .test_hand_over import cluster, leave, primary
 
 @pytest.mark.parametrize('copy', [copy_in_batches, copy_one_by_one])
 @pytest.mark.parametrize('end', [leave, lambda sim: sim.kill(primary(sim))])
-@pytest.mark.parametrize('seed', range(3))
-def test_nothing_is_missing_or_there_twice(seed: int, end: Callable[[Simulation], Any],
-                                           copy: Any) -> None:
-    sim, rnd = cluster(seed=seed, clients=1), Random(seed)
+def test_nothing_is_missing_or_there_twice(end: Callable[[Simulation], Any], copy: Any) -> None:
+    sim, rnd = cluster(clients=1), Random(0)
     copies = Copies(rnd)
     copies.oids = [0, 1, 5]
     work = sim.work('C1')

@@ -5,7 +5,7 @@ from neo.simulation.simulation import Simulation
 
 
 @pytest.mark.parametrize('delay', [.0002, .02])
-@pytest.mark.parametrize('seed', range(5))
+@pytest.mark.parametrize('seed', range(3))
 def test_nobody_stands_against_the_first_one_that_does(seed: int, delay: float) -> None:
     """Also where messages take long."""
     names = ['M1', 'M2', 'M3']

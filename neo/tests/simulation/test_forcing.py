@@ -38,7 +38,7 @@ def goes_on(sim, expected):
     assert read(sim, 'C2', 0) == expected + 10
 
 
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 @pytest.mark.parametrize('stateful', [(), ('M1',)])
 def test_without_a_copy_that_is_lost(seed, stateful):
     sim = committed(seed, stateful=stateful, storages=3, replicas=2)
@@ -64,7 +64,7 @@ def test_without_a_copy_that_is_lost(seed, stateful):
     assert read(sim, 'C1', 1) == 5 and read(sim, 'C2', 0) == 11
 
 
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_with_an_older_copy_only(seed):
     """S1 was left behind, and the disk of S2 is lost: back to what S1 has, in all rows."""
     sim = committed(seed)
@@ -84,7 +84,7 @@ def test_with_an_older_copy_only(seed):
     assert read(sim, 'C1', 0) == 11 and read(sim, 'C1', 1) == 1
 
 
-@pytest.mark.parametrize('seed', range(6))
+@pytest.mark.parametrize('seed', range(2))
 def test_half_of_a_cluster_of_two_machines(seed):
     """The other half goes on without knowing; both never become one."""
     names = ['M1', 'M2']

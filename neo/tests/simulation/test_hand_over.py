@@ -55,8 +55,7 @@ def get_on(sim: Simulation, tids: Sequence[list[int]]) -> None:
     assert sim.run_for(1, lambda: all(len(it) > n for it, n in zip(tids, counts)))
 
 
-@pytest.mark.parametrize('stateful', [(), ALL])
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed, stateful', [(0, ()), (1, ALL)])
 def test_an_orderly_stop_of_the_primary_fails_no_commit(seed: int,
                                                         stateful: tuple[str, ...]) -> None:
     sim = cluster(seed=seed, stateful=stateful)

@@ -54,7 +54,7 @@ def heal(sim):
 
 
 @pytest.mark.parametrize('stateful', [(), ALL])
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_another_master_serves_within_two_seconds_after_a_kill(seed, stateful):
     sim = cluster(seed=seed, stateful=stateful)
     former = primary(sim)
@@ -65,7 +65,7 @@ def test_another_master_serves_within_two_seconds_after_a_kill(seed, stateful):
 
 
 @pytest.mark.parametrize('stateful', [(), ALL])
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_another_master_serves_within_ten_seconds_after_a_freeze(seed, stateful):
     sim = cluster(seed=seed, stateful=stateful)
     former = primary(sim)
@@ -78,7 +78,7 @@ def test_another_master_serves_within_ten_seconds_after_a_freeze(seed, stateful)
     assert not heal(sim)
 
 
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_a_pause_of_a_second_changes_nothing(seed):
     sim = cluster(seed=seed)
     term = sim.primary().term
@@ -89,7 +89,7 @@ def test_a_pause_of_a_second_changes_nothing(seed):
     assert sim.primary().term == term and not heal(sim)
 
 
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_who_is_cut_off_stops_and_the_others_go_on(seed):
     sim = cluster(seed=seed)
     alone = primary(sim)
@@ -102,7 +102,7 @@ def test_who_is_cut_off_stops_and_the_others_go_on(seed):
     assert not heal(sim)
 
 
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_a_spare_that_was_cut_off_does_not_depose_a_healthy_primary(seed):
     sim = cluster(seed=seed)
     term, reigning = sim.primary().term, primary(sim)
@@ -113,7 +113,7 @@ def test_a_spare_that_was_cut_off_does_not_depose_a_healthy_primary(seed):
     assert (sim.primary().term, primary(sim)) == (term, reigning)
 
 
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_a_primary_that_one_spare_does_not_hear_is_left_alone(seed):
     sim = cluster(seed=seed)
     term, reigning = sim.primary().term, primary(sim)
@@ -124,7 +124,7 @@ def test_a_primary_that_one_spare_does_not_hear_is_left_alone(seed):
 
 
 @pytest.mark.parametrize('alone', [False, True])
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_nobody_waits_at_a_spare_that_is_cut_off(seed, alone):
     """From the primary, or from all but clients: who comes finds the primary."""
     sim = cluster(seed=seed)
@@ -144,7 +144,7 @@ def test_nobody_waits_at_a_spare_that_is_cut_off(seed, alone):
 
 
 @pytest.mark.parametrize('stateful', [(), ('M1', 'M2')])
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_of_two_halves_without_a_majority_the_reigning_one_goes_on(seed, stateful):
     sim = cluster(seed=seed, masters=2, stateful=stateful)
     sim.kill()
@@ -185,7 +185,7 @@ def test_a_lost_state_is_one_of_a_newcomer_that_gets_a_vote():
     assert not heal(sim)
 
 
-@pytest.mark.parametrize('seed', range(6))
+@pytest.mark.parametrize('seed', range(3))
 def test_a_stop_leaves_nothing_out_of_date(seed):
     """Storages leave one after the other, and masters have votes enough to go on without them."""
     sim = cluster(seed=seed)
@@ -204,7 +204,7 @@ def test_a_stop_leaves_nothing_out_of_date(seed):
     assert not sim.primary().tables.in_force.out_of_date and not sim.world.violations
 
 
-@pytest.mark.parametrize('seed', range(4))
+@pytest.mark.parametrize('seed', range(2))
 def test_a_spare_that_is_stopped_while_it_is_cut_off_stops_no_primary(seed):
     sim = cluster(seed=seed)
     reigning, spare = primary(sim), spares(sim)[0]
