@@ -114,6 +114,7 @@ def link(scene: Scene, oids: list[int]) -> Generator[Any, Any, None]:
     yield from work.commit()
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize('delay', [GRACE - EVERY - 5, GRACE - 5], ids=['unripe', 'ripe'])
 def test_later_garbage_has_a_grace_period_of_its_own(scene: Scene, delay: int) -> None:
     """The next run finds it while the list of the earlier garbage is unripe, or ripe.  Its revision
@@ -127,6 +128,7 @@ def test_later_garbage_has_a_grace_period_of_its_own(scene: Scene, delay: int) -
     assert scene.sim.run_for(GRACE, lambda: not scene.left())
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize('use', ['linked', 'written'])
 def test_a_candidate_that_was_used_again_loses_its_age(scene: Scene, use: str) -> None:
     def write() -> Generator[Any, Any, None]:

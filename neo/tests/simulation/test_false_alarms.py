@@ -44,6 +44,7 @@ def strings_in(expressions):
             if isinstance(node, ast.Constant) and isinstance(node.value, str)]
 
 
+@pytest.mark.essential
 def test_each_reason_for_closing_is_either_expected_or_alarming():
     reasons = list(reasons_for_closing())
     known = [*EXPECTED, SEPARATED, *ALARMING]
@@ -51,6 +52,7 @@ def test_each_reason_for_closing_is_either_expected_or_alarming():
     assert not [part for part in known if not any(part in reason for reason in reasons)]
 
 
+@pytest.mark.essential
 def test_a_client_that_is_cut_off_from_its_locks_may_be_closed():
     lines = []
     sim = Simulation(clients=2, show=lines.append).start()
@@ -75,6 +77,7 @@ def close_without_a_report(master, peer, packet, request_id):
     master.drop(peer, SEPARATED % 'S1')
 
 
+@pytest.mark.essential
 def test_closing_a_client_without_a_report_is_found():
     sim = Simulation(nodes={'master': with_handler(Master, close_without_a_report)}).start()
     sim.commit('C1', o0=0)
@@ -96,10 +99,12 @@ def complaints_after_a_pause(delay):
     return list(calm.complaints(WAY))
 
 
+@pytest.mark.essential
 def test_waiting_for_a_pause_is_not_slow():
     assert not complaints_after_a_pause(delay=10 * WAY)
 
 
+@pytest.mark.essential
 def test_waiting_beyond_a_pause_is_found():
     complaint, = complaints_after_a_pause(delay=.5)
     assert 'took 0.5000 s on average' in complaint

@@ -27,6 +27,7 @@ def test_a_planted_bug_is_found(bug):
     pytest.fail('200 seeds have not shown that %s' % bug)
 
 
+@pytest.mark.essential
 def test_bugs_are_planted_where_something_grows():
     """A method that has another name now is not replaced any more."""
     for name, bug in inspect.getmembers(plants, inspect.isclass):

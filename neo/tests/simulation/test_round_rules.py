@@ -72,6 +72,7 @@ def test_a_pin_is_named_as_soon_as_it_blocks(scene: Scene) -> None:
     assert (scene.results[-1].pin, scene.results[-1].blocked) == ('backup', 0)
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize('round, is_kept', [(MARKING, True), (SEALING, False), (DELETING, False)])
 def test_a_pin_keeps_what_was_sealed_after_the_round_that_it_has_confirmed(
         scene: Scene, round: int, is_kept: bool) -> None:
@@ -80,6 +81,7 @@ def test_a_pin_keeps_what_was_sealed_after_the_round_that_it_has_confirmed(
     assert scene.has(LEFT) == is_kept
 
 
+@pytest.mark.essential
 def test_a_pin_that_has_confirmed_an_unknown_round_keeps_everything(scene: Scene) -> None:
     """The round may be a very old one, or that of another cluster."""
     pins.confirm(scene.bucket, 'backup', 'a backup', 5, ())
@@ -87,6 +89,7 @@ def test_a_pin_that_has_confirmed_an_unknown_round_keeps_everything(scene: Scene
     assert scene.has(LEFT) and scene.results[-1].pin == 'backup'
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize('late', ['first', 'second'])
 def test_a_pin_does_not_confirm_for_another(scene: Scene, late: str) -> None:
     for name in 'first', 'second':
@@ -96,18 +99,21 @@ def test_a_pin_does_not_confirm_for_another(scene: Scene, late: str) -> None:
     assert scene.has(LEFT) and scene.results[-1].pin == late
 
 
+@pytest.mark.essential
 def test_a_pin_keeps_what_it_needed_in_an_earlier_round(scene: Scene) -> None:
     pins.confirm(scene.bucket, 'backup', 'a backup', scene.jobs[SEALING].key, [LEFT])
     scene.run(more_rounds=1)
     assert scene.has(LEFT) and scene.results[-1].pinned == 1
 
 
+@pytest.mark.essential
 def test_a_corrupt_pin_keeps_everything(scene: Scene) -> None:
     scene.store.write(pins.PINS + 'backup', b'corrupt')
     scene.run()
     assert scene.has(LEFT) and scene.results[-1].pin == 'backup'
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize('part', ['head', 0])
 def test_nothing_is_deleted_by_a_list_with_a_wrong_checksum(scene: Scene, part: str | int) -> None:
     key = lists.key_of(scene.jobs[SEALING].key, part)
@@ -117,6 +123,7 @@ def test_nothing_is_deleted_by_a_list_with_a_wrong_checksum(scene: Scene, part: 
     assert scene.has(LEFT) and not scene.results[-1].failure
 
 
+@pytest.mark.essential
 def test_nothing_is_deleted_by_a_list_of_a_later_format(scene: Scene) -> None:
     key = lists.key_of(scene.jobs[SEALING].key, 'head')
     _, head = msgpack.unpackb(scene.bucket.get(key)[16:])

@@ -13,6 +13,7 @@ def add(old, committed, new):
     return committed + new - old
 
 
+@pytest.mark.essential
 def test_a_commit_is_read_by_others():
     sim = Simulation(storages=2, partitions=2, clients=2).start()
     first = sim.commit('C1', o0=1, o1=1)
@@ -26,6 +27,7 @@ def test_a_commit_is_read_by_others():
     assert not sim.judge()
 
 
+@pytest.mark.essential
 def test_no_tid_is_told_before_a_lower_one():
     sim = Simulation(seed=7, storages=2, partitions=2, clients=3).start()
     sim.wait(*[sim.commit(client, o2=0, o3=0) for client in ('C1',)])
@@ -62,6 +64,7 @@ def write(sim, client, transaction, oid):
     return (yield from work.commit())
 
 
+@pytest.mark.essential
 def test_a_deadlock_of_two_transactions_ends():
     sim = Simulation(storages=2, partitions=2, clients=2).start()
     sim.wait(sim.commit('C1', o0=0, o1=0))
@@ -98,6 +101,7 @@ def warm(sim, client):
     yield from work.read(1)
 
 
+@pytest.mark.essential
 def test_an_abort_that_is_lost_with_its_connection_is_told_again():
     sim = Simulation(storages=2, partitions=2, clients=2).start()
     client = sim.applications['C1'].client
@@ -125,6 +129,7 @@ def test_an_abort_that_is_lost_with_its_connection_is_told_again():
     assert after.error is None
 
 
+@pytest.mark.essential
 def test_a_read_waits_for_a_locked_transaction_and_for_no_other():
     sim = Simulation(storages=2, partitions=2, clients=2).start()
     sim.wait(sim.commit('C1', o0=1, o1=1, o2=1))
@@ -147,6 +152,7 @@ def test_a_read_waits_for_a_locked_transaction_and_for_no_other():
     assert not sim.judge()
 
 
+@pytest.mark.essential
 def test_the_outcome_is_learnt_from_the_next_primary():
     sim = Simulation(storages=2, partitions=2, clients=2).start()
     sim.wait(sim.commit('C1', o0=1, o1=1))
@@ -187,6 +193,7 @@ def test_everything_dies_during_a_finish(sent):
     assert not sim.judge()
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize('sent', range(1, 12))
 def test_daemons_die_during_a_finish(sent):
     """The client is told what became of it."""
@@ -198,6 +205,7 @@ def test_daemons_die_during_a_finish(sent):
     assert not sim.judge()
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize('sent', ['Finish', 'Lock', 'Lock.Answer', 'Finish.Answer'])
 def test_a_client_is_interrupted_during_a_finish(sent):
     sim = Simulation(storages=2, partitions=2, replicas=1, clients=2).start()
