@@ -123,6 +123,7 @@ def test_all_dependencies_are_pinned(python: str) -> None:
         pending += applying(metadata.requires(needed.name) or [], needed.extras)
 
 
+@pytest.mark.long
 def test_the_last_line_names_skipped_tests(tmp_path: Path) -> None:
     (tmp_path / 'test_some.py').write_text(
         'import pytest\ndef test_runs(): pass\ndef test_needs(): pytest.skip("install a server")')

@@ -49,6 +49,7 @@ def test_broken_data(kind):
 
 
 @pytest.mark.parametrize('kind', [Encoding.ZLIB, Encoding.ZSTD])
+@pytest.mark.long
 def test_few_bytes_do_not_become_gigabytes(kind):
     blocks = compression.MAX_OBJECT // (1 << 20) + 2
     if kind == Encoding.ZLIB:

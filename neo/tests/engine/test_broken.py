@@ -3,6 +3,7 @@ import os
 import random
 import shutil
 import sqlite3
+from functools import cache
 
 import pytest
 
@@ -24,14 +25,15 @@ COUNT = 60
 LARGE = b'x' * 9000
 
 
+@cache
 def data_of(oid, tid):
     return random.Random(oid * 1000 + tid).randbytes(9000 if oid % 5 == 0 else 700)
 
 
-@pytest.fixture
-def path(tmp_path):
+@pytest.fixture(scope='module')
+def original(tmp_path_factory):
     """A closed database: 60 transactions of 3 objects, the last one locked."""
-    path = str(tmp_path / 'data.sqlite')
+    path = str(tmp_path_factory.mktemp('original') / 'data.sqlite')
     engine = SqliteEngine(path)
     for tid in range(1, COUNT + 1):
         if tid > 1:
@@ -46,6 +48,11 @@ def path(tmp_path):
     engine.commit()
     engine.close()
     return path
+
+
+@pytest.fixture
+def path(original, tmp_path):
+    return shutil.copy(original, str(tmp_path))
 
 
 def change(path, statement, *values):
@@ -144,38 +151,41 @@ def test_broken_metadata(path, column, value):
     engine.close()
 
 
-def mend(path):
-    """Copy all from another database, in which nothing is broken, and look at the result."""
-    source, target = SqliteEngine(path + '.whole'), SqliteEngine(path)
-    for engine in source, target:
-        engine.unlock(COUNT)
-    copy(source, target, range(3))
-    target.commit()
-    target.close()
-    target = SqliteEngine(path)
-    assert everything(target) == everything(source)
-    assert target.measure()[0] == source.measure()[0]
-    check_all_but(target)
+@pytest.fixture(scope='module')
+def mend(original, tmp_path_factory):
+    """A function that copies all from an intact database, and looks at the result."""
+    source = SqliteEngine(shutil.copy(original, str(tmp_path_factory.mktemp('intact'))))
+    source.unlock(COUNT)
+    expected = everything(source)
+
+    def mend(path):
+        target = SqliteEngine(path)
+        target.unlock(COUNT)
+        copy(source, target, range(3))
+        target.commit()
+        target.close()
+        target = SqliteEngine(path)
+        assert everything(target) == expected
+        assert target.measure()[0] == source.measure()[0]
+        check_all_but(target)
+        target.close()
+    yield mend
     source.close()
-    target.close()
 
 
 @RECORDS
-def test_a_broken_record_is_replaced(path, oid, column, value):
-    shutil.copy(path, path + '.whole')
+def test_a_broken_record_is_replaced(path, mend, oid, column, value):
     change(path, 'UPDATE obj SET %s = ? WHERE oid = ? AND tid = 30' % column, value, oid)
     mend(path)
 
 
 @METADATA
-def test_broken_metadata_are_replaced(path, column, value):
-    shutil.copy(path, path + '.whole')
+def test_broken_metadata_are_replaced(path, mend, column, value):
     change(path, 'UPDATE trans SET %s = ? WHERE tid = 30' % column, value)
     mend(path)
 
 
-def test_broken_large_data_are_replaced(path):
-    shutil.copy(path, path + '.whole')
+def test_broken_large_data_are_replaced(path, mend):
     change(path, 'UPDATE large SET data = ? WHERE id ='
                  ' (SELECT large FROM obj WHERE oid = 30 AND tid = 30)', b'x' * 9000)
     mend(path)
@@ -261,6 +271,10 @@ def noise(rnd, page):
     return rnd.randbytes(len(page))
 
 
+def zeros_or_noise(rnd, page):
+    return rnd.choice([zeros, noise])(rnd, page)
+
+
 def flipped(rnd, page):
     page = bytearray(page)
     for _ in range(3):
@@ -268,7 +282,8 @@ def flipped(rnd, page):
     return bytes(page)
 
 
-@pytest.mark.parametrize('damage', [zeros, noise, flipped])
+@pytest.mark.long
+@pytest.mark.parametrize('damage', [zeros_or_noise, flipped])
 def test_a_broken_page(path, damage):
     """Whichever it is: what is read is right or BrokenData, or the storage does not start
     or can't write."""

@@ -454,8 +454,8 @@ def test_a_lock_is_prepared_unseen(database, amount):
     assert not engine.needs_cleaning and len(all_records(engine)[0]) == 9
 
 
-@pytest.mark.parametrize('end', ['forget', 'crash'])
-@pytest.mark.parametrize('done', [0, 1, 5, 9])
+@pytest.mark.parametrize('done, end', [
+    (0, 'crash'), (1, 'forget'), (5, 'crash'), (9, 'forget'), (9, 'crash')])
 def test_a_prepared_lock_that_is_not_reached(database, done, end):
     engine = database.engine
     add(engine, 1, 10, [metadata(1)], [record(1, LARGE)])

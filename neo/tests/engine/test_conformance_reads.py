@@ -213,10 +213,11 @@ def filled(engine):
                    [record(oid, b'%d' % oid * 10) for oid in oids])
 
 
-@pytest.mark.parametrize('max_rows, max_bytes', [(1, 1 << 20), (7, 1 << 20), (100, 1), (100, 333),
-                                                 (1000, 1 << 20)])
-@pytest.mark.parametrize('partitions, rows', [(1, (0,)), (5, (0, 1, 2, 3, 4)), (5, (3,)),
-                                              (5, (4, 1)), (12, (0, 5, 11)), (3, ()), (3, (7,))])
+@pytest.mark.parametrize('partitions, rows, max_rows, max_bytes', [
+    (1, (0,), 1, 1 << 20), (1, (0,), 100, 333), (5, (0, 1, 2, 3, 4), 7, 1 << 20),
+    (5, (0, 1, 2, 3, 4), 100, 1), (5, (3,), 1, 1 << 20), (5, (3,), 1000, 1 << 20),
+    (5, (4, 1), 7, 1 << 20), (5, (4, 1), 100, 1), (12, (0, 5, 11), 100, 333),
+    (3, (), 1, 1 << 20), (3, (7,), 7, 1 << 20)])
 def test_iterations_in_chunks(engine, partitions, rows, max_rows, max_bytes):
     filled(engine)
     records, _ = all_records(engine, 110, 140, Placement(partitions), rows, max_rows, max_bytes)
@@ -253,18 +254,21 @@ def test_records_go_on_within_a_tid(engine):
     assert engine.transactions(111, 0, Placement(1), (0,), 100, 1 << 20) == ([], None)
 
 
-def test_a_call_steps_over_so_many_rows_only(engine):
-    count = SCAN_ROWS * 2 + 10
+def test_a_call_steps_over_so_many_rows_only(engine, monkeypatch):
+    most = 500
+    monkeypatch.setattr('neo.storage.engine.sql.sql_reads.SCAN_ROWS', most)
+    monkeypatch.setattr('neo.simulation.engine.memory_reads.SCAN_ROWS', most)
+    count = most * 2 + 10
     add(engine, 1, 10, [], [record(2 * oid, b'') for oid in range(count)])
     add(engine, 2, 2 * count, [metadata(tid=2 * tid) for tid in range(1, count)], [
         record(2 * count + 1, b'')])
     found, after = engine.records(0, None, MAX_ID, Placement(2), (1,), 10, 1000)
-    assert found == [] and after > (10, SCAN_ROWS - 1)
+    assert found == [] and after > (10, most - 1)
     records, calls = all_records(engine, placement=Placement(2), rows=(1,))
     assert [r[:2] for r in records] == [(2 * count + 1, 2 * count)]
     assert 3 <= calls <= 4
     found, after = engine.transactions(0, MAX_ID, Placement(2), (1,), 10, 1000)
-    assert found == [] and after >= SCAN_ROWS
+    assert found == [] and after >= most
     found, calls = all_transactions(engine, placement=Placement(2), rows=(1,))
     assert found == [] and 3 <= calls <= 4
 

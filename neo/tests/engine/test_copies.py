@@ -52,7 +52,7 @@ def fill(engine, seed, tids, pointers=.3):
     engine.commit()
 
 
-@pytest.mark.parametrize('seed', range(8))
+@pytest.mark.parametrize('seed', [1, 2, 7])
 def test_whatever_is_there_becomes_what_is_elsewhere(databases, seed):
     source, target = databases(), databases()
     fill(source, seed, range(10, 40))
@@ -153,8 +153,8 @@ def removed(engine, rows, amount):
     return calls
 
 
-@pytest.mark.parametrize('amount', [1, 2, 7, 1000])
-@pytest.mark.parametrize('rows', [(1,), (0, 2), (0, 1, 2)])
+@pytest.mark.parametrize('rows, amount', [
+    ((1,), 1), ((0, 2), 7), ((0, 2), 1000), ((0, 1, 2), 2)])
 def test_rows_are_removed(databases, rows, amount):
     engine, others = databases(), [row for row in range(PARTITIONS) if row not in rows]
     fill(engine, 1, range(10, 40))

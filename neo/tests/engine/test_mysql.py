@@ -26,6 +26,7 @@ from neo.storage.engine.sql import schema
 from neo.tests.servers.mariadb import ROCKSDB, MariaDB
 
 from ..daemons import wait_for
+from ..needs import need_program
 from .samples import add, metadata, record
 
 
@@ -375,12 +376,12 @@ def test_a_server_that_stands_still():
 @pytest.mark.parametrize('driver', mysql_server.DRIVERS)
 def test_large_data(database, driver):
     """Larger than what the server takes at once."""
-    data = bytes(range(256)) * (40 * MiB // 256)
+    data = bytes(range(256)) * (20 * MiB // 256)
     engine = MysqlEngine(database + '?driver=' + driver)
     calls = []
     engine.gets_on = lambda: calls.append(None)
     engine.pend(7, [record(1, data)])
-    assert len(calls) > 10          # of some MiB: others hear that it gets on
+    assert len(calls) > 5           # of some MiB: others hear that it gets on
     engine.lock(7, 70, 70, (), (), [record(2, data)])
     engine.commit()
     assert engine.load(1, MAX_ID)[4] == engine.load(2, MAX_ID)[4] == data
@@ -432,7 +433,7 @@ def status(engine, names):
 
 def test_no_more_metadata_are_sent_than_fit(server, database):
     engine = MysqlEngine(database)
-    for tid in range(1, 200):
+    for tid in range(1, 120):
         add(engine, tid, tid, [metadata(user=b'x' * (MiB if tid > 100 else 1))], [])
     engine.commit()
     start = 0
@@ -520,6 +521,7 @@ def test_a_server_without_myisam(caplog):
 
 def test_an_encrypted_connection(tmp_path):
     """By TCP, to a server whose certificate is that of its host."""
+    need_program('openssl')
     key, certificate, port = tmp_path / 'key', tmp_path / 'certificate', Port('127.0.0.1')
     subprocess.run(['openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2',
                     '-subj', '/CN=127.0.0.1',

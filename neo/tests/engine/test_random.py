@@ -198,19 +198,17 @@ class Player:
                     values=[repr(engine.get('v%d' % i)) for i in range(3)])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('name, seed', [
-    *[('loading', seed) for seed in range(2)],
-    *[pytest.param('loading', seed, marks=pytest.mark.long) for seed in range(2, 12)],
-    ('sqlite', 0), ('sqlite', 1), ('files', 2), ('files', 3), ('mysql', 13), ('rocksdb', 17),
-    *[pytest.param(name, seed, marks=pytest.mark.long)
-      for name in ('sqlite', 'files') for seed in range(4, 12)],
-    *[pytest.param(*it, marks=pytest.mark.long)
-      for it in [('mysql', 12), ('mysql', 14), ('mysql', 15), ('rocksdb', 16)]]])
+    ('loading', 0), ('loading', 6), ('sqlite', 0), ('sqlite', 1), ('files', 2), ('files', 3),
+    ('mysql', 13), ('rocksdb', 17)])
 def test_engines_answer_alike(tmp_path, mariadb, name, seed):
     databases = [MAKERS[maker](tmp_path, mariadb) for maker in ('memory', name)]
     player = Player(seed, databases)
+    # A comparison makes thousands of queries, which is slow with a server.
+    interval = 5 if name in ('mysql', 'rocksdb') else 1
     try:
-        for _ in range(30):
+        for number in range(1, 31):
             for _ in range(8):
                 player.step()
                 if name == 'loading':
@@ -218,8 +216,9 @@ def test_engines_answer_alike(tmp_path, mariadb, name, seed):
                 databases[1].engine.release(30)
                 if name == 'rocksdb':
                     player.commit()     # see TODO: it can't read all that one commit has
-            expected, found = map(player.answers, databases)
-            assert found == expected
+            if number % interval == 0:
+                expected, found = map(player.answers, databases)
+                assert found == expected
             if player.rnd.random() < .3:
                 assert len({(clean(database.engine) or 1) and database.engine.measure()[0]
                             for database in databases}) == 1

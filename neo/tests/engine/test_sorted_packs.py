@@ -18,6 +18,7 @@ OIDS = range(16)
 
 
 @pytest.mark.parametrize('seed, end', list(enumerate(['complete', 'merge', 'crash', 'scan'] * 3)))
+@pytest.mark.long
 def test_the_result_is_that_of_a_scan(tmp_path: Path, seed: int, end: str) -> None:
     rnd, part, path = Random(seed), (Placement(3), (0, 2)), str(tmp_path / 'data.sqlite')
     engine: Any = SqliteEngine(path)

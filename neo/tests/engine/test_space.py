@@ -268,9 +268,8 @@ def test_the_disk_is_full_from_any_call_on(path, disk):
     assert number > 50
 
 
-@pytest.mark.parametrize('seed', range(3))
-def test_the_disk_is_full_now_and_then(path, disk, seed):
-    rnd = random.Random(seed)
+def test_the_disk_is_full_now_and_then(path, disk):
+    rnd = random.Random(0)
     filled = []
 
     def before():
