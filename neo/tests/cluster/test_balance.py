@@ -312,6 +312,7 @@ def test_few_cells_move():
                           sum(max(0, n - least - bool(left)) for n in have))
 
 
+@pytest.mark.long
 def test_large_cluster_takes_no_time():
     ids = ['S%d' % n for n in range(1, 41)]
     before = balance.first(1, 4_000, 2, apart(*ids[:30]))
