@@ -31,6 +31,7 @@ def test_half_frames(echo):
         assert peer.receive()[0].data == b'xxx'
 
 
+@pytest.mark.long
 def test_big_frames_both_ways():
     class Keep(Echo):
         def received(self, connection, packet, request_id):
@@ -119,6 +120,7 @@ class Generous(Echo):
 TOO_MANY: Any = (b'x' * (64 << 20),) * 5    # bytes that take no memory until they are encoded
 
 
+@pytest.mark.long
 def test_an_answer_that_is_too_large_is_an_error_for_that_request():
     with running(Generous()) as (address, loop, status), Peer(address) as peer:
         assert peer.ask(Load(0, 1)).records == ()

@@ -215,6 +215,7 @@ def test_an_interrupt_before_anything_is_done(server):
 
 
 @pytest.mark.parametrize('kind', [KeyboardInterrupt, TimeoutError])
+@pytest.mark.long
 def test_interrupts_at_any_moment(server, alarm, kind):
     """The node works on, or is lost at once and for all; nobody hangs, and nothing is left.  An
     error of the system, as a handler may raise one, may also be taken for that of a connection."""
