@@ -1,4 +1,5 @@
 """Clusters with an operator, in which something is wrong on a disk."""
+from collections.abc import Callable
 from typing import Any
 
 from neo.cluster.placement import Placement
@@ -58,6 +59,16 @@ class Neoctl:
     def conditions(self) -> dict[str, str]:
         return {info.id: info.condition for info in self.ask(DescribeCluster()).nodes
                 if info.condition}
+
+
+def poll(sim: Any, seconds: float, condition: Callable[[], Any], interval: float = 1) -> bool:
+    """Like `sim.run_for`, for a condition that is too expensive to evaluate after each event."""
+    deadline = sim.world.now + seconds
+    while not condition():
+        if sim.world.now >= deadline:
+            return False
+        sim.run_for(interval)
+    return True
 
 
 def letters(sim: Any) -> set[str]:

@@ -22,6 +22,7 @@ from neo.simulation.two_sites import START, STOP, Site
 
 from ..advice import advised
 from ..advice.following import Simulated
+from .clusters import poll
 
 GRACE = 7
 
@@ -35,8 +36,11 @@ class Scene(BlobSites):
         for site in self.a, self.b:
             site.verify = site.commit = lambda: iter([60])      # type: ignore
         self.run_for(1)
+        for host in *self.a.hosts, *self.b.hosts:       # their polls would be most of the events
+            host.kill()
 
     def start_standby(self) -> None:
+        self.heal()
         self.b.order(START)
         assert self.run_for(5, lambda: table_of(self.a).policies.blobs.standbys)
 
@@ -64,7 +68,11 @@ class Scene(BlobSites):
         return bool(self.run_for(seconds, lambda: reference.key not in self.store.objects))
 
     def has_problem(self, text: str, seconds: float = 6 * GRACE) -> bool:
-        return bool(self.run_for(seconds, lambda: self.status() and text in self.status().problem))
+        return poll(self.a.sim, seconds, lambda: text in self.problem(), interval=.1)
+
+    def problem(self) -> str:
+        status = self.status()
+        return str(status.problem) if status else ''
 
 
 @pytest.fixture
@@ -268,19 +276,22 @@ def test_what_a_copy_tool_leaves_is_not_a_pin(scene: Scene):
 def test_deletion_without_progress_is_a_problem_despite_restarts(scene: Scene, cause: str):
     store, left = scene.store, scene.leftover()
 
-    def disturb() -> bool:
+    def disturb() -> None:
         for key in [*store.objects]:
             if {'lost markers': CONDEMNED in key, 'lost lists': key.endswith('/head')}.get(cause):
                 del store.objects[key]
         if cause == 'stopped clock':
             store.skew = .5 - store.world.now
-        return bool(scene.status() and scene.status().problem)
+
+    def is_reported() -> bool:
+        scene.run_for(.2, disturb)      # after each event
+        return bool(scene.problem())
     if cause == 'ignored deletions':
         store.undeletable.add(left.key)
-    assert not scene.run_for(40, disturb)
+    assert not poll(scene.a.sim, 40, is_reported, interval=0)
     scene.a.sim.kill('M1a')
     scene.a.sim.restart()
-    assert scene.run_for(45, disturb)
+    assert poll(scene.a.sim, 45, is_reported, interval=0)
     assert 'deletion in s3://bucket/prefix makes no progress' in scene.status().problem
     store.undeletable.clear()
     assert scene.goes(left) and scene.run_for(1, lambda: not scene.status().problem)

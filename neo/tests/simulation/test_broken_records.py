@@ -10,7 +10,7 @@ from neo.protocol.packets import AddStorages, DescribeCluster, ForceStart, Tweak
 from neo.protocol.types import CheckedRow
 from neo.storage.engine.interface import BrokenData as Broken
 
-from .clusters import begin, broken, content, whole, write
+from .clusters import begin, broken, content, poll, whole, write
 
 
 def two() -> Any:
@@ -73,7 +73,7 @@ def test_a_broken_record_leaves_the_rest_of_the_row_readable() -> None:
     assert isinstance(reading.error, BrokenData)
     sim.world.heal()
     sim.restart('S2')
-    assert sim.run_for(60, lambda: not sim.neoctl.conditions())
+    assert poll(sim, 60, lambda: not sim.neoctl.conditions())
     assert content(sim, 'S1') == content(sim, 'S2') and not sim.judge()
     assert summary.may_lose(sim.neoctl.ask(DescribeCluster())) == {'storages': 1, 'machines': 1}
 
@@ -127,5 +127,5 @@ def test_a_copy_that_is_whole_stays_until_others_have_what_only_it_has() -> None
     assert sim.primary().tables.in_force.letters('S2') == 'F'
     sim.world.heal()
     assert sim.run_for(60, lambda: sim.primary().tables.in_force.storages() == ('S1', 'S3'))
-    assert sim.run_for(60, lambda: not sim.neoctl.conditions())
+    assert poll(sim, 60, lambda: not sim.neoctl.conditions())
     whole(sim, 'S1', 'S3')

@@ -19,8 +19,6 @@ from neo.simulation.turns import Wait, in_turns
 
 from .breakpoints import Breakpoint
 
-QUICK = 'drill', 'lose_active_site'
-
 
 @pytest.fixture
 def sites() -> Iterator[ManagedSites]:
@@ -31,12 +29,12 @@ def sites() -> Iterator[ManagedSites]:
         yield sites
 
 
-@pytest.mark.parametrize('episode', [
-    name if name in QUICK else pytest.param(name, marks=pytest.mark.long) for name in EPISODES])
-def test_episode(episode: str) -> None:
+@pytest.mark.parametrize('episodes', [
+    EPISODES[:2], pytest.param(EPISODES[2:], marks=pytest.mark.long)], ids='+'.join)
+def test_episodes(episodes: tuple[str, ...]) -> None:
     sites = ManagedSites(1, batch=3, storages=2, replicas=1, masters=1, stateful=())
     with closing(sites), closing(sites.a.sim), closing(sites.b.sim):
-        assert sites.play([episode], faults=0) == []
+        assert sites.play(episodes, faults=0) == []
     assert sites.counts['automatic collections: done']
 
 

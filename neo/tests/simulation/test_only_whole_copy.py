@@ -8,7 +8,7 @@ from neo.protocol.packets import (AddStorages, Check, DescribeCluster, DropStora
                                   SetReplicas, Tweak)
 from neo.protocol.types import MAX_TID, CheckedRow
 
-from .clusters import SLOWLY, begin, broken, content, copying, cut_off, lose, whole, write
+from .clusters import SLOWLY, begin, broken, content, copying, cut_off, lose, poll, whole, write
 
 
 def only_whole(storages: int = 2) -> Any:
@@ -64,7 +64,7 @@ def test_a_copy_that_catches_up_stays_until_others_are_mended(order: Any) -> Non
     sim = without_s2()
     sim.neoctl.compare()
     comes_back_cut_off(sim, order)
-    assert sim.run_for(60, lambda: 'corrupt data' not in str(sim.neoctl.conditions()))
+    assert poll(sim, 60, lambda: 'corrupt data' not in str(sim.neoctl.conditions()))
     assert sim.run_for(60, lambda: sim.primary().tables.in_force.storages() == ('S1', 'S3'))
     assert content(sim, 'S1') == content(sim, 'S3') == sim.expected
 
@@ -256,7 +256,7 @@ def test_a_copy_that_is_not_wanted_stays_while_it_may_be_the_right_one(order: An
     lose(sim, 'S1')
     sim.neoctl.ask(SetReplicas(0))
     sim.neoctl.ask(order)
-    assert sim.run_for(60, lambda: 'copies differ' in sim.neoctl.conditions().get('S2', ''))
+    assert poll(sim, 60, lambda: 'copies differ' in sim.neoctl.conditions().get('S2', ''))
     sim.run_for(90)
     assert sim.primary().tables.in_force.letters('S2') == 'F'
     sim.neoctl.ask(Check((CheckedRow(0, 'S2'),), 0, MAX_TID))

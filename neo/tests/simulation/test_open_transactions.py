@@ -235,14 +235,14 @@ def test_an_upload_goes_on_where_the_row_was_if_its_client_can_not_reach_the_new
 
 
 def test_who_hangs_after_a_store_is_named_and_ended() -> None:
-    sim, outcome, going = moving(0, pause=3600)
+    sim, outcome, going = moving(0, pause=3 * LOCK_PATIENCE)
     sim.run_for(3 * LOOK)
     assert 'holds up moved partitions' in trouble(sim)
     assert sim.run_for(LOCK_PATIENCE, lambda: is_settled(sim))
     sim.run_for(2 * LOOK)
     assert not trouble(sim) and not outcome.done
     going.clear()
-    sim.wait(outcome, seconds=4000)
+    sim.wait(outcome)
     assert isinstance(outcome.error, TransactionFailed)
 
 
@@ -254,7 +254,7 @@ def test_who_hangs_with_a_lock_is_named_and_only_that_transaction_is_ended() -> 
         work = sim.work('C1')
         yield from work.change(0, 2)
         yield from work.vote((yield sim.applications['C1'].client.begin()))
-        yield 3600
+        yield 3 * LOCK_PATIENCE
         yield sim.applications['C1'].client.finish(work.transaction)
     hanging = sim.do('C1', hang())
     sim.run_for(1)
@@ -264,6 +264,6 @@ def test_who_hangs_with_a_lock_is_named_and_only_that_transaction_is_ended() -> 
     assert any('holds up other transactions' in text for text in said)
     sim.wait(waiting, other, seconds=2 * LOCK_PATIENCE)
     assert waiting.tid and other.tid and not hanging.done
-    sim.wait(hanging, seconds=4000)
+    sim.wait(hanging)
     assert isinstance(hanging.error, TransactionFailed)
     assert not sim.judge()
