@@ -3,15 +3,25 @@ import os
 import subprocess
 import sys
 from collections import Counter
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from neo.simulation.faults import Faults
 from neo.simulation.mysql_disk import MysqlDisk
 from neo.simulation.run import Run
+from neo.simulation.workloads import WORKLOADS
 
 SIMULATE = Path(__file__).parents[3] / 'tools' / 'simulate'
 SHORT = '--aimed', '--seconds', 1       # for the tests of the command itself
+# These seeds were chosen for the variety of their scenarios.  Bulk runs are for tools/simulate.
+FEW_SEEDS = 9, 26, 41
+MORE_SEEDS = (2, 10, 13, 20, 21, 25, 27, 34, 53, 64, 72, 82, 88, 91, 96, 98, 101, 105, 151, 160,
+              168, 186, 195, 196)
+# The optional parts of a Scenario.
+ACTIVITIES = ('backup', 'checks', 'collecting', 'damage', 'early', 'old', 'operator', 'packer',
+              'real_disks', 'rebuilds', 'retention', 'upgrade')
 
 
 def simulate(*arguments, hash_seed='random'):
@@ -20,14 +30,15 @@ def simulate(*arguments, hash_seed='random'):
                           env=os.environ | {'PYTHONHASHSEED': hash_seed})
 
 
-@pytest.mark.parametrize('first', [
-    1, *[pytest.param(it, marks=pytest.mark.long) for it in range(21, 201, 20)]])
-def test_20_seeds(first):
-    counts = Counter()
-    for seed in range(first, first + 20):
-        result = Run(seed)()
-        assert not result.violations, 'see tools/simulate --seed %d --trace' % seed
-        counts += result.counts
+def run_seed(seed):
+    result = Run(seed)()
+    assert not result.violations, 'see tools/simulate --seed %d --trace' % seed
+    return result.counts
+
+
+@pytest.mark.essential
+def test_a_few_seeds():
+    counts = sum(map(run_seed, FEW_SEEDS), Counter())
     assert counts['reads served by readers'] > counts['reads omitted by readers'] > 0
     assert counts['objects read ahead'] and counts['trails received']
     assert counts['current revisions read at old snapshots']
@@ -35,11 +46,29 @@ def test_20_seeds(first):
     assert counts['reads continued within a turn']
     assert counts['chunks served by readers'] and counts['objects prefetched from readers']
     assert counts['guesses without readers']
-    assert first > 1 or counts['finalized amid faults'] + counts['finalized after faults']
+    assert counts['finalized amid faults'] + counts['finalized after faults']
 
 
-@pytest.mark.parametrize('seed', [
-    501, 502, *[pytest.param(seed, marks=pytest.mark.long) for seed in (503, 504)]])
+@pytest.mark.long
+@pytest.mark.parametrize('seed', MORE_SEEDS)
+def test_more_seeds(seed):
+    run_seed(seed)
+
+
+def test_the_seeds_choose_every_workload_fault_and_activity():
+    """If a change of the scenarios makes this fail, add a seed that has what is missing."""
+    missing = {*WORKLOADS, *Faults.KINDS, *ACTIVITIES}
+    for seed in *FEW_SEEDS, *MORE_SEEDS:
+        run = Run(seed)
+        with closing(run.sim):
+            missing -= {type(workload) for workload in run.workers.workloads}
+            missing -= {name for name in ACTIVITIES if getattr(run, name)}
+            if isinstance(run.faults, Faults):
+                missing -= set(run.faults.kinds)
+    assert not missing
+
+
+@pytest.mark.parametrize('seed', [501, 502])
 def test_seeds_on_mariadb(mariadb, seed):
     """The same with real databases, which costs most of the time."""
     used = {}
@@ -55,21 +84,23 @@ def test_seeds_on_mariadb(mariadb, seed):
 
 
 def test_the_command_counts_what_it_has_done():
-    run = simulate(*SHORT, '--seeds', 4, '--jobs', 2)
+    run = simulate(*SHORT, '--seeds', 2, '--jobs', 2)
     assert run.returncode == 0, run.stdout + run.stderr
-    assert '0 of 4 seeds failed' in run.stdout and 'commits' in run.stdout
+    assert '0 of 2 seeds failed' in run.stdout and 'commits' in run.stdout
 
 
 def test_a_long_run_goes_on_where_it_was(tmp_path):
     kept = tmp_path / 'progress'
-    simulate(*SHORT, '--seeds', 2, '--resume', kept)
-    run = simulate(*SHORT, '--seeds', 3, '--resume', kept)
-    assert run.returncode == 0 and '0 of 3 seeds failed' in run.stdout
-    assert run.stdout.splitlines()[:-1] == simulate(*SHORT, '--seeds', 3).stdout.splitlines()[:-1]
+    simulate(*SHORT, '--seeds', 1, '--resume', kept)
+    run = simulate(*SHORT, '--seeds', 2, '--resume', kept)
+    assert run.returncode == 0 and '0 of 2 seeds failed' in run.stdout
+    assert run.stdout.splitlines()[:-1] == simulate(*SHORT, '--seeds', 2).stdout.splitlines()[:-1]
 
 
-@pytest.mark.parametrize('seed', [      # 81 has databases in files
-    8, 81, *[pytest.param(seed, marks=pytest.mark.long) for seed in (28, 61)]])
+@pytest.mark.parametrize('seed', [
+    pytest.param(26, marks=pytest.mark.essential),
+    72,                                 # it has databases in files
+    pytest.param(53, marks=pytest.mark.long)])
 def test_a_seed_replays_exactly(seed):
     outputs = {simulate('--seed', seed, hash_seed=hash_seed).stdout for hash_seed in ('1', '2')}
     assert len(outputs) == 1 and 'trace ' in min(outputs)
