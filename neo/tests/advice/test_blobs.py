@@ -16,6 +16,7 @@ from neo.client.copying.facts import ClusterFacts
 from neo.client.exception import BucketRefused
 from neo.cluster.table.blob_settings import bucket_of, url_of
 from neo.protocol.limits import MAX_BUCKETS
+from neo.protocol.packets import ForgetBucket
 
 from ..backup.sites import BLOB, address, contents, fails, succeeds
 from ..buckets import new_prefix, use_bucket
@@ -25,6 +26,8 @@ from . import advised
 
 pytestmark = pytest.mark.long
 CONTENT = b'a photo'
+ROUNDS = 80                     # at most
+POLL = .2                       # seconds; a round starts a process, so it takes longer
 
 
 @pytest.fixture
@@ -63,7 +66,7 @@ def test_a_missing_object(site: Operator, store: BucketClient) -> None:
     key, = objects(store.bucket, BLOBS)
     store.delete([key])
     site.ctl('set', 'blob-grace', '1s')
-    wait_for(lambda: 'lacks' in problem(site), 'a round misses the object')
+    wait_for(lambda: 'lacks' in problem(site), 'a round misses the object', interval=POLL)
     checks = [
         advised(problem(site), '%s lacks %s: run `neoctl blobs check`'),
         advised(site.ctl('check', '0:'), 'were not checked: run `neoctl blobs check`'),
@@ -72,7 +75,8 @@ def test_a_missing_object(site: Operator, store: BucketClient) -> None:
         assert key + ': missing; needed by blob 0x1' in site.ctl(*check, status=1)
     store.put(key, CONTENT)
     assert 'none is missing' in site.ctl(*checks[0])
-    wait_for(lambda: not problem(site), 'a round finds the object')
+    wait_for(lambda: not problem(site), 'a round finds the object', interval=POLL)
+    site.ctl('set', 'blob-grace', '7d')
     site.back_up()
     assert site.restored()[1][2] == CONTENT
 
@@ -103,10 +107,12 @@ def test_a_prefix_that_another_cluster_owns(site: Operator, store: BucketClient)
     assert owner
     ownership.write(store, owner._replace(cluster='lost', cluster_id=bytes(len(owner.cluster_id))))
     site.ctl('set', 'blob-grace', '1s')
-    wait_for(lambda: 'deletes nothing' in site.ctl('print', 'summary'), 'a round finds the owner')
+    wait_for(lambda: 'deletes nothing' in site.ctl('print', 'summary'), 'a round finds the owner',
+             interval=POLL)
     site.ctl(*advised(site.ctl('print', 'summary'),
                       'for good, run `neoctl set blob-store %s --take-over`'))
-    wait_for(lambda: 'owned by this cluster' in site.ctl('print', 'summary'), 'rounds continue')
+    wait_for(lambda: 'owned by this cluster' in site.ctl('print', 'summary'), 'rounds continue',
+             interval=POLL)
     assert download(site) == CONTENT
 
 
@@ -160,9 +166,10 @@ def test_a_restore_into_a_cluster_without_a_bucket(site: Operator, heir: Operato
 
 def test_too_many_prefixes(site: Operator) -> None:
     first = site.settings().current
-    for _ in range(MAX_BUCKETS - 2):
-        use_bucket(site.cluster)
+    fillers = [use_bucket(site.cluster) for _ in range(MAX_BUCKETS - 2)]
     site.use(new_prefix())
+    for filler in fillers:              # a forgotten prefix counts, but it gets no rounds
+        site.cluster.ask(ForgetBucket(filler, False, False))
     bucket = new_prefix()
     site.ctl(*advised(site.use(bucket, status=1), 'empty one with `neoctl blobs move`'))
     site.pack()
@@ -170,11 +177,11 @@ def test_too_many_prefixes(site: Operator) -> None:
     site.ctl('set', 'blob-grace', '1s')
     # Prefixes take turns, each round starts a process, and the emptied prefix needs three rounds
     # or more: to condemn, to delete and to forget.  So the time limit is for each round.
-    for _ in range(5 * MAX_BUCKETS):
+    for _ in range(ROUNDS):
         settings = site.settings()
         if not bucket_of(settings, first):
             break
-        wait_for(lambda seen=settings: site.settings() != seen, 'a round begins or ends', 60, .2)
+        wait_for(lambda seen=settings: site.settings() != seen, 'a round begins or ends', 60, POLL)
     assert not bucket_of(site.settings(), first)
     site.use(bucket)
     assert download(site) == CONTENT

@@ -115,6 +115,12 @@ def test_a_switchover_that_is_stuck(pair: Pair, survivor: str) -> None:
     pair.check(getattr(pair, survivor))
 
 
+def test_a_switchover_is_awaited_while_the_cluster_recovers(apart: Pair) -> None:
+    apart.a.sim.kill(*apart.a.sim.storage_names)
+    apart.run_for(1)
+    assert Switched(0, False, float).state(described(apart.a)) == 'the cluster is RECOVERING'
+
+
 def test_a_switchover_that_meets_a_drill(pair: Pair) -> None:
     until_granted(pair)
     pair.cut_line()

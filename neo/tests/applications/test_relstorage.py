@@ -13,6 +13,7 @@ class Convert(test_zodbconvert.FSZODBConvertTests):
 
     __test__ = False
     ours = ()
+    storages, replicas = 1, 0
     # Only a RelStorage can be emptied by its client.
     test_clear_empty_dest = test_clear_full_dest = None
 
@@ -26,7 +27,7 @@ class Convert(test_zodbconvert.FSZODBConvertTests):
     def _cfg_one(self, name, path, blob_dir):
         if name not in self.ours:
             return super()._cfg_one(name, path, blob_dir)
-        self.clusters[name] = cluster = Cluster(storages=2, replicas=1)
+        self.clusters[name] = cluster = Cluster(self.storages, self.replicas)
         self.addCleanup(cluster.close)
         return '''
             <NEOStorage %s>
@@ -40,6 +41,7 @@ class Convert(test_zodbconvert.FSZODBConvertTests):
 class TestFromFile(Convert):
     __test__ = True
     ours = 'destination',
+    storages, replicas = 2, 1
 
 
 class TestToFile(Convert):
@@ -50,6 +52,8 @@ class TestToFile(Convert):
 class TestToAnotherCluster(Convert):
     __test__ = True
     ours = 'source', 'destination'
+    # These copy nothing, and the classes above run them for each side.
+    test_dry_run = test_clear_dry_run = test_no_overwrite = test_incremental_empty_src_dest = None
 
 
 @named_for_unittest

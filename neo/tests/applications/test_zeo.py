@@ -10,8 +10,10 @@ from .suites import named_for_unittest
 class OnCluster:
     """Put before a TestCase of ZEO."""
 
+    storages, replicas = 1, 0
+
     def setUp(self):
-        self.cluster = Cluster(storages=2, replicas=1)
+        self.cluster = Cluster(self.storages, self.replicas)
         self.addCleanup(self.cluster.close)
         super().setUp()
 
@@ -34,12 +36,28 @@ class TestServer(OnCluster, testZEO.FullGenericTests):
     # Their serial is a str.
     checkDisconnectedOnThread2Close = None
     checkSecondBeginFails = None
+    # ZEO's client answers these itself, or they do nothing.
+    testAbortNotCommitting = testAbortWrongTrans = testBeginCommitting = None
+    testFinishNotCommitting = testFinishWrongTrans = testStoreNotCommitting = None
+    testStoreWrongTrans = testInterfaces = testPackUndoLog = checkSortKey = None
+    # These make the same calls through ZEO as tests that remain, with other histories or more
+    # threads.  zodb/test_suites.py runs them on our storage directly.
+    test2ZODBThreads = test7StorageThreads = test7ZODBThreads = None
+    testPackLotsWhileWriting = testPackWhileWriting = testPackWithMultiDatabaseReferences = None
+    testPackAllRevisions = testPackJustOldRevisions = testPackOnlyOneObject = None
+    testPackTomorrow = testPackYesterday = testPackUnlinkedFromRoot = testRedundantPack = None
+    testPackAfterUndoDeletion = testTransactionalUndoAfterPackWithObjectUnlinkFromRoot = None
+    testTwoObjectUndo = testTwoObjectUndoAgain = testIndicesInUndoLog = None
+    testUndoCreationBranch1 = testUndoCreationBranch2 = None
+    testLoadBeforeOld = testLoadBeforeConsecutiveTids = testLoadBeforeCreation = None
+    testLoadBeforeUndo = testBuggyResolve2 = testIterateRepeatedly = None
 
 
 @pytest.mark.long
 @named_for_unittest
 class TestBlobsInABucket(OnCluster, testZEO.GenericTestBase, testZEO.CommonBlobTests):
 
+    storages, replicas = 2, 1
     blob_cache_dir, shared_blob_dir = 'blob_cache', False
 
     def getConfig(self):

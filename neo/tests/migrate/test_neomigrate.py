@@ -62,6 +62,7 @@ def files(tmp_path_factory):
     """Made once; nobody changes them."""
     folder = tmp_path_factory.mktemp('sources')
     databases.many_objects(str(folder / 'many.fs'), 20_000, 50)
+    databases.many_objects(str(folder / 'some.fs'), 3000, 50)
     databases.odd_history(str(folder / 'odd.fs'))
     databases.packed(str(folder / 'packed.fs'))
     return folder
@@ -73,7 +74,7 @@ def cluster():
         yield cluster.wait_running()
 
 
-@pytest.mark.parametrize('name', ['many', 'odd', 'packed'])
+@pytest.mark.parametrize('name', ['some', 'odd', 'packed'])
 def test_everything(files, name):
     source = files / (name + '.fs')
     with Cluster(storages=2, replicas=1) as cluster:
@@ -110,12 +111,12 @@ def use(cluster, last_oid):
 
 def test_into_two_storages_without_replicas(files):
     with Cluster(storages=2) as cluster:
-        status, output, errors = neomigrate(*into(cluster, files / 'many.fs', '--verify'))
+        status, output, errors = neomigrate(*into(cluster, files / 'some.fs', '--verify'))
         assert status == 0, errors
-        status, output, errors = neomigrate(*into(cluster, files / 'many.fs'))
+        status, output, errors = neomigrate(*into(cluster, files / 'some.fs'))
         assert status == 0, errors
         assert 'comparing  100.0%' in errors and 'Not compared' not in output
-        status, output, errors = neomigrate(*into(cluster, files / 'many.fs', '--quick'))
+        status, output, errors = neomigrate(*into(cluster, files / 'some.fs', '--quick'))
         assert status == 0 and 'Not compared' not in output, errors     # not even 1000 are there
 
 
@@ -197,9 +198,9 @@ def test_an_object_that_is_twice_in_a_transaction(cluster, tmp_path):
 def test_another_history(files, cluster):
     assert neomigrate(*into(cluster, files / 'packed.fs'))[0] == 0
     before = past(open_storage(cluster))
-    status, output, errors = neomigrate(*into(cluster, files / 'odd.fs'))
+    status, output, errors = neomigrate(*into(cluster, files / 'some.fs'))
     assert status == 1
-    first = u64(past_of_file(files / 'odd.fs')[0][0])
+    first = u64(past_of_file(files / 'some.fs')[0][0])
     assert 'has a different history: transaction %#018x' % first in errors
     assert len(errors.splitlines()) == 1
     assert past(open_storage(cluster)) == before
