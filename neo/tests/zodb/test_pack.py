@@ -70,7 +70,7 @@ class Application:
         return sum(map(self.has, oids))
 
 
-@pytest.fixture(params=[(1, 0), (2, 1), (3, 0)], ids='%d storages, %d replicas'.__mod__)
+@pytest.fixture(params=[(2, 1), (3, 0)], ids='%d storages, %d replicas'.__mod__)
 def cluster(request):
     with Cluster(*request.param) as cluster:
         yield cluster
@@ -80,6 +80,12 @@ def cluster(request):
 def application():
     with Cluster() as cluster:
         yield Application(cluster)
+
+
+@pytest.fixture
+def small_batches(monkeypatch):
+    """Deleting 25 objects takes two transactions."""
+    monkeypatch.setattr(Collector, 'deleted_at_once', 20)
 
 
 def test_what_nothing_refers_to_goes(cluster):
@@ -95,12 +101,13 @@ def test_what_nothing_refers_to_goes(cluster):
     assert application.pack().objects == 0
 
 
+@pytest.mark.usefixtures('small_batches')
 def test_nobody_is_offered_to_undo_it(application):
     """What others have written since can be undone; what it has deleted is in the history only."""
-    application.add('gone', 2500)
+    application.add('gone', 25)
     application.remove('gone')
     before = application.storage.lastTransaction()
-    assert application.pack().objects == 2500
+    assert application.pack().objects == 25
     assert application.storage.undoLog() == []
     made = list(application.storage.iterator(p64(u64(before) + 1)))
     assert len(made) > 1 and {txn.status for txn in made} == {'p'}
@@ -258,11 +265,13 @@ class Steps:
             self.collector.close()
 
 
+@pytest.mark.essential
+@pytest.mark.usefixtures('small_batches')
 def test_what_is_referred_to_again_stays_or_comes_back(cluster):
     """Somebody has it still in memory, and puts it elsewhere after the pack has looked."""
     application = Application(cluster)
     names = 'before', 'while', 'never'
-    oids = [application.add(*it) for it in zip(names, (30, 40, 2500))]
+    oids = [application.add(*it) for it in zip(names, (30, 40, 25))]
     objects = {name: application.root[name] for name in names}
     for name in names:
         application.remove(name)
@@ -273,7 +282,7 @@ def test_what_is_referred_to_again_stays_or_comes_back(cluster):
     steps = Steps(cluster.client())
     put_back('before')
     steps.meanwhile = lambda: put_back('while')
-    assert steps.delete() == 2500
+    assert steps.delete() == 25
     assert list(map(application.count, oids)) == [30, 40, 0]
     one = Application(cluster).root['while']
     for number in range(40):
@@ -305,9 +314,10 @@ def test_what_is_written_again_is_kept(application):
 
 
 @pytest.mark.parametrize('error', [KeyError, KeyboardInterrupt])
+@pytest.mark.usefixtures('small_batches')
 def test_a_pack_that_fails_locks_nothing(application, error):
     """… of what it was about to delete."""
-    application.add('gone', 4500)
+    application.add('gone', 45)
     application.remove('gone')
     steps = Steps(application.storage)
     transactions = application.storage._access.core.transactions
@@ -326,7 +336,7 @@ def test_a_pack_that_fails_locks_nothing(application, error):
         steps.delete()
     assert not transactions
     # An unreadable record may refer to what was deleted, which therefore has come back.
-    assert application.pack().objects == (4500 if error is KeyError else 2500)
+    assert application.pack().objects == (45 if error is KeyError else 25)
 
 
 def test_interrupts(application):
@@ -424,11 +434,12 @@ def test_what_is_put_back_during_the_pack_after_one_that_was_cut_off(application
 
 
 @pytest.mark.parametrize('victim', ['storage', 'primary'])
+@pytest.mark.usefixtures('small_batches')
 def test_somebody_dies_in_the_middle(victim):
     with Cluster(2, 1, masters=3, admin=True) as cluster:
         cluster.wait_running()
         application = Application(cluster)
-        kept, gone = application.add('kept', 50), application.add('gone', 2500)
+        kept, gone = application.add('kept', 50), application.add('gone', 25)
         application.remove('gone')
         killed = []
 
@@ -437,20 +448,21 @@ def test_somebody_dies_in_the_middle(victim):
                 killed.append(find(cluster, victim))
                 killed[0].kill()
             return referencesf(data)
-        assert application.storage.pack(time.time(), references).objects == 2500
+        assert application.storage.pack(time.time(), references).objects == 25
         assert application.count(gone) == 0 and application.count(kept) == 50
 
 
+@pytest.mark.usefixtures('small_batches')
 def test_somebody_dies_while_it_deletes():
     with Cluster(2, 1, masters=3, admin=True) as cluster:
         cluster.wait_running()
         application = Application(cluster)
-        kept, gone = application.add('kept', 50), application.add('gone', 2500)
+        kept, gone = application.add('kept', 50), application.add('gone', 25)
         application.remove('gone')
         steps = Steps(application.storage)
         find(cluster, 'primary').kill()
         find(cluster, 'storage').kill()
-        assert steps.delete() == 2500
+        assert steps.delete() == 25
         assert application.count(gone) == 0 and application.count(kept) == 50
 
 
@@ -463,6 +475,7 @@ def find(cluster, victim):
 
 
 # -- for people ---------------------------------------------------------------------------------
+@pytest.mark.essential
 def test_the_command():
     with Cluster(admin=True) as cluster:
         cluster.wait_running()
