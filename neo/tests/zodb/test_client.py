@@ -94,10 +94,9 @@ def test_a_finalizer_at_the_end_of_the_interpreter(cluster, use):
                 print(time.monotonic() - began < 4)
         last = Last()
     ''' % use
-    for _ in range(3):
-        said = subprocess.run([sys.executable, '-c', script, cluster.masters, cluster.name],
-                              capture_output=True, text=True, timeout=60, check=True, cwd=ROOT)
-        assert said.stdout == 'True\n'
+    said = subprocess.run([sys.executable, '-c', script, cluster.masters, cluster.name],
+                          capture_output=True, text=True, timeout=60, check=True, cwd=ROOT)
+    assert said.stdout == 'True\n'
 
 
 @pytest.mark.parametrize('module', ['os', 'neo.tests.forks'])

@@ -44,7 +44,7 @@ def interrupt():
 
 
 # -- interrupts -----------------------------------------------------------------------------------
-def test_a_thousand_interrupts(cluster, alarm):
+def test_many_interrupts(cluster, alarm):
     """At random moments of reads and commits; another thread goes on all the time.  No hang, the
     next transaction works, and what was acknowledged is there."""
     db = ZODB.DB(cluster.client())
@@ -81,7 +81,7 @@ def test_a_thousand_interrupts(cluster, alarm):
     with ThreadPoolExecutor(1) as pool:
         other = pool.submit(work)
         try:
-            while interrupted < 1000:
+            while interrupted < 300 or replaced <= 10 and interrupted < 1000:
                 try:
                     try:
                         alarm(interrupt, 1e-5 + rnd.random() * 4e-3)

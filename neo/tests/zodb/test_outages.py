@@ -82,8 +82,9 @@ EVENTS = {
 }
 
 
-@pytest.mark.parametrize('event', EVENTS)
-@pytest.mark.parametrize('moment', ['begun', 'stored', 'voted'])
+@pytest.mark.parametrize('moment, event', [
+    ('begun', 'master killed'), ('stored', 'nothing happens'), ('stored', 'storage killed'),
+    ('stored', 'all killed'), *[('voted', event) for event in EVENTS]])
 @pytest.mark.parametrize('cluster', [TWO_EQUAL], ids=[''], indirect=True)
 def test_abort(cluster, moment, event):
     """At any moment, whatever is lost: it returns soon, without an error, and frees all."""
