@@ -42,6 +42,7 @@ def at_call(number: int, action: Callable[[], object]) -> Callable[[], bool]:
     return meanwhile
 
 
+@pytest.mark.essential
 def test_later_runs_add_files_and_change_none(site: Site) -> None:
     assert 'is empty' in site.back_up() and not site.files()
     first = site.commit({0: b'one'}, {1: b'a' * (2 * BLOB_CHUNK + 1)})
@@ -289,6 +290,7 @@ def test_a_restore_into_the_same_cluster(site: Site) -> None:
     assert site.restored('--at', hex(late), '--branch', 2) == latest
 
 
+@pytest.mark.essential
 def test_another_cluster_of_the_same_name(site: Site) -> None:
     site.commit({0: b'root'})
     lost = site.commit({0: b'lost', 5000: b'removed'})
