@@ -333,7 +333,7 @@ def test_the_command(tmp_path: Path, kind: str) -> None:
                 db.pack()
                 wait_for(lambda: storage.lastTransaction() == db.lastTransaction(), 'it follows')
             change(db, rnd)
-            process.send_signal(signal.SIGINT)
+            process.signal(signal.SIGINT)
             status, output, errors = ended(process)
             assert status == 0 and 'has all' in output and 'following: ' in errors, errors
             assert content(ZODB.DB(open_storage(cluster))) == content(db)
