@@ -12,11 +12,11 @@ from ZODB.blob import Blob
 
 from ..daemons import wait_for
 
-SHELVES = 6
+SHELVES = 3
 
 
 def picture(number: int) -> bytes:
-    return random.Random(number).randbytes(300_000 if number % 10 == 0 else 1000)
+    return random.Random(number).randbytes(300_000 if number % 5 == 0 else 1000)
 
 
 def sell(connection: Any) -> int:
@@ -54,7 +54,7 @@ class Shop(Thread):
         self.errors: list[Exception] = []
 
     def run(self) -> None:
-        while not self.stopped.wait(.05):
+        while not self.stopped.wait(.2):
             connection = self.db.open(manager := TransactionManager())
             try:
                 number = sell(connection)

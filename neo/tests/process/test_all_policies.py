@@ -50,19 +50,21 @@ def test_mariadb_and_tls(tmp_path: Path) -> None:
         with running(db) as shop:
             for policy in POLICIES.items():
                 ctl('set', *policy)
-            wait_for(lambda: figure(cluster, 'collect_removed_objects'), 'garbage is collected')
+            wait_for(lambda: figure(cluster, 'collect_removed_objects'), 'garbage is collected',
+                     interval=.1)
 
             absent = cluster.storages[0]
             absent.kill()
             cluster.wait_log(cluster.master, 'rebuilding the copies of')
-            wait_for(lambda: copies(cluster) == {2}, 'the copies are rebuilt')
+            wait_for(lambda: copies(cluster) == {2}, 'the copies are rebuilt', interval=.1)
             shop.wait()
             missed = u64(db.lastTransaction())
-            wait_for(lambda: cluster.describe().table.last_pack.collected > missed, 'a missed pack')
+            wait_for(lambda: cluster.describe().table.last_pack.collected > missed, 'a missed pack',
+                     interval=.1)
             absent.start()
             wait_complete(cluster)
             assert 'from scratch' not in absent.log()
-            wait_for(lambda: copies(cluster) == {2}, 'the rebuilt copies are removed')
+            wait_for(lambda: copies(cluster) == {2}, 'the rebuilt copies are removed', interval=.1)
 
             name = cluster.databases[0].partition('@')[2].partition('/')[0]
             rotten = 'checksum = REPEAT("x", 16)'

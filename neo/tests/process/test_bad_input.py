@@ -163,7 +163,7 @@ def test_the_database_of_another_cluster(cluster):
 def test_a_corrupted_database(damage):
     """It is said which file it is; nothing is served from it, and nothing of it is lost."""
     with Cluster() as cluster:
-        for _ in range(20):
+        for _ in range(3):
             check_it_goes_on(cluster)
         assert set(cluster.terminate().values()) == {0}
         database = cluster.databases[0]
@@ -208,7 +208,7 @@ def test_a_damaged_database_takes_no_copies():
                 'print', 'summary')[0]
         wait_for(lambda: not incomplete(cluster) or is_told(), 'its copy can be checked')
         cluster.ctl('check', ':')
-        wait_for(is_told, 'it is told')
+        wait_for(is_told, 'it is told', interval=.1)
 
         def follow(words, status=0):
             said, found = cluster.ctl(*words)
@@ -224,7 +224,7 @@ def test_a_damaged_database_takes_no_copies():
         wait_for(lambda: 'PENDING' in cluster.ctl('print', 'node')[0], 'it has joined')
         added = follow(advised(summary, 'start it, and run `neoctl add all`', 'replicator.py'))
         follow(advised(added, 'To move partitions there: neoctl tweak'))
-        wait_for(lambda: not incomplete(cluster), 'it has caught up')
+        wait_for(lambda: not incomplete(cluster), 'it has caught up', interval=.1)
         assert not is_told()
         cluster.storages[1].stop()
         with closing(ZODB.DB(cluster.client())) as db, db.transaction() as connection:

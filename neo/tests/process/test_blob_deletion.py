@@ -40,7 +40,8 @@ def test_unreferenced_objects_go_and_referenced_ones_stay() -> None:
             pins.create(bucket, 'backup-1', 'a lost backup')
             db.pack()
             assert 'it was 7 days' in ctl('set', 'blob-grace', '1s')
-            wait_for(lambda: 'neoctl retire backup-1' in status(), 'the pin blocks', 90)
+            wait_for(lambda: 'neoctl retire backup-1' in status(), 'the pin blocks', 90,
+                     interval=.1)
             assert len(digests()) == 3 and not [*bucket.unfinished()]
             unknown, invalid = [cluster.ctl('blobs', 'unpin', pin)[0] for pin in ('backup-2', '?')]
             assert 'backup-1' in ctl(*advised(unknown, 'has the pin %s: see `neoctl print blobs`'))
@@ -51,7 +52,8 @@ def test_unreferenced_objects_go_and_referenced_ones_stay() -> None:
             pins.create(bucket, 'backup-2', 'a lost backup')
             assert 'no longer keeps objects for a lost backup' in ctl('blobs', 'unpin', 'backup-2')
             assert 'since `neoctl blobs suspend`' in ctl('blobs', 'resume')
-            wait_for(lambda: digests() == {sha256(b'new').hexdigest()}, 'garbage goes', 60)
+            wait_for(lambda: digests() == {sha256(b'new').hexdigest()}, 'garbage goes', 60,
+                     interval=.1)
         with closing(ZODB.DB(cluster.client())) as db, db.transaction() as connection:
             with connection.root()['file'].open() as file:
                 assert file.read() == b'new'

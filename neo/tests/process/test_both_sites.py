@@ -71,7 +71,7 @@ class Load:
 
     def _work(self, name: str) -> None:
         last = time.monotonic()
-        while not self._stop.wait(.01):
+        while not self._stop.wait(.05):
             try:
                 add(self._db, name)
             except TransientError as error:
@@ -178,7 +178,8 @@ def test_an_application_follows_the_sites(tmp_path: Path) -> None:
             load.wait_at(lyon)
             paris.cluster.start()
             paris.cluster.wait_running()
-            wait_for(lambda: paris.cluster.describe().table.site.fenced, 'paris is fenced')
+            wait_for(lambda: paris.cluster.describe().table.site.fenced, 'paris is fenced',
+                     interval=.1)
             must(paris, 'set', 'cluster', 'STARTING_BACKUP', '-y')
             must(paris, 'set', 'cluster', 'STOPPING_BACKUP')
             wait_for(lambda: 'paris is promoted' in storage._access.call(

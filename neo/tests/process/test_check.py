@@ -69,9 +69,10 @@ def test_check(kind):
         assert status == 0 and said.startswith('partitions 0-11: comparing the copies')
         cluster.wait_log(cluster.master, 'the check of 12 partitions has finished')
         assert 'wrong or in doubt' in cluster.master.log()
-        wait_for(lambda: equal(cluster), 'all is repaired')
+        wait_for(lambda: equal(cluster), 'all is repaired', interval=.1)
         # Copies may be equal before the last row is known to be.
-        wait_for(lambda: 'trouble' not in cluster.ctl('print', 'summary')[0], 'no trouble')
+        wait_for(lambda: 'trouble' not in cluster.ctl('print', 'summary')[0], 'no trouble',
+                 interval=.1)
         wait_complete(cluster)
         cluster.ctl('check', ':')
         cluster.wait_log(cluster.master, 'all copies are equal')
@@ -94,7 +95,8 @@ def test_check_every_repairs_without_a_command():
         assert cluster.ctl('set', 'check-every', '1s')[1] == 0
         cluster.wait_log(cluster.master, 'records were repaired in partition')
         assert cluster.describe().table.ptid == ptid + 1        # no copy was replaced
-        wait_for(lambda: 'no damage was found' in cluster.ctl('print', 'summary')[0], 'a result')
+        wait_for(lambda: 'no damage was found' in cluster.ctl('print', 'summary')[0], 'a result',
+                 interval=.1)
         cluster.stop()
         assert [content(database) for database in cluster.databases] == [expected] * 3
 

@@ -49,7 +49,8 @@ def test_blob_chunks_and_garbage_go_by_themselves(tmp_path: Path) -> None:
             cluster.wait_log(cluster.master, '3 unreferenced blob chunks were removed')
             assert len(db.storage) == 4
             ctl('set', 'collect-every', '1s')
-            wait_for(lambda: figures(cluster).get('collect_removed_objects') == 2, 'garbage goes')
+            wait_for(lambda: figures(cluster).get('collect_removed_objects') == 2, 'garbage goes',
+                     interval=.1)
             assert '2 unreferenced ones spared for at least 1 second' in cluster.master.log()
             assert len(db.storage) == 2
             with db.transaction() as connection, connection.root()['file'].open() as file:

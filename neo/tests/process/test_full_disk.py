@@ -119,7 +119,7 @@ def test_writes_go_on_without_a_full_disk_and_it_comes_back(cluster, disk):
     check(client, done)
     assert letters(cluster) == ['O', 'U']
     disk.resize(FREE_SPACE_RESERVE + 400 * MiB)
-    wait_for(lambda: letters(cluster) == ['U', 'U'], 'it is back')
+    wait_for(lambda: letters(cluster) == ['U', 'U'], 'it is back', interval=.1)
     cluster.storages[0].stop()
     wait_for(lambda: loads(client, done[0][0]), 'the other one serves')
     check(client, done)
@@ -146,7 +146,7 @@ def test_somebody_else_fills_the_disk(cluster, disk):
     cluster.storages[1].start()         # it starts on a full disk
     disk.relieve()
     disk.resize(FREE_SPACE_RESERVE + 400 * MiB)
-    wait_for(lambda: letters(cluster) == ['U', 'U'], 'it is back')
+    wait_for(lambda: letters(cluster) == ['U', 'U'], 'it is back', interval=.1)
     cluster.storages[0].stop()
     wait_for(lambda: loads(client, large[0]), 'it serves')
     check(client, [(oid, tid) for oid in large] + done)

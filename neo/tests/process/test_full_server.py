@@ -44,7 +44,8 @@ def test_the_last_copy_refuses_stores_and_serves_reads_and_packs(small: Any) -> 
                 last += 1
         assert last and read() == DATA + b'%d' % last
         wait_for(lambda: re.search('trouble .*disk full: writes to partitions that have no other'
-                                   ' copy are refused', summary(cluster)), 'it is reported')
+                                   ' copy are refused', summary(cluster)), 'it is reported',
+                 interval=.1)
 
         small.disk.fill()               # others take the rest
         with pytest.raises(NEOStorageError, match='space'):
@@ -52,7 +53,7 @@ def test_the_last_copy_refuses_stores_and_serves_reads_and_packs(small: Any) -> 
         storage = cluster.storages[0]
         storage.kill()
         storage.start()
-        wait_for(lambda: cluster.ctl('print', 'cluster')[0] == 'RUNNING', 'it serves')
+        wait_for(lambda: cluster.ctl('print', 'cluster')[0] == 'RUNNING', 'it serves', interval=.1)
         db.cacheMinimize()
         assert read() == DATA + b'%d' % last
         said, status = cluster.ctl('pack')
@@ -71,7 +72,7 @@ def test_writes_go_on_without_a_full_server_and_it_comes_back(small: Any, tmp_pa
         assert letters(cluster) == ['O', 'U']
         assert re.search('trouble .*disk full: clients write to the other copies', summary(cluster))
         small.leave(400 * MiB)
-        wait_for(lambda: letters(cluster) == ['U', 'U'], 'it is back')
+        wait_for(lambda: letters(cluster) == ['U', 'U'], 'it is back', interval=.1)
         cluster.storages[0].stop()
         wait_for(lambda: loads(client, done[0][0]), 'the other one serves')
         check(client, done)

@@ -17,7 +17,7 @@ from ZODB.utils import u64
 from neo.protocol.packets import SetPolicy
 
 from ..daemons import Cluster, wait_for
-from .test_truncate import on_a_terminal
+from .terminal import on_a_terminal
 
 
 def edit(db: Any, value: int) -> bytes:
@@ -73,7 +73,7 @@ def test_a_history_free_site() -> None:
         assert cluster.describe().table.policies.keep_history is None
         said, status = cluster.ctl('set', 'keep-history', '0')
         assert not status and 'could no longer be undone' in said
-        wait_for(lambda: cluster.describe().table.last_pack.tid == u64(held), 'a pack')
+        wait_for(lambda: cluster.describe().table.last_pack.tid == u64(held), 'a pack', interval=.1)
 
         slow.cacheMinimize()
         assert slow.root()['page']['value'] == 3
@@ -107,7 +107,7 @@ def test_a_pack_that_is_to_spare_more_than_the_history_keeps_garbage(
         cluster.wait_running()
         cluster.ask(SetPolicy('keep-history', 0))
         wait_for(lambda: cluster.describe().table.last_pack.tid == u64(db.lastTransaction()),
-                 'a pack')
+                 'a pack', interval=.1)
         db.pack(days=7)
         assert db.storage.load(page._p_oid) and 'unreferenced objects are kept' in caplog.text
         db.pack()

@@ -15,7 +15,7 @@ from ..daemons import Cluster, wait_for
 
 
 class Load(Thread):
-    """An application that commits without pause, and retries nothing."""
+    """An application that keeps committing, and retries nothing."""
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(daemon=True)
@@ -24,7 +24,7 @@ class Load(Thread):
         self.errors: list[Exception] = []
 
     def run(self) -> None:
-        while not self.stopping.wait(.002):
+        while not self.stopping.wait(.03):
             try:
                 with self.db.transaction() as connection:
                     connection.root.count = self.count + 1
@@ -59,8 +59,10 @@ def test_all_masters_are_replaced_under_load(tmp_path: Path) -> None:
         standby.others.append(standby.daemon(
             'neoadmin', 'copier', '--bind', '127.0.0.1:0', '--upstream-cluster', cluster.name,
             '--upstream-masters', cluster.masters, '--rescue-dir', tmp_path).start())
-        wait_for(lambda: not standby.ctl('set', 'cluster', 'STARTING_BACKUP')[1], 'it follows')
-        wait_for(lambda: getattr(cluster.describe().backup, 'last', None), 'the first backup')
+        wait_for(lambda: not standby.ctl('set', 'cluster', 'STARTING_BACKUP')[1], 'it follows',
+                 interval=.1)
+        wait_for(lambda: getattr(cluster.describe().backup, 'last', None), 'the first backup',
+                 interval=.1)
         command = neobackup.Command(neobackup.parse(
             [str(tmp_path), '-m', cluster.masters, '-c', cluster.name])[1])
         first_client = stack.enter_context(closing(command.connect().storage))
@@ -99,8 +101,10 @@ def test_all_masters_are_replaced_under_load(tmp_path: Path) -> None:
         load.close()
         assert not load.errors
         last = u64(load.db.lastTransaction())
-        wait_for(lambda: standby.describe().last_tid == last, 'the standby has everything')
-        wait_for(lambda: cluster.describe().backup.last.tid == last, 'the backup has everything')
+        wait_for(lambda: standby.describe().last_tid == last, 'the standby has everything',
+                 interval=.1)
+        wait_for(lambda: cluster.describe().backup.last.tid == last, 'the backup has everything',
+                 interval=.1)
         assert backup.runs
         first_client.close()            # as after a long outage; no configured master is left
         with closing(command.connect().storage) as storage:
@@ -110,7 +114,8 @@ def test_all_masters_are_replaced_under_load(tmp_path: Path) -> None:
         cluster.kill(*cluster.daemons, *new)
         cluster.start([*new, *cluster.daemons])
         cluster.wait_running()
-        wait_for(lambda: running_masters(cluster) == ['M4', 'M5', 'M6'], 'the new masters serve')
+        wait_for(lambda: running_masters(cluster) == ['M4', 'M5', 'M6'], 'the new masters serve',
+                 interval=.1)
         for daemon in old:
             cluster.wait_log(daemon, 'waits for `neoctl add master')
         with load.db.transaction() as connection:

@@ -79,7 +79,8 @@ def test_loaded_blobs_outlive_switchovers(sites: Sites, in_bucket: bool) -> None
         assert {name: download(blob) for name, blob in root.items()} == expected
         with open(root['first'].committed(), 'rb', 0) as streamed, root['first'].open() as opened:
             assert streamed.read(10) == opened.read(10)
-            wait_for(lambda: sites.lyon.ctl('switchover', '-n')[1] == 0, 'the sites are ready')
+            wait_for(lambda: sites.lyon.ctl('switchover', '-n')[1] == 0, 'the sites are ready',
+                     interval=.1)
             assert sites.lyon.ctl('switchover', '-y')[1] == 0
             put(db, **{name: name.encode()})
             for path in files(sites.blob_dir):      # as the eviction does

@@ -241,7 +241,8 @@ def test_the_page_works_below_the_path_of_a_proxy(pages: Pages, browser: Browser
 def test_what_monitoring_asks(pages: Pages) -> None:
     assert pages.get('live') == (200, 'ok\n') == pages.get('ready')
     assert pages.get('may-stop?node=S1') == (200, 'S1 can be stopped\n')
-    wait_for(lambda: 'neo_last_transaction' in pages.get('metrics')[1], 'it is told what is new')
+    wait_for(lambda: 'neo_last_transaction' in pages.get('metrics')[1], 'it is told what is new',
+             interval=.1)
     status, text = pages.get('metrics')
     assert status == 200 and 'neo_running 1\n' in text and 'process_cpu_seconds_total' in text
     found = pages.status()
@@ -250,9 +251,9 @@ def test_what_monitoring_asks(pages: Pages) -> None:
     with db.transaction('<i>slow</i>') as connection:
         connection.root()['new'] = 1
     wait_for(lambda: '<i>slow</i>' in [it['description'] for it in pages.status()['slow'] or ()],
-             'it is told what was slow')
+             'it is told what was slow', interval=.1)
     db.close()
     wait_for(lambda: (busy := pages.status()['activity']) and len(busy['storages']) == 3,
-             'it is told how busy all storages are')
+             'it is told how busy all storages are', interval=.1)
     assert 'neo_storage_commit_duration_seconds_count{node="S3"}' in pages.get('metrics')[1]
     assert pages.get('nothing')[0] == 404

@@ -32,7 +32,7 @@ def test_a_lost_disk_is_rebuilt_and_replaced() -> None:
             'print', 'summary')[0]
 
         cluster.ctl('maintenance', 'machine-2', '--for', '1s')
-        wait_for(lambda: copies(cluster) == {2}, 'the copies are rebuilt')
+        wait_for(lambda: copies(cluster) == {2}, 'the copies are rebuilt', interval=.1)
         assert 'rebuilding the copies of S2 (storage2' in cluster.master.log()
         assert not summary()['maintenance']
 

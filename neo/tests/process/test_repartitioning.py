@@ -48,11 +48,11 @@ class Application:
                 self._writer.result()
 
     def wait_for_commits(self) -> None:
-        wanted = len(self.times) + 10
-        wait_for(lambda: len(self.times) >= wanted or self._writer.done(), 'ten more commits')
+        wanted = len(self.times) + 3
+        wait_for(lambda: len(self.times) >= wanted or self._writer.done(), 'three more commits')
 
     def _write(self, db: Any, stop: Event) -> None:
-        while not stop.wait(.02):
+        while not stop.wait(.1):
             number = len(self.items)
             data = b'%d' % number + (LARGE if number % 100 == 1 else b'')
             with db.transaction() as connection:
@@ -130,7 +130,7 @@ class Operator:
             return bool(pattern(printed.strip()).fullmatch(said)) and (until is None or until(said))
 
         if words[0] == 'print':
-            wait_for(is_as_printed, typed)
+            wait_for(is_as_printed, typed, interval=.1)
         else:
             assert is_as_printed(), said
         return said

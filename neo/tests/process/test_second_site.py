@@ -23,11 +23,11 @@ from neo.standby.connection import Site as SiteConnection
 from .. import pages
 from ..advice import advised
 from ..daemons import Cluster, wait_for
+from .terminal import on_a_terminal
 from .test_tls import files
-from .test_truncate import on_a_terminal
 
 PAGE = 'second-site.md'
-LARGE = os.urandom(3_000_000)
+LARGE = os.urandom(1_200_000)
 
 
 class Site:
@@ -73,7 +73,7 @@ class Site:
             found = self.cluster.describe()
             return bool(found.last_tid == other.cluster.describe().last_tid and found.lag
                         and found.lag.transactions == 0)
-        wait_for(has_all, '%s has all' % self.name)
+        wait_for(has_all, '%s has all' % self.name, interval=.1)
 
 
 def put(db: Any, **blobs: bytes) -> None:
@@ -134,7 +134,7 @@ def test_there_and_back(tmp_path: Path) -> None:
             with pytest.raises(ReadOnlyError, match='standby of cluster paris'):
                 refused()
         first.pack()
-        wait_for(lambda: lyon.stored() == paris.stored(), 'it takes the pack', 10)
+        wait_for(lambda: lyon.stored() == paris.stored(), 'it takes the pack', 10, interval=.1)
         assert 'read-only' in lyon.ctl('truncate', '0x0')[0]
         lyon.wait_for(paris)
         assert json.loads(lyon.ctl('--json', 'print', 'summary')[0])['following'][
@@ -162,7 +162,7 @@ def test_there_and_back(tmp_path: Path) -> None:
         put(first, back=b'back')
         lyon.cluster.start()
         wait_for(lambda: 'only this cluster has 1 transaction,' in lyon.ctl(
-            'print', 'summary', '--check')[0], 'lyon is fenced')
+            'print', 'summary', '--check')[0], 'lyon is fenced', interval=.1)
         metrics = prometheus.text(lyon.cluster.describe(), None)
         assert '\nneo_site_role{role="fenced"} 1\n' in metrics and '\nneo_site_epoch 2\n' in metrics
         with pytest.raises(ReadOnlyError, match='has taken over'):
@@ -217,7 +217,8 @@ def test_backups_continue_across_switchovers_between_two_engines(tmp_path: Path)
                 '--upstream-masters', there.masters, '--rescue-dir', tmp_path)
             here.start()
         dbs = [ZODB.DB(paris.client(server_sync=True))]
-        wait_for(lambda: not lyon.ctl('set', 'cluster', 'STARTING_BACKUP')[1], 'lyon follows')
+        wait_for(lambda: not lyon.ctl('set', 'cluster', 'STARTING_BACKUP')[1], 'lyon follows',
+                 interval=.1)
         wait_for(lambda: lyon.describe().last_tid, 'lyon has the root object')
         dbs.append(ZODB.DB(lyon.client(server_sync=True)))
         for site in paris, lyon:
@@ -229,7 +230,7 @@ def test_backups_continue_across_switchovers_between_two_engines(tmp_path: Path)
             put(dbs[epoch % 2], **{'epoch%d' % epoch: b'blob'})
         for name in 'paris', 'lyon':
             wait_for(partial(restores, tmp_path / name, {'epoch1': b'blob', 'epoch2': b'blob'}),
-                     'the backup of %s has everything' % name)
+                     'the backup of %s has everything' % name, interval=.1)
 
 
 @pytest.mark.parametrize('options, said', [

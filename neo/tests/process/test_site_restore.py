@@ -189,9 +189,10 @@ def test_a_site_with_a_standby(machines: Machines) -> None:
         cluster.start([cluster.admin])
         cluster.wait_running()
         wait_for(lambda: 'lyon, has data' in machines.job('--restore', status=NEEDS_OPERATOR),
-                 'the other site is known')
+                 'the other site is known', interval=.1)
         assert not cluster.ctl('standby')[1]
-        wait_for(lambda: cluster.ask(DescribeCluster()).last_tid == last, 'it has caught up')
+        wait_for(lambda: cluster.ask(DescribeCluster()).last_tid == last, 'it has caught up',
+                 interval=.1)
         assert 'is a standby' in machines.job('--restore', status=1)
         machines.job()
     assert machines.backups()[1:] == [last]

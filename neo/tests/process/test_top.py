@@ -90,7 +90,8 @@ def test_classes_growth_and_transactions(cluster: Any) -> None:
         assert 'zoë   upload \\x1b[2J' in printed
 
         db.pack(time.time() + 1)
-        wait_for(lambda: len(top(cluster, 'classes')['notes']) == 0, 'the pack has ended')
+        wait_for(lambda: len(top(cluster, 'classes')['notes']) == 0, 'the pack has ended',
+                 interval=.1)
         after = top(cluster, '--since', since)
         assert after['total']['bytes'] == after['total']['current'] == found['total']['current']
         assert after['total']['objects_growth'] is None and 'was packed' in after['notes'][0]
