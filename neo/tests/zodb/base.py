@@ -1,5 +1,6 @@
 """What ZODB's suites need of us: a new cluster for each test, and a client of it."""
 from ZODB.tests.BasicStorage import BasicStorage
+from ZODB.tests.PackableStorage import PackableUndoStorage
 
 from ..daemons import Cluster
 
@@ -37,11 +38,21 @@ class ClusterTest:
         self.clusters.append(cluster)
         return cluster
 
+    def new_client(self, cluster, **options):
+        return cluster.client(**options)
+
     def open(self, **options):
-        self._storage = self.cluster.client(**options)
+        self._storage = self.new_client(self.cluster, **options)
 
     def _new_storage_client(self):
-        return self.cluster.client()
+        return self.new_client(self.cluster)
+
+
+class UndoPacks(PackableUndoStorage):
+
+    # It turns the clock of this process on, and compares it with that of the others.
+    testPackUndoLog = getattr(PackableUndoStorage, (
+        'checkPackUndoLog' if OLD_NAMES else 'testPackUndoLog')).__wrapped__
 
 
 class Replicated:

@@ -10,7 +10,7 @@ from ..buckets import use_bucket
 from ..daemons import Cluster
 from ..rights import as_everybody
 
-KINDS = {'one storage': (1, 0), 'two with a replica': (2, 1)}
+REPLICA = pytest.param((2, 1), id='two with a replica')
 BUCKET = pytest.param(None, id='in a bucket', marks=pytest.mark.long)
 REPLACED = (
     (r"(new_oid, '\0'*8", r"(new_oid, b'\0'*8"),        # a serial is bytes
@@ -44,7 +44,7 @@ def cases(suite):
                 'ZODB.tests.testblob.'))
 
 
-@pytest.fixture(params=[*[pytest.param(it, id=name) for name, it in KINDS.items()], BUCKET])
+@pytest.fixture(params=[REPLICA, BUCKET])
 def kind(request):
     _kind[:] = [request.param]
     yield

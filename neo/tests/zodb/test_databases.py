@@ -16,7 +16,7 @@ from ZODB.tests import (testCache, testConnection, testconflictresolution,
 from zope.testing import module, setupstack
 
 from ..daemons import Cluster
-from .base import ClusterTest, Replicated
+from .base import ClusterTest
 
 
 # -- cases: their setUp makes a DB of their own, which is replaced by ours ------------------------
@@ -38,10 +38,6 @@ class TestDB(DatabaseTest, testDB.DBTests):
 
 class TestZODB(DatabaseTest, testZODB.ZODBTests):
 
-    pass
-
-
-class TestReplicatedZODB(Replicated, TestZODB):
     pass
 
 

@@ -1,26 +1,123 @@
-"""ZODB's suites for storages, through the real client and real daemons."""
-from threading import Semaphore
+"""ZODB's suites for storages, through the real client and real daemons.
 
+All of them run on two storages with a replica.  Those in which the database matters also run on
+one storage with MariaDB, and those in which NEO has to read records also run through a wrapper.
+"""
+from threading import Semaphore
+from unittest.mock import patch
+
+import pytest
 from ZODB import DB
 from ZODB.tests import (BasicStorage, ConflictResolution, HistoryStorage, IteratorStorage,
                         MTStorage, PackableStorage, PersistentStorage, ReadOnlyStorage,
                         RecoveryStorage, RevisionStorage, Synchronization,
-                        TransactionalUndoStorage)
+                        TransactionalUndoStorage, racetest)
 from ZODB.tests.hexstorage import HexStorage
-from ZODB.tests.racetest import RaceTests
 from ZODB.tests.StorageTestBase import StorageTestBase
 from ZODB.tests.testMVCCMappingStorage import MVCCTests
 
-from .base import OLD_NAMES, ClusterTest, Replicated
+from .base import ClusterTest, UndoPacks
+
+CLIENTS = 12                    # that are connected at once in a race
 
 
-class StorageTest(ClusterTest, StorageTestBase):
+# -- the storages ---------------------------------------------------------------------------------
+@pytest.mark.essential
+class WithReplica(ClusterTest, StorageTestBase):
+
+    storages = 2
+    replicas = 1
+
+
+class OnMariaDB(ClusterTest, StorageTestBase):
+
+    mysql = 1,
+
+
+class ThroughHex(ClusterTest, StorageTestBase):
+
+    def new_client(self, cluster, **options):
+        return HexStorage(super().new_client(cluster, **options))
+
+
+# -- the suites -----------------------------------------------------------------------------------
+class Basic(BasicStorage.BasicStorage):
+
+    # See TestRaces.
+    test_race_external_invalidate_vs_disconnect = None
+    test_race_load_vs_external_invalidate = None
+    test_race_loadopen_vs_local_invalidate = None
+
+
+class Conflicts(ConflictResolution.ConflictResolvingStorage):
+
+    def testResolve(self):
+        self.checkResolve()
+
+
+class Undo(TransactionalUndoStorage.TransactionalUndoStorage,
+           ConflictResolution.ConflictResolvingTransUndoStorage):
     pass
 
 
-class TestBasic(StorageTest, BasicStorage.BasicStorage):
+class Recovery(RecoveryStorage.RecoveryStorage):
+    """Copies to another cluster."""
 
-    test_race_external_invalidate_vs_disconnect = None      # below: it is long, and can run beside
+    def open(self):
+        super().open()
+        self._dst = self.new_client(self.new_cluster())
+
+
+class History(HistoryStorage.HistoryStorage, RevisionStorage.RevisionStorage,
+              PersistentStorage.PersistentStorage, IteratorStorage.IteratorStorage,
+              IteratorStorage.ExtendedIteratorStorage):
+
+    use_extension_bytes = True
+
+
+class Packs(PackableStorage.PackableStorageWithOptionalGC, UndoPacks):
+    pass
+
+
+class FewPackRaces(Packs):
+    """Of the three tests that pack during writes, keep the one that packs their revisions."""
+
+    testPackWhileWriting = None
+    testPackLotsWhileWriting = None
+
+
+# -- two storages with a replica ------------------------------------------------------------------
+class TestBasic(WithReplica, Basic):
+    pass
+
+
+class TestConflicts(WithReplica, Conflicts):
+    pass
+
+
+class TestUndo(WithReplica, Undo):
+    pass
+
+
+class TestRecovery(Recovery, WithReplica):
+    pass
+
+
+class TestHistory(WithReplica, History):
+    pass
+
+
+class TestPacks(WithReplica, Packs):
+    pass
+
+
+class TestThreads(WithReplica, MTStorage.MTStorage):
+    pass
+
+
+class TestStates(WithReplica, Synchronization.SynchronizedStorage, ReadOnlyStorage.ReadOnlyStorage,
+                 MVCCTests):
+    pass
 
 
 class LimitedDB(DB):
@@ -35,118 +132,64 @@ class LimitedDB(DB):
         self.places.release()
 
 
-class TestReconnections(StorageTest, RaceTests):
+def small_group():
+    """Return a class that starts only as many of ZODB's workers as can be connected at once."""
+    class SmallGroup(racetest.TestWorkGroup):
+        def go(self, *arguments, **options):
+            if len(self.threadv) < CLIENTS:
+                super().go(*arguments, **options)
+    return SmallGroup
 
-    test_race_loadopen_vs_local_invalidate = None           # above
-    test_race_load_vs_external_invalidate = None
+
+@pytest.mark.long
+class TestRaces(WithReplica, racetest.RaceTests):
 
     def setUp(self):
         # Of 64 clients in one process, which changes threads every 5 us, some get no answer out for
         # many seconds when the machine is busy: rightly, they are taken for frozen ones.
-        self.places = Semaphore(12)
+        self.places = Semaphore(CLIENTS)
         super().setUp()
+        if hasattr(racetest, 'TestWorkGroup'):          # ZODB 5.8.0 starts its threads directly
+            self.enterContext(patch.object(racetest, 'TestWorkGroup', small_group()))
 
     def dbopen(self):
         self.places.acquire()
         return LimitedDB(self._new_storage_client(), self.places)
 
 
-class TestReplicatedReconnections(Replicated, TestReconnections):
+# -- MariaDB --------------------------------------------------------------------------------------
+class TestBasicOnMariaDB(OnMariaDB, Basic):
     pass
 
 
-class TestReplicatedBasic(Replicated, TestBasic):
+class TestUndoOnMariaDB(OnMariaDB, Undo):
     pass
 
 
-class TestConflictResolution(StorageTest, ConflictResolution.ConflictResolvingStorage):
-
-    def testResolve(self):
-        self.checkResolve()
-
-
-class TestReplicatedConflictResolution(Replicated, TestConflictResolution):
+class TestRecoveryOnMariaDB(Recovery, OnMariaDB):
     pass
 
 
-class TestUndo(StorageTest, TransactionalUndoStorage.TransactionalUndoStorage,
-               ConflictResolution.ConflictResolvingTransUndoStorage):
+class TestHistoryOnMariaDB(OnMariaDB, History):
     pass
 
 
-class TestReplicatedUndo(Replicated, TestUndo):
+class TestPacksOnMariaDB(OnMariaDB, FewPackRaces):
     pass
 
 
-class TestHexUndo(TestUndo):
-
-    def open(self):
-        super().open()
-        self._storage = HexStorage(self._storage)
-
-
-class TestRecovery(StorageTest, RecoveryStorage.RecoveryStorage):
-    """Copies to another cluster."""
-
-    def open(self):
-        super().open()
-        self._dst = self.new_cluster().client()
-
-
-class TestReplicatedRecovery(Replicated, TestRecovery):
+# -- a wrapper that encodes the records -----------------------------------------------------------
+class TestHexConflicts(ThroughHex, Conflicts):
     pass
 
 
-class TestHexRecovery(TestRecovery):
+class TestHexUndo(ThroughHex, Undo):
+    pass
+
+
+class TestHexRecovery(Recovery, ThroughHex):
     """The wrapper restores the transactions one by one."""
 
-    def open(self):
-        super().open()
-        self._storage, self._dst = HexStorage(self._storage), HexStorage(self._dst)
 
-
-class TestThreads(StorageTest, MTStorage.MTStorage):
-    pass
-
-
-class TestReplicatedThreads(Replicated, TestThreads):
-    pass
-
-
-class TestHistory(StorageTest, HistoryStorage.HistoryStorage, RevisionStorage.RevisionStorage,
-                  PersistentStorage.PersistentStorage, IteratorStorage.IteratorStorage,
-                  IteratorStorage.ExtendedIteratorStorage):
-
-    use_extension_bytes = True
-
-
-class TestReplicatedHistory(Replicated, TestHistory):
-    pass
-
-
-class TestStates(StorageTest, Synchronization.SynchronizedStorage,
-                 ReadOnlyStorage.ReadOnlyStorage, MVCCTests):
-    pass
-
-
-class TestReplicatedStates(Replicated, TestStates):
-    pass
-
-
-class TestPacks(StorageTest, PackableStorage.PackableStorageWithOptionalGC,
-                PackableStorage.PackableUndoStorage):
-
-    # It turns the clock of this process on, and compares it with that of the others.
-    testPackUndoLog = getattr(PackableStorage.PackableUndoStorage, (
-        'checkPackUndoLog' if OLD_NAMES else 'testPackUndoLog')).__wrapped__
-
-
-class TestHexPacks(TestPacks):
-
-    def open(self):
-        super().open()
-        self._storage = HexStorage(self._storage)
-
-
-class TestReplicatedPacks(Replicated, TestPacks):
+class TestHexPacks(ThroughHex, FewPackRaces):
     pass

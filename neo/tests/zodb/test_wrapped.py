@@ -1,54 +1,26 @@
-"""ZODB's suites through storages that change the data on their way to ours."""
+"""ZODB's suites through zc.zlibstorage."""
 import subprocess
 import sys
 
 from zc.zlibstorage import ZlibStorage
-from ZODB.tests import (BasicStorage, ConflictResolution, HistoryStorage, IteratorStorage,
-                        PackableStorage, PersistentStorage, RevisionStorage,
-                        TransactionalUndoStorage)
-from ZODB.tests.hexstorage import HexStorage
+from ZODB.tests import ConflictResolution, IteratorStorage, TransactionalUndoStorage
 from ZODB.tests.StorageTestBase import StorageTestBase
 
 from ..daemons import Cluster
 from ..forkserver import ROOT
-from .base import ClusterTest
+from .base import ClusterTest, UndoPacks
 
 
-class Wrapped(ClusterTest, StorageTestBase):
-    """A subclass says with what."""
-
-    def open(self, **options):
-        super().open(**options)
-        self._storage = self.wrapper(self._storage)
-
-    def _new_storage_client(self):
-        return self.wrapper(super()._new_storage_client())
-
-
-class Suites(BasicStorage.BasicStorage, HistoryStorage.HistoryStorage,
-             RevisionStorage.RevisionStorage, PersistentStorage.PersistentStorage,
-             IteratorStorage.IteratorStorage, PackableStorage.PackableStorageWithOptionalGC,
-             PackableStorage.PackableUndoStorage, ConflictResolution.ConflictResolvingStorage):
+class TestZlib(ClusterTest, StorageTestBase, IteratorStorage.IteratorStorage, UndoPacks,
+               ConflictResolution.ConflictResolvingStorage,
+               ConflictResolution.ConflictResolvingTransUndoStorage):
+    """It leaves small records as they are.  test_suites.py has a wrapper that changes all."""
 
     use_extension_bytes = True
-    # About invalidations, which pass by.
-    test_race_external_invalidate_vs_disconnect = None
-    test_race_load_vs_external_invalidate = None
-    test_race_loadopen_vs_local_invalidate = None
+    _begin_undos_vote = TransactionalUndoStorage.TransactionalUndoStorage._begin_undos_vote
 
-    def testPackUndoLog(self):
-        """Without the clock that it gives its own process: the cluster has the real time."""
-        PackableStorage.PackableUndoStorage.testPackUndoLog.__wrapped__(self)
-
-
-class TestHex(Wrapped, Suites):
-    """Its undo and recovery are in test_suites.py."""
-    wrapper = HexStorage
-
-
-class TestZlib(Wrapped, Suites, TransactionalUndoStorage.TransactionalUndoStorage,
-               ConflictResolution.ConflictResolvingTransUndoStorage):
-    wrapper = ZlibStorage
+    def new_client(self, cluster, **options):
+        return ZlibStorage(super().new_client(cluster, **options))
 
 
 IMPORT = '''
