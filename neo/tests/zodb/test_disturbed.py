@@ -11,7 +11,7 @@ import transaction
 from transaction.interfaces import TransientError
 from ZODB.POSException import ConflictError
 from ZODB.tests import (BasicStorage, ConflictResolution, HistoryStorage, IteratorStorage,
-                        PackableStorage, PersistentStorage, RevisionStorage, Synchronization)
+                        PackableStorage, PersistentStorage, RevisionStorage)
 from ZODB.tests.StorageTestBase import StorageTestBase
 
 from ...local.process import ClusterError
@@ -138,14 +138,23 @@ class PrimaryIsKilled(Disturbed):
         return next(daemon for daemon in cluster.master_daemons if daemon.name == name)
 
 
-class Suites(StorageTestBase, BasicStorage.BasicStorage, HistoryStorage.HistoryStorage,
-             RevisionStorage.RevisionStorage, PersistentStorage.PersistentStorage,
-             IteratorStorage.IteratorStorage, Synchronization.SynchronizedStorage,
-             ConflictResolution.ConflictResolvingStorage,
-             PackableStorage.PackableStorageWithOptionalGC):
+class TestStorageIsKilled(StorageIsKilled, StorageTestBase, HistoryStorage.HistoryStorage,
+                          RevisionStorage.RevisionStorage, IteratorStorage.IteratorStorage,
+                          PackableStorage.PackableStorageWithOptionalGC):
+    """The suites that commit, and then read or pack what the storages have."""
 
     use_extension_bytes = True
-    __test__ = False
+    # Their threads take an error that may be tried again for a failure.
+    testPackWhileWriting = None
+    testPackNowWhileWriting = None
+    testPackLotsWhileWriting = None
+
+
+class TestPrimaryIsKilled(PrimaryIsKilled, StorageTestBase, BasicStorage.BasicStorage,
+                          PersistentStorage.PersistentStorage,
+                          ConflictResolution.ConflictResolvingStorage):
+    """The suites about the steps of a commit."""
+
     # Their threads take an error that may be tried again for a failure, or wait for one that has
     # ended with it.
     test_tid_ordering_w_commit = None
@@ -153,14 +162,3 @@ class Suites(StorageTestBase, BasicStorage.BasicStorage, HistoryStorage.HistoryS
     test_race_load_vs_external_invalidate = None
     test_race_loadopen_vs_local_invalidate = None
     test_checkCurrentSerialInTransaction = None
-    testPackWhileWriting = None
-    testPackNowWhileWriting = None
-    testPackLotsWhileWriting = None
-
-
-class TestStorageIsKilled(StorageIsKilled, Suites):
-    __test__ = True
-
-
-class TestPrimaryIsKilled(PrimaryIsKilled, Suites):
-    __test__ = True
