@@ -165,9 +165,9 @@ class Subject:
         return None
 
     def title(self, case: Case) -> str:
-        return '%s %s in %s' % (case.harm, self._role(case), case.place)
+        return '%s %s in %s' % (case.harm, self.role(case), case.place)
 
-    def _role(self, case: Case) -> str:
+    def role(self, case: Case) -> str:
         """Return what the file is for, without the parts of its name that differ in each run."""
         if content := self.content_of(case.name):
             return content.decode()

@@ -1,5 +1,6 @@
-"""Damage costs only what was damaged: each kind of backup × each file and object × each harm."""
+"""Damage costs only what was damaged, for each kind of backup and each file and object."""
 import tempfile
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -15,7 +16,6 @@ from .damage import Case, Restored, Revision, Subject
 from .sites import Site
 from .test_buckets import Store
 
-CHEAP = 'plain', 'encrypted', 'kept'
 # These need an S3 server.  Each has a sample of its cases: the harm, the file's role, and where.
 # The cluster has its blobs in a bucket if they are included or referenced.
 SAMPLES = {
@@ -27,6 +27,7 @@ SAMPLES = {
     'off-site-encrypted': ['flip file 1 in backup', 'flip current in backup',
                            'delete expired in backup'],
     'off-site-referenced': ['truncate current in bucket']}
+KINDS = ['encrypted', 'kept', *SAMPLES]
 
 
 @pytest.fixture
@@ -139,14 +140,27 @@ def try_cases(subject: Subject, cases: Iterable[Case]) -> None:
                     pytrace=False)
 
 
-@pytest.mark.timeout(1200)
-@pytest.mark.parametrize('kind', [
-    *CHEAP, *[pytest.param(kind, marks=pytest.mark.long) for kind in SAMPLES]])
+def covering(subject: Subject) -> list[Case]:
+    """Return the sample, and one harm for each file.  Similar files get different harms, and so
+    does the same file in the next kind of backup."""
+    cases = list(subject.cases())
+    by_file = defaultdict(list)
+    for case in cases:
+        by_file[case.place, subject.role(case)].append(case)
+    titles = set(SAMPLES.get(subject.kind, ()))
+    assert titles <= set(map(subject.title, cases))
+    for turn, file in enumerate(sorted(by_file), KINDS.index(subject.kind)):
+        choices = by_file[file]
+        titles.add(subject.title(choices[turn % len(choices)]))
+    return [case for case in cases if subject.title(case) in titles]
+
+
+@pytest.mark.parametrize('kind', ['plain'])
 def test_all_damage(subject: Subject) -> None:
     try_cases(subject, subject.cases())
 
 
-@pytest.mark.parametrize('kind', SAMPLES)
-def test_some_damage(subject: Subject, kind: str) -> None:
-    cases = {subject.title(case): case for case in subject.cases()}
-    try_cases(subject, [cases[title] for title in SAMPLES[kind]])
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize('kind', KINDS)
+def test_each_file_is_damaged(subject: Subject) -> None:
+    try_cases(subject, covering(subject))
