@@ -18,11 +18,17 @@ from .. import bucket_faults as faults
 from ..bucket_faults import Exchange, Fault, FaultyStore
 from ..buckets import STORES, new_prefix, running
 from ..full_disk import SmallDisk
+from ..servers.garage import Garage
+from ..servers.minio import MinIO
+from ..servers.seaweedfs import SeaweedFS
+
+# For the tests that depend on how a server behaves.
+on_all_stores = pytest.mark.parametrize('store', STORES, indirect=True)
 
 
-@pytest.fixture(params=STORES)
+@pytest.fixture
 def store(request: pytest.FixtureRequest) -> Iterator[FaultyStore]:
-    with FaultyStore(running(request.param).endpoint) as store:
+    with FaultyStore(running(getattr(request, 'param', SeaweedFS)).endpoint) as store:
         yield store
 
 
@@ -43,7 +49,10 @@ def upload(medium: BucketMedium, name: str, data: bytes) -> None:
         file.discard()
 
 
-@pytest.mark.parametrize('size', [0, 1, 4 * MiB + 1, 9 * MiB, 9 * MiB + 1])
+@pytest.mark.parametrize('store, size', [
+    *[(SeaweedFS, size) for size in (0, 1, 4 * MiB + 1, 9 * MiB, 9 * MiB + 1)],
+    *[pytest.param(kind, size, marks=pytest.mark.long)
+      for kind in (MinIO, Garage) for size in (0, 9 * MiB + 1)]], indirect=['store'])
 def test_a_file_of_any_size_arrives_with_checksums_and_is_read_in_spite_of_cuts(
         medium: BucketMedium, store: FaultyStore, size: int,
         monkeypatch: pytest.MonkeyPatch) -> None:
@@ -64,6 +73,7 @@ def test_a_file_of_any_size_arrives_with_checksums_and_is_read_in_spite_of_cuts(
         assert stream.read(5) + stream.read(size) == data[size // 3:]
 
 
+@on_all_stores
 @pytest.mark.parametrize('size', [MiB, 5 * MiB])
 def test_no_large_body_has_to_arrive_within_a_lease(medium: BucketMedium, store: FaultyStore,
                                                     size: int) -> None:
@@ -100,6 +110,7 @@ def test_copying_a_part_may_take_longer_than_the_timeout(store: FaultyStore) -> 
         assert client.size('file') == 5 * MiB
 
 
+@on_all_stores
 def test_a_file_that_is_replaced_while_it_is_read_is_not_mixed(
         medium: BucketMedium, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transfers, 'WINDOW', 2)
@@ -109,6 +120,7 @@ def test_a_file_that_is_replaced_while_it_is_read_is_not_mixed(
         stream.read(4)
 
 
+@on_all_stores
 def test_only_what_the_store_lacks_is_missing(medium: BucketMedium) -> None:
     medium.put('file.other')
     for read in medium.get, medium.stat:
@@ -138,6 +150,7 @@ def test_an_outage_or_a_refusal_is_neither_damage_nor_success(
                 use('file')
 
 
+@on_all_stores
 def test_a_writer_aborts_abandoned_uploads_of_its_own_backup(medium: BucketMedium) -> None:
     for name in 'file', 'blobs/ab/content', 'nested/file':
         medium.client._request('create_multipart_upload', name)

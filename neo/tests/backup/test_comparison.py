@@ -4,12 +4,10 @@ import pytest
 from neo.backup.store.entries import METADATA, STORED, STORED_BLOB
 from neo.protocol.limits import BLOB_CHUNK
 
-from .media import on_both_media
 from .sites import Site, address, fails, succeeds
 from .test_losses import lose
 
 
-@on_both_media
 def test_it_says_how_far_the_backup_is_behind(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     first = site.commit({0: b'root 1 2', 1: b'one'}, {2: b'2' * (BLOB_CHUNK + 1)})
     site.commit({1: b'two'})

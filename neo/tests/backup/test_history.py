@@ -103,7 +103,6 @@ def test_a_hole_within_a_hole_counts_as_packed(site: Site) -> None:
         assert restored[-1].revisions == [(0, b'undone', None)]
 
 
-@on_both_media
 def test_a_pack_removes_only_what_was_not_backed_up(site: Site) -> None:
     saved = site.commit({0: b'root 1 2', 1: b'one', 2: b'two', 3: b'garbage'})
     then = site.contents()

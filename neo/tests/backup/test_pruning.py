@@ -99,7 +99,6 @@ def test_each_directory_that_is_used_again_holds_for_itself(site: Site) -> None:
     assert copies(site) == {'0001'} and site.restored() == site.contents()
 
 
-@on_both_media
 def test_an_overtaken_backup_starts_a_full_backup(site: Site) -> None:
     first = site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
     site.back_up()

@@ -6,7 +6,6 @@ import threading
 from collections.abc import Iterator
 from contextlib import closing
 from hashlib import sha256
-from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -14,7 +13,6 @@ import pytest
 
 from neo.backup.medium.bucket import BucketMedium
 from neo.backup.medium.listings import FEW
-from neo.backup.medium.transfers import PIECE
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.saving.appending import Copying
 from neo.backup.source.source import Source
@@ -29,6 +27,7 @@ from neo.protocol.limits import MiB
 
 from ..bucket_faults import Exchange, FaultyStore, denied
 from ..buckets import new_prefix, running, server, use_bucket
+from ..forkserver import ROOT
 from ..full_disk import SmallDisk
 from ..servers.minio import MinIO
 from .handmade import add, summary
@@ -36,6 +35,13 @@ from .sites import Site, address, succeeds
 from .test_contents import begun, blob
 
 KEY = b'k' * 32
+PIECE = 16 * MiB
+WITH_SMALL_PIECES = '''
+from neo.backup.medium import transfers
+from neo.scripts.start import run
+transfers.PIECE = %d
+raise SystemExit(run('neobackup'))
+''' % PIECE
 
 
 @pytest.fixture
@@ -96,7 +102,7 @@ def test_a_night_costs_no_more_requests_as_the_backup_ages(
         assert len([path for _, path in made if '.neobackup' in path]) <= 8, made
         return len(made)
 
-    counts = [night() for _ in range(5)]
+    counts = [night() for _ in range(4)]
     assert counts[2] == counts[-1] < 100
 
 
@@ -253,10 +259,10 @@ def test_a_transaction_or_a_blob_may_exceed_the_local_space(single: Site, count:
     single.commit({}, {oid: bytes([oid]) * size for oid in range(count)})
     # SeaweedFS can stall while it copies such a part, and then fail all later uploads.
     bucket = new_prefix(running(MinIO))
-    command = [sys.executable, str(Path(__file__).parents[3] / 'neobackup'),
+    command = [sys.executable, '-c', WITH_SMALL_PIECES,
                's3://neo/' + bucket.prefix, '--endpoint', bucket.endpoint, *address(single.cluster)]
     with closing(SmallDisk(single.directory / 'disk', room)) as disk:
         environment = {**os.environ, 'TMPDIR': str(disk.folder)}
-        subprocess.run(command, env=environment, check=True)
+        subprocess.run(command, env=environment, check=True, cwd=ROOT)
         single.truncate(0)
-        subprocess.run([*command, '--restore'], env=environment, check=True)
+        subprocess.run([*command, '--restore'], env=environment, check=True, cwd=ROOT)

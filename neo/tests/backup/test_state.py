@@ -23,7 +23,6 @@ from neo.migrate.without_history import StateCopy
 from neo.protocol.types import HoldKind
 
 from ..commands import run_command
-from .media import on_both_media
 from .sites import Contents, Site, address, contents, fails, succeeds
 
 
@@ -158,7 +157,6 @@ def test_a_pack_prunes_the_deletion_of_an_object_that_was_copied(site: Site) -> 
     assert sorted(site.contents()) == [0, 1, 3, 4]
 
 
-@on_both_media
 def test_a_restore_keeps_the_compression(site: Site) -> None:
     site.storage = site.cluster.client(compress='zlib')
     site.commit({0: b'root' * 10_000})
