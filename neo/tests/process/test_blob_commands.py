@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import cache
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
@@ -70,11 +71,17 @@ class Operator(Site):
                 for oid, (tid, _, _) in self.contents().items() if oid}
 
 
+@cache
+def own_client() -> Any:
+    """Return one client for all tests: it takes longer to make than many requests."""
+    return server().client()
+
+
 def objects(bucket: Bucket, start: str = '') -> list[str]:
     """Return the keys.  The test's own credentials and address do not depend on its faults."""
-    with closing(server().client()) as s3:
-        return [it['Key'].removeprefix(bucket.prefix + '/') for it in s3.list_objects_v2(
-            Bucket=bucket.name, Prefix='%s/%s' % (bucket.prefix, start)).get('Contents', ())]
+    listing = own_client().list_objects_v2(Bucket=bucket.name,
+                                           Prefix='%s/%s' % (bucket.prefix, start))
+    return [it['Key'].removeprefix(bucket.prefix + '/') for it in listing.get('Contents', ())]
 
 
 @pytest.fixture
