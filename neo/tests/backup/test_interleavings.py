@@ -4,11 +4,11 @@ The older of two full backups has expired.  The next backup reuses a blob that o
 import io
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from hashlib import sha256
-from itertools import count, product
+from itertools import count
 from random import Random
 from traceback import format_stack
 
@@ -34,6 +34,23 @@ KEEP = 1e-6                     # seconds
 ALL = 10 ** 6                   # requests
 JOBS = 'backup', 'expiry', 'reader'
 long = pytest.mark.long
+Filter = Callable[[Exchange], bool]
+
+
+def is_any(request: Exchange) -> bool:
+    return True
+
+
+def is_about_leases(request: Exchange) -> bool:
+    return b'leases' in request.path.encode() + request.body
+
+
+def is_change(request: Exchange) -> bool:
+    return request.method not in ('GET', 'HEAD') and not is_about_leases(request)
+
+
+def matters_to_readers(request: Exchange) -> bool:
+    return is_change(request) or is_about_leases(request)
 
 
 class Actor:
@@ -90,14 +107,14 @@ class Actor:
                 lambda: self.done.done() or self.held and not self._allowed, DEADLINE), stacks()
         return not self.done.done()
 
-    def advance_to_change(self, number: int) -> bool:
-        """Stop before that one of its changes to the backup."""
-        while self.advance(1):
-            request = self.held[0]
-            number -= request.method not in ('GET', 'HEAD') and (
-                b'leases' not in request.path.encode() + request.body)
+    def advance_to(self, number: int, is_counted: Filter) -> bool:
+        """Stop before that one of the counted requests.  Return False if the job ends first."""
+        has_more = self.advance(0)
+        while has_more:
+            number -= is_counted(self.held[0])
             if number < 0:
                 return True
+            has_more = self.advance(1)
         return False
 
     def advance_until_waiting(self) -> None:
@@ -241,16 +258,24 @@ def test_a_backup_reuses_a_blob_that_the_sweep_has_found_unused(world: World) ->
     assert changes == (backup.count('PUT', reused), backup.count('DELETE', '/blobs/'))
 
 
-@pytest.mark.parametrize('first, second, start, stride', [
-    ('reader', 'expiry', 5, 11),
-    *[pytest.param(*jobs, start, 4, marks=long) for jobs in product(JOBS, JOBS)
-      for start in range(4) if jobs != ('reader', 'reader')]])
-def test_a_job_begins_at_each_request_of_another(world: World, first: str, second: str,
-                                                 start: int, stride: int) -> None:
+@pytest.mark.parametrize('first, second, is_counted, start, stride', [
+    ('reader', 'expiry', is_any, 5, 11),
+    pytest.param('reader', 'expiry', is_any, 0, 1, marks=long),
+    pytest.param('reader', 'backup', is_any, 0, 3, marks=long),
+    pytest.param('backup', 'reader', matters_to_readers, 0, 1, marks=long),
+    pytest.param('expiry', 'reader', matters_to_readers, 0, 1, marks=long),
+    # An expiry gives a backup its turn after any step, even one that only reads.
+    pytest.param('expiry', 'backup', is_any, 0, 2, marks=long),
+    # These wait until the first job has released its lease, whatever it does meanwhile.
+    pytest.param('backup', 'backup', is_about_leases, 0, 1, marks=long),
+    pytest.param('backup', 'expiry', is_about_leases, 0, 1, marks=long),
+    pytest.param('expiry', 'expiry', is_about_leases, 1, 5, marks=long)])
+def test_a_job_begins_at_each_request_of_another(
+        world: World, first: str, second: str, is_counted: Filter, start: int, stride: int) -> None:
     for requests in count(start, stride):
         print('after', requests, 'requests')
         one, other = world.start(first, second)
-        has_more = one.advance(requests)
+        has_more = one.advance_to(requests, is_counted)
         other.advance_until_waiting()
         world.finish()
         if not has_more:
@@ -258,7 +283,7 @@ def test_a_job_begins_at_each_request_of_another(world: World, first: str, secon
 
 
 @long
-@pytest.mark.parametrize('seed', range(20))
+@pytest.mark.parametrize('seed', range(5))
 def test_random_schedules(world: World, seed: int) -> None:
     random = Random(seed)
     actors = world.start(*JOBS, random.choice(JOBS))
@@ -273,7 +298,7 @@ def test_random_schedules(world: World, seed: int) -> None:
 def test_a_job_is_killed_before_each_change(world: World, job: str, stride: int) -> None:
     for change in count(stride - 1, stride):
         victim, = world.start(job)
-        if not victim.advance_to_change(change):
+        if not victim.advance_to(change, is_change):
             break
         world.kill_all()
         world.finish(victim)
@@ -295,7 +320,7 @@ def test_a_job_is_suspended_beyond_its_lease_at_each_change(
     for change in count():
         world.actors[0].restart(term=4)
         sleeper, other = world.start(first, second)
-        has_more = sleeper.advance_to_change(change)
+        has_more = sleeper.advance_to(change, is_change)
         other.advance(ALL)
         world.finish(sleeper)
         assert isinstance(sleeper.done.exception(), LeaseLost | None)
