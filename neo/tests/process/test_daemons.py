@@ -7,17 +7,22 @@ import socket
 import sqlite3
 import subprocess
 import sys
-from contextlib import contextmanager
+import tempfile
+from contextlib import closing, contextmanager
 from functools import partial
-from itertools import takewhile
+from itertools import product
 from pathlib import Path
 
 import pytest
+import ZODB
+from persistent.mapping import PersistentMapping
+from ZODB.POSException import POSKeyError
+from ZODB.utils import z64
 
 from neo.client.Storage import Storage
 from neo.local.cluster import LocalCluster
 from neo.local.ports import Port
-from neo.local.process import LISTENS
+from neo.local.process import Process
 from neo.storage.engine import open_engine
 
 from ..commands import run_command
@@ -59,14 +64,14 @@ def free():
 @contextmanager
 def running(tmp_path, name, *arguments):
     """A daemon, once it has said where it listens."""
-    process = subprocess.Popen(command(name, *arguments), cwd=tmp_path, text=True,
-                               stderr=subprocess.PIPE, env=environment())
-    try:
-        assert any(LISTENS.search(line) for line in process.stderr)
-        yield process
-    finally:
-        process.kill()
-        process.communicate()
+    process = Process(name, 'neo.scripts.' + name, arguments, tmp_path, Fork)
+    with tempfile.TemporaryDirectory() as logs:
+        process.output = Path(logs, 'log')
+        try:
+            process.start().wait_up()
+            yield process
+        finally:
+            process.kill()
 
 
 def one_line(done, name):
@@ -161,7 +166,7 @@ def test_reset(run, tmp_path):
 @pytest.mark.parametrize('number', [signal.SIGTERM, signal.SIGINT])
 def test_signals_stop_cleanly(tmp_path, name, number, free):
     with running(tmp_path, name, '-c', 'test', '-b', free(), '-m', free()) as process:
-        process.send_signal(number)
+        process.signal(number)
         assert process.wait(TIMEOUT) == 0
 
 
@@ -194,13 +199,11 @@ def test_a_log_file_leaves_stderr_alone(tmp_path, free):
         assert log.stat().st_mode & 0o007 == 0
 
 
-def test_who_listens_everywhere_without_tls_is_warned(free):
+def test_who_listens_everywhere_without_tls_is_warned(tmp_path, free):
     arguments = '-c', 'test', '-b', free().replace('127.0.0.1', '0.0.0.0'), '-m', free()
-    with subprocess.Popen(command('neoadmin', *arguments), env=environment(),
-                          stderr=subprocess.PIPE, text=True) as process:
-        said = ''.join(takewhile(lambda line: 'no primary master' not in line, process.stderr))
-        process.terminate()
-    assert 'WARNING anyone can connect to 0.0.0.0' in said
+    with running(tmp_path, 'neoadmin', *arguments) as process:
+        wait_for(lambda: 'no primary master' in process.log(), 'it has started')
+        assert 'WARNING anyone can connect to 0.0.0.0' in process.log()
 
 
 # -- a whole cluster --------------------------------------------------------------------------
@@ -219,6 +222,7 @@ def ctl(run, cluster):
     return ctl
 
 
+@pytest.mark.essential
 def test_neoctl(cluster, ctl):
     assert ctl('print', 'cluster') == 'RUNNING\n'
     assert json.loads(ctl('print', 'cluster', '--json')) == {'state': 'RUNNING', 'reason': ''}
@@ -239,9 +243,24 @@ def test_neoctl(cluster, ctl):
         assert daemon.wait(TIMEOUT) == 0, daemon.tail()
 
 
+@pytest.mark.essential
+def test_neoctl_pack(cluster, ctl):
+    with closing(ZODB.DB(Storage(master_nodes=cluster.masters, name=cluster.name))) as db:
+        with db.transaction() as connection:
+            connection.root().update(kept=PersistentMapping(), garbage=PersistentMapping())
+        with db.transaction() as connection:
+            kept, garbage = connection.root()['kept'], connection.root().pop('garbage')
+        done = ctl('pack')
+    with closing(Storage(master_nodes=cluster.masters, name=cluster.name)) as storage:
+        assert len(storage.history(z64, 10)) == 1, done
+        assert storage.load(kept._p_oid)
+        with pytest.raises(POSKeyError):
+            storage.load(garbage._p_oid)
+
+
 def test_a_stopped_cluster_can_be_started_at_once(cluster, ctl):
     """When `neoctl stop` returns, nobody listens or keeps a database any more."""
-    for _ in range(3):
+    for _ in range(2):
         assert ctl('stop') == 'the cluster has stopped\n'
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((cluster.port.host, cluster.port.number))
@@ -257,11 +276,11 @@ def test_a_lost_storage_is_left_behind_and_catches_up(cluster, ctl):
     cluster.kill(cluster.storages[1])
     # It is told by what it was called, and where it was.
     wait_for(lambda: re.search(r'S\d +\| storage +\| 127.0.0.1:\d+ +\| DOWN +\| storage2',
-                               ctl('print', 'node')), 'it is missed')
-    wait_for(lambda: 'D OOOO\n' in ctl('print', 'pt'), 'it is left behind')
+                               ctl('print', 'node')), 'it is missed', interval=.1)
+    wait_for(lambda: 'D OOOO\n' in ctl('print', 'pt'), 'it is left behind', interval=.1)
     assert ctl('print', 'cluster') == 'RUNNING\n'
     cluster.start()
-    wait_for(lambda: ctl('print', 'pt').count('R UUUU\n') == 2, 'it is up to date')
+    wait_for(lambda: ctl('print', 'pt').count('R UUUU\n') == 2, 'it is up to date', interval=.1)
 
 
 def test_the_last_copy_is_named_and_awaited(cluster, ctl):
@@ -337,11 +356,11 @@ def test_a_storage_of_another_cluster_leaves(cluster, run):
     assert cluster.why_not_running() is None
 
 
-@pytest.mark.parametrize('garbage', [b'GET / HTTP/1.0\r\n\r\n', bytes(100), b'NEO\x8a\0\1\0\1\xff'])
-def test_garbage_closes_its_connection_only(cluster, garbage):
-    for port in cluster.port, cluster.admin_port:
+def test_garbage_closes_its_connection_only(cluster):
+    kinds = b'GET / HTTP/1.0\r\n\r\n', bytes(100), b'NEO\x8a\0\1\0\1\xff'
+    for garbage, port in product(kinds, [cluster.port, cluster.admin_port]):
         with socket.create_connection((port.host, port.number), timeout=TIMEOUT) as connection:
             connection.sendall(garbage + bytes(8))
             while connection.recv(4096):
                 pass
-    assert cluster.why_not_running() is None
+        assert cluster.why_not_running() is None

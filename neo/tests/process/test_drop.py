@@ -1,10 +1,6 @@
 """A storage that is dropped while it runs: others copy what it has first."""
-import os
-import pty
 import signal
-import subprocess
-import sys
-from contextlib import suppress
+from contextlib import closing
 
 import ZODB
 
@@ -12,6 +8,7 @@ from neo.cluster.table.partition_table import PartitionTable
 from neo.local.process import Process
 
 from ..daemons import Cluster, wait_for
+from .terminal import Terminal
 
 SLOW = '--fill-rate', '0.001'       # a chunk takes minutes
 
@@ -31,10 +28,9 @@ def copies(cluster: Cluster) -> set[int]:
 
 
 def dropping(cluster: Cluster, name: str) -> Process:
-    """`neoctl drop`, which waits, in an interpreter of its own: that sees to Ctrl-C."""
-    ctl = Process('drop', 'neo.scripts.neoctl', ['-a', cluster.admin_port, 'drop', name],
-                  cluster.directory).start()
-    cluster.others.append(ctl)
+    """Start `neoctl drop`, which waits."""
+    ctl: Process = cluster.process('drop', 'neo.scripts.neoctl', '-a', cluster.admin_port, 'drop',
+                                   name)
     wait_for(lambda: 'leaving    S1: ' in cluster.ctl('print', 'summary')[0], 'it leaves')
     return ctl
 
@@ -42,20 +38,10 @@ def dropping(cluster: Cluster, name: str) -> Process:
 def interrupted(cluster: Cluster, name: str) -> tuple[int, str]:
     """The same on a terminal, by Ctrl-C once it has shown how far it is: its status, and what is to
     be seen."""
-    theirs, ours = pty.openpty()
-    ctl = subprocess.Popen([sys.executable, '-m', 'neo.scripts.neoctl', '-a',
-                            str(cluster.admin_port), 'drop', name],
-                           stdin=ours, stdout=ours, stderr=ours)
-    os.close(ours)
-    said, shown = b'', False
-    with suppress(OSError):                     # that is how its end is told
-        while part := os.read(theirs, 10000):
-            said += part
-            if not shown and b'out of date' in said:
-                shown = True
-                ctl.send_signal(signal.SIGINT)
-    os.close(theirs)
-    return ctl.wait(60), said.decode()
+    with closing(Terminal(cluster, 'drop', name)) as terminal:
+        terminal.wait_shown('out of date')
+        terminal.process.signal(signal.SIGINT)
+        return terminal.finish()
 
 
 def test_drop() -> None:
@@ -98,7 +84,8 @@ def test_drop() -> None:
         cluster.master.signal(signal.SIGKILL)
         cluster.master.wait()
         cluster.master.start()
-        wait_for(lambda: 'leaving    S1: ' in cluster.ctl('print', 'summary')[0], 'it still leaves')
+        wait_for(lambda: 'leaving    S1: ' in cluster.ctl('print', 'summary')[0], 'it still leaves',
+                 interval=.1)
         assert ctl.runs and copies(cluster) == {2}
         third.signal(signal.SIGKILL)
         third.wait()

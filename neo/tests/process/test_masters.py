@@ -96,6 +96,7 @@ def test_nodes_that_know_one_master(tmp_path):
         assert primary(cluster) not in (only, former)
 
 
+@pytest.mark.essential
 def test_the_primary_is_killed(cluster, root):
     complete(cluster)
     commit(root)

@@ -10,8 +10,9 @@ from ...protocol.types import NodeKind
 from ...protocol.versions import NEO_2_2
 from ...setup.install.upgrade_and_downgrade import check_upgrade
 from ..daemons import Cluster, wait_for
-from ..former import NEO_2_0, NEO_2_1, Releases
+from ..former import NEO_2_0, NEO_2_1
 from .copies import wait_complete
+from .releases import ForkedReleases
 
 WAY = ('NEO 2.%d cannot work with NEO 2.3: upgrade through NEO 2.2, or stop the cluster and its'
        ' applications and upgrade them all at once')
@@ -37,7 +38,7 @@ def application(cluster: Cluster) -> Process:
 
 @both_releases
 def test_old_peers_connect(version: int, way: str) -> None:
-    releases = Releases(version)
+    releases = ForkedReleases(version)
     releases.upgraded.update(['master', 'storage1', 'admin'])
     with Cluster(admin=True, spawn=releases) as cluster:
         cluster.wait_running()
@@ -56,7 +57,7 @@ def test_old_peers_connect(version: int, way: str) -> None:
 @both_releases
 def test_one_machine_skips_a_release(version: int, way: str) -> None:
     """No daemon of either release exits, and the old ones keep serving."""
-    releases = Releases(version)
+    releases = ForkedReleases(version)
     with Cluster(
             masters=3, admin=True, start=False, spawn=releases) as cluster:
         cluster.start()
@@ -84,7 +85,7 @@ def test_one_machine_skips_a_release(version: int, way: str) -> None:
 
 @pytest.mark.parametrize('masters, version', [(1, NEO_2_1), (3, NEO_2_1), (1, NEO_2_0)])
 def test_deploy_names_an_old_application(masters: int, version: int) -> None:
-    releases = Releases(NEO_2_2)
+    releases = ForkedReleases(NEO_2_2)
     with Cluster(
             masters=masters, admin=True, placement='modulo', spawn=releases) as cluster:
         def clients() -> list[str]:
@@ -110,7 +111,7 @@ def test_deploy_names_an_old_application(masters: int, version: int) -> None:
 
 @pytest.mark.parametrize('name, id', [('master', 'M1'), ('storage1', 'S1')])
 def test_deploy_names_an_old_node(name: str, id: str) -> None:
-    releases = Releases(NEO_2_2)
+    releases = ForkedReleases(NEO_2_2)
     releases.versions[name] = NEO_2_1
     with Cluster(admin=True, spawn=releases) as cluster:
         wait_complete(cluster)

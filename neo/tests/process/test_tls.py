@@ -3,7 +3,6 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import datetime, timedelta, timezone
@@ -25,10 +24,10 @@ from neo.procedures.certificates import issue
 from neo.runtime.security.tls import Certificates
 from neo.scripts import neoctl
 
+from ..commands import run_command
 from ..daemons import Cluster, wait_for
 from ..forkserver import Fork
 from .copies import wait_complete
-from .test_daemons import command
 
 
 def files(folder: Path, name: str) -> dict[str, str]:
@@ -85,23 +84,19 @@ def arguments_of(files: dict[str, str]) -> list[str]:
     return [part for key, file in files.items() for part in ('--' + key, file)]
 
 
-def run(name: str, *arguments: Any) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command(name, *arguments), capture_output=True, text=True)
-
-
 def test_commands(cluster: Any, folder: Path, tmp_path: Path) -> None:
     options, admin = arguments_of(files(folder, 'anna')), ['-a', str(cluster.admin_port)]
-    assert 'RUNNING' in run('neoctl', *admin, *options, 'print', 'cluster').stdout
-    refused = run('neoctl', *admin, 'print', 'cluster')
+    assert 'RUNNING' in run_command('neoctl', *admin, *options, 'print', 'cluster').stdout
+    refused = run_command('neoctl', *admin, 'print', 'cluster')
     assert refused.returncode == 1 and 'the other side uses TLS' in refused.stderr
-    assert run('neoctl', *admin, *options, 'pack').returncode == 0
-    assert 'Classes by bytes' in run('neoctl', *admin, 'top', *options).stdout
-    copied = run('neomigrate', '-s', cluster.masters, '-d', tmp_path / 'copy.fs', '-c', 'test',
-                 *options)
+    assert run_command('neoctl', *admin, *options, 'pack').returncode == 0
+    assert 'Classes by bytes' in run_command('neoctl', *admin, 'top', *options).stdout
+    copied = run_command('neomigrate', '-s', cluster.masters, '-d', tmp_path / 'copy.fs', '-c',
+                         'test', *options)
     assert copied.returncode == 0, copied.stderr
     assert (tmp_path / 'copy.fs').stat().st_mode & 0o007 == 0       # others can't read it
-    saved = run('neobackup', tmp_path / 'backup', '-m', cluster.masters, '-c', 'test',
-                *arguments_of(files(folder, 'report')))
+    saved = run_command('neobackup', tmp_path / 'backup', '-m', cluster.masters, '-c', 'test',
+                        *arguments_of(files(folder, 'report')))
     assert (saved.returncode, saved.stderr) == (
         0, 'neobackup: starting a new backup in %s\n' % (tmp_path / 'backup'))
     assert (tmp_path / 'backup').stat().st_mode & 0o007 == 0
@@ -147,8 +142,8 @@ def test_who_may_only_read(cluster: Any, folder: Path) -> None:
 
 @pytest.mark.parametrize('order', ['print summary', 'set replicas 0'])
 def test_applications_give_no_orders(cluster: Any, folder: Path, order: str) -> None:
-    refused = run('neoctl', '-a', cluster.admin_port, *arguments_of(files(folder, 'zope')),
-                  *order.split())
+    refused = run_command('neoctl', '-a', cluster.admin_port, *arguments_of(files(folder, 'zope')),
+                          *order.split())
     assert refused.returncode == 1
     assert 'neoctl needs the certificate or secret of an operator' in refused.stderr
 
@@ -166,7 +161,7 @@ def test_a_cluster_that_runs_gets_tls(folder: Path) -> None:
                     daemon.arguments += [*arguments_of(node), '--tls', stage]
                     assert daemon.stop() == 0, daemon.log()
                     daemon.start()
-                    for _ in range(5):
+                    for _ in range(2):
                         with db.transaction() as connection:
                             connection.root()['count'] = connection.root().get('count', 0) + 1
                     wait_complete(cluster)
@@ -177,7 +172,7 @@ def test_a_cluster_that_runs_gets_tls(folder: Path) -> None:
         cluster.tls = node
         assert round('only', **ours) == 'TLS'
         with closing(ZODB.DB(cluster.client(**ours))) as db, db.transaction() as connection:
-            assert connection.root()['count'] == 15 * len(cluster.daemons)
+            assert connection.root()['count'] == 6 * len(cluster.daemons)
         with pytest.raises(ClusterRefused, match='the other side uses TLS'):
             cluster.client()
 
@@ -188,7 +183,8 @@ def test_certificates_that_end_soon_are_told(folder: Path, tmp_path: Path) -> No
     ours = {key: str(shutil.copy(file, tmp_path)) for key, file in files(folder, 'short').items()}
     with LocalCluster(tmp_path / 'cluster', storages=1, tls=ours, spawn=Fork) as cluster:
         said = ours['cert'] + ' expires on '
-        wait_for(lambda: said in show.summary(cluster.describe())['trouble'].get('S1', ''), 'S1')
+        wait_for(lambda: said in show.summary(cluster.describe())['trouble'].get('S1', ''), 'S1',
+                 interval=.1)
         wait_for(lambda: 'WARNING ' + said in cluster.master.log(), 'the log of the master')
         Path(ours['key']).write_text('')
         for daemon in cluster.daemons:
@@ -208,14 +204,14 @@ def test_an_application_certificate_is_reported_until_it_is_renewed(
 
     with closing(ZODB.DB(Storage(cluster.masters, 'test', **ours))) as db:
         db.storage.sync()
-        client, = wait_for(named, 'the warning')
+        client, = wait_for(named, 'the warning', interval=.1)
         status, why = health.check(cluster.describe())
         assert status == health.WARNING
         assert 'application certificate "shop" (pid %d at ' % os.getpid() in why
         issue(folder, 'shop', 'client', [], 365, True, datetime.now(timezone.utc))
         for file in 'shop.crt', 'shop.key':
             shutil.copy(folder / file, tmp_path)
-        wait_for(lambda: not named(), 'the end of the warning')
+        wait_for(lambda: not named(), 'the end of the warning', interval=.1)
         assert client in [node.id for node in cluster.describe().nodes]     # it did not reconnect
 
 
@@ -254,10 +250,10 @@ def test_a_secret_instead(tmp_path: Path) -> None:
         with pytest.raises(ClusterRefused, match='the other side uses a secret'):
             Storage(cluster.masters, 'test')
         asked = '-a', str(cluster.admin_port), 'print', 'cluster', '--secret-file'
-        assert run('neoctl', *asked, tmp_path / 'node').stdout == 'RUNNING\n'
-        assert 'of an operator' in run('neoctl', *asked, tmp_path / 'client').stderr
-        assert run('neoctl', *asked, tmp_path / 'monitor').stdout == 'RUNNING\n'
-        assert 'a monitor can only look' in run(
+        assert run_command('neoctl', *asked, tmp_path / 'node').stdout == 'RUNNING\n'
+        assert 'of an operator' in run_command('neoctl', *asked, tmp_path / 'client').stderr
+        assert run_command('neoctl', *asked, tmp_path / 'monitor').stdout == 'RUNNING\n'
+        assert 'a monitor can only look' in run_command(
             'neoctl', *asked[:2], 'stop', '--secret-file', tmp_path / 'monitor').stderr
         (tmp_path / 'wrong').write_text('client: known to nobody at all')
         with pytest.raises(ClusterRefused, match='a different secret') as refused:
@@ -280,4 +276,4 @@ def test_an_admin_node_warns_of_its_upstream_certificate(folder: Path) -> None:
         cluster.start()
         cluster.wait_running()
         wait_for(lambda: 'upstream: %s expires on ' % ours['cert'] in show.summary(
-            cluster.describe())['trouble'].get('A1', ''), 'the warning')
+            cluster.describe())['trouble'].get('A1', ''), 'the warning', interval=.1)

@@ -1,7 +1,6 @@
 """neoctl truncate, with real processes and ZODB."""
 import json
 import os
-import pty
 import subprocess
 import sys
 from contextlib import closing, suppress
@@ -20,10 +19,9 @@ from neo.cluster.ids import moment, tid_text
 from neo.local.cluster import LocalCluster
 from neo.local.process import poll
 from neo.scripts.neoctl import main
-from ..commands import run_command
+from ..commands import Command, run_command
 from ..forkserver import Fork
-
-ROOT = Path(__file__).parents[3]
+from .terminal import on_a_terminal
 
 
 @pytest.fixture
@@ -45,22 +43,6 @@ def neoctl(cluster, *arguments):
     """`(exit status, what it says)`"""
     done = run_command('neoctl', '-a', cluster.admin_port, *arguments)
     return done.returncode, done.stdout + done.stderr
-
-
-def on_a_terminal(cluster, answer, *arguments):
-    """The same, typed by somebody who is asked and says that."""
-    theirs, ours = pty.openpty()
-    process = subprocess.Popen(
-        [sys.executable, '-m', 'neo.scripts.neoctl', '-a', str(cluster.admin_port), *arguments],
-        stdin=ours, stdout=ours, stderr=ours, env={**os.environ, 'PYTHONPATH': str(ROOT)})
-    os.close(ours)
-    os.write(theirs, answer)
-    said = b''
-    with suppress(OSError):                     # that is how its end is told
-        while part := os.read(theirs, 10000):
-            said += part
-    os.close(theirs)
-    return process.wait(60), said.decode()
 
 
 def committed(db, root, **values):
@@ -209,14 +191,11 @@ def test_it_is_done_though_all_are_killed_meanwhile(cluster, db):
     kept = committed(db, root, a=1)
     committed(db, root, a=2, b=2)
     transaction.abort()
-    process = subprocess.Popen(
-        [sys.executable, '-m', 'neo.scripts.neoctl', '-a', str(cluster.admin_port), 'truncate',
-         'tid:%d' % kept], env={**os.environ, 'PYTHONPATH': str(ROOT)}, stderr=subprocess.PIPE,
-        stdout=subprocess.PIPE, text=True)
-    assert poll(lambda: process.poll() is not None or 'RECOVERING' in (
+    process = Command('neoctl', '-a', cluster.admin_port, 'truncate', 'tid:%d' % kept)
+    assert poll(lambda: not process.runs or 'RECOVERING' in (
         neoctl(cluster, 'print', 'cluster')[1]), 30, .01)
     cluster.kill()
-    process.communicate(timeout=60)
+    process.finish()
     cluster.start()
     cluster.wait_running()
     assert poll(lambda: reads(db, a=1, b=None), 60, .1)
