@@ -27,6 +27,8 @@ MONEY = 1000
 CLIENTS = 3
 # A transfer fails within this at the latest: it waits for nodes, and the machine is busy.
 PATIENCE = WAIT_TIMEOUT + 15
+# Seconds between two transfers, on average.  At full speed, the clients would occupy a core.
+PAUSE = .03
 
 
 def create(storage):
@@ -65,6 +67,7 @@ class Client:
 
     def work(self):
         while not self.stopping:
+            time.sleep(self.random.uniform(0, 2 * PAUSE))
             began = time.monotonic()
             try:
                 self.tm.begin()

@@ -23,6 +23,7 @@ from ..forkserver import Fork
 from .test_masters import complete, primary
 
 THREADS = 3
+PAUSE = .01                     # seconds between the commits of a thread
 
 
 @pytest.fixture(scope='module')
@@ -49,13 +50,13 @@ class Committing(threading.Thread):
         self.db, self.key = db, name
         self.count = 0
         self.error: Exception | None = None
-        self.stopping = False
+        self.stopping = threading.Event()
 
     def run(self) -> None:
         manager = transaction.TransactionManager()
         connection = self.db.open(manager)
         try:
-            while not self.stopping:
+            while not self.stopping.wait(PAUSE):
                 connection.root()[self.key]['n'] = self.count + 1
                 manager.commit()
                 self.count += 1
@@ -79,7 +80,7 @@ def committing(db: ZODB.DB) -> Iterator[list[Committing]]:
         yield threads
     finally:
         for thread in threads:
-            thread.stopping = True
+            thread.stopping.set()
         for thread in threads:
             thread.join()
     assert [thread.error for thread in threads] == [None] * THREADS

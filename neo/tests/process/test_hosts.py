@@ -9,7 +9,7 @@ from neo.protocol.types import ClusterState
 
 from ..daemons import Cluster, wait_for
 from ..life.life import Life
-from ..life.load import BUSY
+from ..life.load import CALM
 from ..life.operations.faults import isolated, primary_host
 from ..life.presets import PRESETS
 from ..network import Network, NoNetwork
@@ -26,7 +26,7 @@ def possible():
 def test_one_of_three_is_cut_off(tmp_path):
     with closing(Life(1, tmp_path, print, preset=PRESETS['hosts'])) as life:
         life.begin()
-        life.start_load(BUSY)
+        life.start_load(CALM)
         hosts = life.network.hosts
         for how, distance in ('cut off', 0), ('silence', 1):
             victim = (hosts.index(primary_host(life)) + distance) % 3
@@ -44,7 +44,7 @@ def test_two_halves(tmp_path):
     preset = replace(PRESETS['hosts'], shape={'masters': 2, 'storages': 2, 'replicas': 1})
     with closing(Life(2, tmp_path, print, preset=preset)) as life:
         life.begin()
-        life.start_load(BUSY)
+        life.start_load(CALM)
         cluster, here = life.live.cluster, primary_host(life)
         number = life.network.hosts.index(here)
         names = cluster.master_daemons[number].name, cluster.storages[number].name

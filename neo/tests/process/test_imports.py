@@ -22,21 +22,27 @@ from neo.protocol.limits import BLOB_CHUNK
 from ..daemons import Cluster
 from .test_masters import complete, primary
 
-COUNT = 700                             # transactions
-BEGIN = 10                              # of them are copied before anything happens
-MANY = 500                              # are more than a batch; no blob is among them
+BEGIN = 10                              # transactions are copied before anything happens
+FEW = 20                                # are less than a batch
+MANY = 500                              # are more than a batch
 
 
 @pytest.fixture(scope='module')
-def source(tmp_path_factory: pytest.TempPathFactory) -> Iterator[FileStorage]:
+def count(request: pytest.FixtureRequest) -> int:
+    """Return how many transactions, none with a blob, are in transit when the primary ends."""
+    return int(request.param)
+
+
+@pytest.fixture(scope='module')
+def source(tmp_path_factory: pytest.TempPathFactory, count: int) -> Iterator[FileStorage]:
     folder = tmp_path_factory.mktemp('source')
     storage = FileStorage(str(folder / 'Data.fs'), blob_dir=str(folder / 'blobs'))
     db = ZODB.DB(storage)
     manager = transaction.TransactionManager()
     root = db.open(manager).root()
-    for number in range(COUNT):
+    for number in range(count + 100):
         root[number % 50] = PersistentMapping(data=os.urandom(3000))
-        if number > MANY and number % 50 == 49:
+        if number > count and number % 50 == 49:
             root['blob'] = Blob(os.urandom(300_000))
         manager.commit()
         if number % 100 == 50:
@@ -111,8 +117,9 @@ def blob(storage: Any, oid: bytes, tid: bytes) -> bytes | None:
 
 
 @pytest.mark.parametrize('copy, count', [
-    (copyTransactionsFromTo, 20), (lambda source, there: there.copyTransactionsFrom(source), MANY)],
-    ids=['one by one', 'in batches'])
+    (copyTransactionsFromTo, FEW),
+    (lambda source, there: there.copyTransactionsFrom(source), MANY)],
+    ids=['one by one', 'in batches'], indirect=['count'], scope='module')
 @pytest.mark.parametrize('number', [signal.SIGTERM, signal.SIGKILL])
 def test_a_copy_goes_on_under_the_next_primary(
         source: FileStorage, tmp_path: Path, copy: Callable[[Any, Any], None], count: int,

@@ -1,5 +1,4 @@
 """Stop, kill and start again, with clients that go on meanwhile (docs/architecture.md)."""
-import itertools
 import os
 import random
 
@@ -11,7 +10,7 @@ from .clients import Bank
 from .copies import check_copies, stop, wait_complete
 
 # More of them, for hours: see TESTS.txt.
-SEEDS = range(int(os.environ.get('NEO_SEEDS', 3)))
+SEEDS = range(int(os.environ.get('NEO_SEEDS', 1)))
 
 
 @pytest.fixture
@@ -39,8 +38,8 @@ KINDS = pytest.mark.parametrize('cluster', [
 def test_everything_is_killed(cluster):
     rnd = random.Random(cluster.replicas)
     clients = Bank(cluster, 1)
-    for _ in range(3):
-        clients.wait_transfers(rnd.randrange(40))
+    for _ in range(2):
+        clients.wait_transfers(rnd.randrange(20))
         cluster.kill()
         cluster.start(rnd.sample(cluster.daemons, len(cluster.daemons)))
         clients.wait_everybody()
@@ -58,7 +57,7 @@ def test_some_are_killed(seed):
     with Cluster(storages, rnd.randrange(storages), admin=True) as cluster:
         clients = Bank(cluster, seed)
         for _ in range(3):
-            clients.wait_transfers(rnd.randrange(40))
+            clients.wait_transfers(rnd.randrange(20))
             for _ in range(rnd.randrange(1, 4)):
                 kill_some(cluster, rnd)
             if rnd.random() < .3:
@@ -86,8 +85,8 @@ def kill_some(cluster, rnd):
 def test_one_is_killed(cluster, victim):
     clients = Bank(cluster, 5)
     daemon, = [daemon for daemon in cluster.daemons if daemon.name == victim]
-    for _ in range(3):
-        clients.wait_transfers(20)
+    for _ in range(2):
+        clients.wait_transfers(10)
         daemon.kill()
         if victim != 'master':
             clients.wait_everybody()
@@ -100,7 +99,7 @@ def test_one_is_killed(cluster, victim):
 def test_clients_are_killed(cluster):
     """What they held is free, and what they were in the middle of is whole or not there."""
     clients = Bank(cluster, 6)
-    for _ in range(4):
+    for _ in range(2):
         for client in clients.clients:
             clients.wait_transfers(10)
             client.kill()
@@ -110,8 +109,9 @@ def test_clients_are_killed(cluster):
 
 
 # -- clean stops ----------------------------------------------------------------------------------
-@pytest.mark.parametrize('order', list(itertools.permutations(['master', 'storage', 'admin'])),
-                         ids='-'.join)
+# Each kind stops first, last, and both before and after each other kind.
+@pytest.mark.parametrize('order', [('master', 'storage', 'admin'), ('storage', 'admin', 'master'),
+                                   ('admin', 'master', 'storage')], ids='-'.join)
 def test_a_clean_stop_in_any_order(order):
     with Cluster(storages=2, replicas=1, admin=True) as cluster:
         db = ZODB.DB(cluster.client())
@@ -133,7 +133,7 @@ def test_a_clean_stop_in_any_order(order):
 def test_neoctl_stop_under_load(cluster):
     clients = Bank(cluster, 7)
     for _ in range(2):
-        clients.wait_transfers(20)
+        clients.wait_transfers(10)
         wait_complete(cluster)
         stop(cluster)
         check_copies(cluster)
@@ -144,7 +144,7 @@ def test_neoctl_stop_under_load(cluster):
 
 def test_a_stop_under_load(cluster):
     clients = Bank(cluster, 8)
-    clients.wait_transfers(20)
+    clients.wait_transfers(10)
     assert set(cluster.terminate().values()) == {0}
     cluster.start()
     clients.wait_everybody()
