@@ -192,6 +192,17 @@ def lose(storage):
         storage._access.current().call(lambda core: 1 / 0)
 
 
+def test_a_transaction_does_not_continue_in_a_new_session(cluster):
+    storage = cluster.client()
+    txn = begin(storage)
+    lose(storage)
+    storage.sync()
+    with pytest.raises(ClientReplaced, match='has reconnected since the transaction began'):
+        storage.store(z64, z64, b'data', '', txn)
+    storage.tpc_abort(txn)
+    commit(storage, (z64, z64, b'data'))
+
+
 def test_what_is_interrupted_again_and_again_may_have_been_committed(cluster):
     """Who is told that it has failed would do it once more."""
     storage, frozen = cluster.client(), cluster.storages[0]
