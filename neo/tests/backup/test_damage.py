@@ -16,9 +16,11 @@ from .damage import Case, Restored, Revision, Subject
 from .sites import Site
 from .test_buckets import Store
 
-# These need an S3 server.  Each has a sample of its cases: the harm, the file's role, and where.
+# Each kind has a sample of its cases: the harm, the file's role, and where.
 # The cluster has its blobs in a bucket if they are included or referenced.
 SAMPLES = {
+    'encrypted': ['truncate file 0 in backup'],
+    'kept': [],
     'included': ['delete all in store', 'flip expired in backup', 'truncate shared in both',
                  'delete current in bucket'],
     'referenced': ['delete all in store', 'flip shared in bucket', 'delete expired in bucket',
@@ -27,7 +29,7 @@ SAMPLES = {
     'off-site-encrypted': ['flip file 1 in backup', 'flip current in backup',
                            'delete expired in backup'],
     'off-site-referenced': ['truncate current in bucket']}
-KINDS = ['encrypted', 'kept', *SAMPLES]
+KINDS = list(SAMPLES)
 
 
 @pytest.fixture
@@ -141,17 +143,18 @@ def try_cases(subject: Subject, cases: Iterable[Case]) -> None:
 
 
 def covering(subject: Subject) -> list[Case]:
-    """Return the sample, and one harm for each file.  Similar files get different harms, and so
-    does the same file in the next kind of backup."""
+    """Return the sample, and one harm for each other file.  Similar files get different harms, and
+    so does the same file in the next kind of backup."""
     cases = list(subject.cases())
     by_file = defaultdict(list)
     for case in cases:
         by_file[case.place, subject.role(case)].append(case)
-    titles = set(SAMPLES.get(subject.kind, ()))
+    titles = set(SAMPLES[subject.kind])
     assert titles <= set(map(subject.title, cases))
     for turn, file in enumerate(sorted(by_file), KINDS.index(subject.kind)):
-        choices = by_file[file]
-        titles.add(subject.title(choices[turn % len(choices)]))
+        choices = list(map(subject.title, by_file[file]))
+        if titles.isdisjoint(choices):
+            titles.add(choices[turn % len(choices)])
     return [case for case in cases if subject.title(case) in titles]
 
 
