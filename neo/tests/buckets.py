@@ -7,6 +7,7 @@ import pytest
 
 from ..protocol.packets import SetBlobStore
 from ..protocol.types import Bucket
+from . import forkserver
 from .daemons import Cluster
 from .servers.garage import Garage
 from .servers.minio import MinIO
@@ -23,6 +24,7 @@ def running(kind: type[Server]) -> Server:
     if kind not in _running:
         _running[kind] = kind().__enter__()
         atexit.register(_running[kind].close)
+        forkserver.server().preload('boto3')
     found: Server = _running[kind]
     return found
 

@@ -93,6 +93,10 @@ def serve(connection):
         if 'reap' in request:
             answer = os.waitstatus_to_exitcode(os.waitpid(request['reap'], 0)[1])
             children.discard(request['reap'])
+        elif 'preload' in request:
+            importlib.import_module(request['preload'])
+            gc.freeze()
+            answer = 0
         else:
             answer = os.fork()
             if not answer:
@@ -146,6 +150,10 @@ class ForkServer:
     def start(self, **request):
         """The id of a process that calls `become`."""
         return self._ask(**request)
+
+    def preload(self, module):
+        """Import a module once, instead of in each later process."""
+        self._ask(preload=module)
 
     def reap(self, pid):
         """The exit status of a process that has ended; negative: the signal that ended it."""
