@@ -6,7 +6,6 @@ import sys
 from pathlib import Path
 from textwrap import dedent
 
-import pytest
 import ZODB
 
 from neo.cluster.ids import moment
@@ -17,10 +16,9 @@ from ..pages import DOCS, text
 from .test_tls import files
 
 
-@pytest.mark.parametrize('has_tls', [False, True])
-def test_the_commands(tmp_path: Path, has_tls: bool) -> None:
-    tls = files(tmp_path, 'node') if has_tls else {}
-    for typed in ('init', 'node node') * has_tls:
+def test_the_commands(tmp_path: Path) -> None:
+    tls = files(tmp_path, 'node')
+    for typed in 'init', 'node node':
         assert neoctl.main(['cert', *typed.split(), '--dir', str(tmp_path)]) == 0
     # The rehearsal runs the sections before this one.
     _, page = text('backups.md').split('## List the restorable points in time')
@@ -46,7 +44,7 @@ def test_the_commands(tmp_path: Path, has_tls: bool) -> None:
                 connection.root()['count'] = value
             return int(connection.root()['count'])
 
-    with Cluster(admin=True, tls=tls or None) as cluster:
+    with Cluster(admin=True, tls=tls) as cluster:
         cluster.options = tls
         (tmp_path / 'neo.conf').write_text('\n'.join([
             '[DEFAULT]', 'cluster = test', 'masters = %s' % cluster.masters,

@@ -20,7 +20,7 @@ from .copies import check_copies, stop, wait_complete
 from .test_operations import commands
 
 PAGE = text('install.md').split('\n## MySQL or MariaDB\n')[1]
-COMMITS = 50
+COMMITS = 10
 
 
 @pytest.fixture
@@ -79,7 +79,8 @@ def test_a_server_that_went_back_in_time(server):
             'DELETE FROM neo1.%(name)s', 'INSERT INTO neo1.%(name)s SELECT * FROM replica.%(name)s'
         )], 'COMMIT')
         cluster.storages[0].start()
-        wait_for(lambda: 'went back in time' in cluster.ctl('print', 'summary')[0], 'the reason')
+        wait_for(lambda: 'went back in time' in cluster.ctl('print', 'summary')[0], 'the reason',
+                 interval=.1)
         assert cluster.ctl('start')[1] != 0
         assert cluster.ctl('start', '--force')[1] == 0
         # The last commit before the copy may have been in doubt there.

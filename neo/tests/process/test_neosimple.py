@@ -11,6 +11,7 @@ import pytest
 from ...local.cluster import LocalCluster
 from ...local.ports import preferred
 from ...scripts import neosimple
+from ..commands import run_command
 from ..daemons import wait_for
 from ..forkserver import Fork
 from .test_daemons import ROOT, TIMEOUT, command, environment
@@ -34,8 +35,7 @@ def children_in(directory):
 
 
 def run(*arguments):
-    return subprocess.run(command('neosimple', *arguments), capture_output=True, text=True,
-                          timeout=TIMEOUT, env=environment(), stdin=subprocess.DEVNULL)
+    return run_command('neosimple', *arguments, cwd=ROOT)
 
 
 @pytest.fixture
@@ -56,12 +56,6 @@ def simple(tmp_path):
         wait_for(lambda: not children_in(tmp_path), 'no child is left')
 
 
-def test_it_says_how_to_connect(simple):
-    assert '1 master, 1 storage with 0 replicas, 1 admin' in simple.said
-    assert re.search(r'Storage\(master_nodes="127\.0\.0\.1:\d+", name="test"\)', simple.said)
-    assert re.search(r'neoctl -a 127\.0\.0\.1:\d+ print summary', simple.said)
-
-
 def pasted(line, given=''):
     """What a shell says to it, somewhere else and without what made it work here."""
     bare = {name: value for name, value in os.environ.items() if name != 'PYTHONPATH'}
@@ -69,7 +63,10 @@ def pasted(line, given=''):
                           capture_output=True, timeout=TIMEOUT)
 
 
-def test_what_it_says_works_when_it_is_pasted(simple):
+def test_what_it_says_works_and_it_ends_with_the_cluster(simple):
+    assert '1 master, 1 storage with 0 replicas, 1 admin' in simple.said
+    assert re.search(r'Storage\(master_nodes="127\.0\.0\.1:\d+", name="test"\)', simple.said)
+    assert re.search(r'neoctl -a 127\.0\.0\.1:\d+ print summary', simple.said)
     lines = [line.strip() for line in simple.said.splitlines() if line.startswith('    ')]
     python, neoctl = lines
     done = pasted(python, 'root["x"] = 1; transaction.commit(); print(root["x"])\n')
@@ -77,15 +74,22 @@ def test_what_it_says_works_when_it_is_pasted(simple):
     done = pasted(neoctl)
     assert (done.returncode, done.stderr) == (0, '') and 'RUNNING' in done.stdout
 
+    assert pasted(neoctl.replace('print summary', 'stop')).returncode == 0
+    out, err = simple.communicate(timeout=TIMEOUT)
+    assert (simple.returncode, out, err) == (0, 'The cluster has stopped.\n', '')
 
-@pytest.mark.parametrize('number', [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_stops_all_cleanly(simple, number, tmp_path):
-    assert len(pids(tmp_path, 'neo')) == 3
+
+def check_clean_stop(simple, number, directory):
+    assert len(pids(directory, 'neo')) == 3
     simple.send_signal(number)
     out, err = simple.communicate(timeout=TIMEOUT)
     assert (simple.returncode, err) == (0, '')
-    assert not children_in(tmp_path)
-    assert (tmp_path / 'd' / 'storage1.sqlite').exists()
+    assert not children_in(directory)
+    assert (directory / 'd' / 'storage1.sqlite').exists()
+
+
+def test_sigterm_stops_all_cleanly(simple, tmp_path):
+    check_clean_stop(simple, signal.SIGTERM, tmp_path)
 
 
 def test_nothing_is_left_when_it_is_killed(simple, tmp_path):
@@ -100,26 +104,17 @@ def pids(directory, command):
             and open('/proc/%d/comm' % pid).read() not in ('neo-launcher\n', 'neo-reader\n')]
 
 
-@pytest.mark.parametrize('command', ['neomaster', 'neostorage', 'neoadmin'])
-def test_a_daemon_that_is_killed_is_started_again(simple, tmp_path, command):
-    pid, = pids(tmp_path, command)
-    os.kill(pid, signal.SIGKILL)
-    line = simple.stderr.readline()
-    assert re.fullmatch(r'neosimple: \w+ exited on SIGKILL: restarting it\n', line)
-    neoctl = [line.strip() for line in simple.said.splitlines() if line.startswith('    ')][1]
-    wait_for(lambda: 'RUNNING\n' in pasted(neoctl).stdout, 'it runs again')
-    assert pids(tmp_path, command) != [pid]
-    simple.send_signal(signal.SIGINT)
-    assert simple.communicate(timeout=TIMEOUT)[1] == ''
-    assert simple.returncode == 0
-
-
-def test_it_ends_with_the_cluster(simple, tmp_path):
-    """An operator stops it."""
-    neoctl = [line.strip() for line in simple.said.splitlines() if line.startswith('    ')][1]
-    assert pasted(neoctl.replace('print summary', 'stop')).returncode == 0
-    out, err = simple.communicate(timeout=TIMEOUT)
-    assert (simple.returncode, out, err) == (0, 'The cluster has stopped.\n', '')
+def test_killed_daemons_are_started_again_until_ctrl_c(simple, tmp_path):
+    admin = re.search(r'neoctl -a (\S+)', simple.said)[1]
+    for name in 'neomaster', 'neostorage', 'neoadmin':
+        pid, = pids(tmp_path, name)
+        os.kill(pid, signal.SIGKILL)
+        line = simple.stderr.readline()
+        assert re.fullmatch(r'neosimple: \w+ exited on SIGKILL: restarting it\n', line)
+        wait_for(lambda: run_command('neoctl', '-a', admin, 'print', 'cluster').stdout
+                 == 'RUNNING\n', 'it runs again', interval=.2)
+        assert pids(tmp_path, name) != [pid]
+    check_clean_stop(simple, signal.SIGINT, tmp_path)
 
 
 def test_a_daemon_that_dies_again_and_again_is_reported(simple, tmp_path):
@@ -178,13 +173,6 @@ def test_ports_by_default(tmp_path):
             made.close()
 
 
-def test_a_command_gets_the_cluster_and_gives_the_status():
-    done = run('--storages', '1', '--', sys.executable, '-c', 'import os, sys;'
-               ' print(os.environ["NEO_MASTERS"], os.environ["NEO_CLUSTER"]); sys.exit(7)')
-    assert done.returncode == 7, done.stderr
-    assert re.fullmatch(r'127\.0\.0\.1:\d+ test\n', done.stdout)
-
-
 @pytest.mark.parametrize('options', [[], ['--tls']])
 def test_commands_use_the_cluster_that_runs_for_them(options, tmp_path, monkeypatch):
     """Neither they nor the nodes follow the settings of this machine's own cluster."""
@@ -193,10 +181,12 @@ def test_commands_use_the_cluster_that_runs_for_them(options, tmp_path, monkeypa
     monkeypatch.setenv('NEO_SECRET_FILE', '/none')
     monkeypatch.setenv('NEO_PLACEMENT', 'wrong')
     done = run('--storages', '1', *options, '--', 'sh', '-ec',
-               '$0.neoctl print cluster; $0.neobackup $1; $0.neoadmin --check-config',
+               '$0.neoctl print cluster; $0.neobackup $1; $0.neoadmin --check-config;'
+               ' echo $NEO_MASTERS $NEO_CLUSTER; exit 7',
                sys.executable + ' -m neo.scripts', tmp_path / 'backup')
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == 7, done.stderr
     assert done.stdout.startswith('RUNNING\ncluster test is empty: nothing to back up\n')
+    assert re.fullmatch(r'127\.0\.0\.1:\d+ test', done.stdout.splitlines()[-1])
     assert '  ca = no TLS ' in done.stdout        # the operator's certificate is not for a node
 
 

@@ -21,6 +21,7 @@ from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, Releases
 from .clients import Bank
 from .copies import check_copies, stop, wait_complete
+from .releases import ForkedReleases
 from .test_hand_over import committing, get_on
 
 COMMANDS = ['ctl%d' % number for number in range(100)]      # as Cluster.ctl names them
@@ -45,7 +46,7 @@ def main():
 
 @pytest.fixture
 def releases(request: pytest.FixtureRequest) -> Iterator[Releases]:
-    releases = Releases(getattr(request, 'param', NEO_2_2))
+    releases = ForkedReleases(getattr(request, 'param', NEO_2_2))
     yield releases
 
 
@@ -157,7 +158,7 @@ def start_application(cluster: Cluster, name: str) -> Any:
 def check_version(cluster: Cluster, is_finalized: bool) -> Any:
     """Check the summary, and what becomes of an application of NEO 2.2, which is returned."""
     line = '^version +' + ('2.3$' if is_finalized else '2.2, not finalized: run `neoctl finalize`')
-    wait_for(lambda: re.search(line, cluster.ctl('print', 'summary')[0], re.M), line)
+    wait_for(lambda: re.search(line, cluster.ctl('print', 'summary')[0], re.M), line, interval=.1)
     application = start_application(cluster, 'refused' if is_finalized else 'served')
     cluster.wait_log(application, TOO_OLD if is_finalized else 'is served')
     assert not is_finalized or application.wait() != 0
