@@ -132,14 +132,15 @@ def main():
 
 # -- in the tests -----------------------------------------------------------------------------
 class ForkServer:
+    """`root` is the checkout whose processes it starts."""
 
-    def __init__(self):
+    def __init__(self, root=ROOT):
         self._lock = threading.Lock()
         self._connection, theirs = socket.socketpair()
         with theirs:
             self._process = subprocess.Popen(
                 [sys.executable, '-m', __name__, str(theirs.fileno())],
-                pass_fds=[theirs.fileno()], start_new_session=True, cwd=ROOT)
+                pass_fds=[theirs.fileno()], start_new_session=True, cwd=root)
         self._answers = self._connection.makefile('r')
 
     def _ask(self, **request):

@@ -12,7 +12,7 @@ from unittest import SkipTest
 
 from ..local.process import ROOT, Child
 from ..protocol.versions import NEO_2_2
-from .forkserver import Fork
+from .forkserver import Fork, ForkServer
 from .needs import need
 
 NEO_2_0, NEO_2_1 = 1, 2
@@ -44,6 +44,24 @@ def checkout(version: int) -> Path:
     return Path(directory)
 
 
+@cache
+def _server(version: int) -> ForkServer:
+    """Start the fork server that this release has for its own tests."""
+    return ForkServer(checkout(version))
+
+
+class FormerFork:
+
+    def __init__(self, version: int, **request: object) -> None:
+        if version == NEO_2_2:
+            request['files'] = None
+        self._server = _server(version)
+        self.pid = self._server.start(network=None, **request)
+
+    def reap(self) -> int:
+        return self._server.reap(self.pid)
+
+
 class Releases:
     """Starts processes of a cluster: those whose names are in `upgraded` are of this release, all
     others of an older one: `version`, unless `versions` has their name."""
@@ -54,14 +72,17 @@ class Releases:
         self.upgraded: set[str] = set()
         self.versions: dict[str, int] = {}
 
-    def _former(self, version: int) -> type[Child]:
+    def __call__(self, module: str, arguments: Sequence[str], directory: str,
+                 output: str) -> Child | Fork | FormerFork:
+        name = os.path.basename(output).removesuffix('.log')
+        if name in self.upgraded:
+            return Fork(module, arguments, directory, output)
+        version = self.versions.get(name, self.version)
         if version == NEO_2_0 and sys.version_info >= (3, 14):
             raise SkipTest('NEO 2.0 needs Python 3.13 or older')
-        return type('Former', (Child,), {'root': checkout(version)})
-
-    def __call__(self, module: str, arguments: Sequence[str], directory: str,
-                 output: str) -> Child | Fork:
-        name = os.path.basename(output).removesuffix('.log')
-        version = self.versions.get(name, self.version)
-        spawn = Fork if name in self.upgraded else self._former(version)
-        return spawn(module, arguments, directory, output)
+        if module.startswith('neo.'):
+            return FormerFork(version, module=module, arguments=arguments, directory=directory,
+                              output=output)
+        # A fork would not find a module that the test has written into the directory.
+        child = type('Former', (Child,), {'root': checkout(version)})
+        return child(module, arguments, directory, output)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from neo.local.process import Child
+from neo.local.process import Process
 from neo.protocol.limits import KiB, MiB
 from neo.protocol.types import MAX_ID
 from neo.storage.engine import open_snapshot_reads
@@ -87,14 +87,14 @@ def test_only_readers_get_in(path: Path, engine: Any) -> None:
 @pytest.mark.parametrize('version', former.COMMITS)
 def test_an_older_release_is_refused_before_it_rewrites_the_log(
         path: Path, engine: Any, tmp_path: Path, version: int) -> None:
-    start = former.Releases(version)
+    releases = former.Releases(version)
     with reader(engine) as other:
         os.utime('%s-wal' % path, (1, 1))
-        old = start('neo.scripts.neostorage', [
+        old = Process('old', 'neo.scripts.neostorage', [
             '--cluster=test', '--masters=127.0.0.1:1', '--bind=127.0.0.1:0', '--database=%s' % path
-        ], str(tmp_path), str(tmp_path / 'old.log'))
-        assert isinstance(old, Child) and old._process.wait(60) == old.reap() == 1
-        assert 'is used by another process' in (tmp_path / 'old.log').read_text()
+        ], tmp_path, releases).start()
+        assert old.wait(60) == 1
+        assert 'is used by another process' in old.log()
         assert os.path.getmtime('%s-wal' % path) == 1
         commit(engine, 2)
         assert other.last_tid(0) == 2

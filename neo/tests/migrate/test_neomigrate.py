@@ -74,6 +74,7 @@ def cluster():
         yield cluster.wait_running()
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize('name', ['some', 'odd', 'packed'])
 def test_everything(files, name):
     source = files / (name + '.fs')

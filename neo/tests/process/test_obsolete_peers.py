@@ -10,9 +10,8 @@ from ...protocol.types import NodeKind
 from ...protocol.versions import NEO_2_2
 from ...setup.install.upgrade_and_downgrade import check_upgrade
 from ..daemons import Cluster, wait_for
-from ..former import NEO_2_0, NEO_2_1
+from ..former import NEO_2_0, NEO_2_1, Releases
 from .copies import wait_complete
-from .releases import ForkedReleases
 
 WAY = ('NEO 2.%d cannot work with NEO 2.3: upgrade through NEO 2.2, or stop the cluster and its'
        ' applications and upgrade them all at once')
@@ -38,7 +37,7 @@ def application(cluster: Cluster) -> Process:
 
 @both_releases
 def test_old_peers_connect(version: int, way: str) -> None:
-    releases = ForkedReleases(version)
+    releases = Releases(version)
     releases.upgraded.update(['master', 'storage1', 'admin'])
     with Cluster(admin=True, spawn=releases) as cluster:
         cluster.wait_running()
@@ -57,7 +56,7 @@ def test_old_peers_connect(version: int, way: str) -> None:
 @both_releases
 def test_one_machine_skips_a_release(version: int, way: str) -> None:
     """No daemon of either release exits, and the old ones keep serving."""
-    releases = ForkedReleases(version)
+    releases = Releases(version)
     with Cluster(
             masters=3, admin=True, start=False, spawn=releases) as cluster:
         cluster.start()
@@ -85,7 +84,7 @@ def test_one_machine_skips_a_release(version: int, way: str) -> None:
 
 @pytest.mark.parametrize('masters, version', [(1, NEO_2_1), (3, NEO_2_1), (1, NEO_2_0)])
 def test_deploy_names_an_old_application(masters: int, version: int) -> None:
-    releases = ForkedReleases(NEO_2_2)
+    releases = Releases(NEO_2_2)
     with Cluster(
             masters=masters, admin=True, placement='modulo', spawn=releases) as cluster:
         def clients() -> list[str]:
@@ -111,7 +110,7 @@ def test_deploy_names_an_old_application(masters: int, version: int) -> None:
 
 @pytest.mark.parametrize('name, id', [('master', 'M1'), ('storage1', 'S1')])
 def test_deploy_names_an_old_node(name: str, id: str) -> None:
-    releases = ForkedReleases(NEO_2_2)
+    releases = Releases(NEO_2_2)
     releases.versions[name] = NEO_2_1
     with Cluster(admin=True, spawn=releases) as cluster:
         wait_complete(cluster)

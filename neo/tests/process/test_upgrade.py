@@ -4,7 +4,7 @@ import re
 import socket
 import sqlite3
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import closing
 from itertools import count
 from typing import Any
@@ -21,7 +21,6 @@ from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, Releases
 from .clients import Bank
 from .copies import check_copies, stop, wait_complete
-from .releases import ForkedReleases
 from .test_hand_over import committing, get_on
 
 COMMANDS = ['ctl%d' % number for number in range(100)]      # as Cluster.ctl names them
@@ -45,9 +44,8 @@ def main():
 
 
 @pytest.fixture
-def releases(request: pytest.FixtureRequest) -> Iterator[Releases]:
-    releases = ForkedReleases(getattr(request, 'param', NEO_2_2))
-    yield releases
+def releases(request: pytest.FixtureRequest) -> Releases:
+    return Releases(getattr(request, 'param', NEO_2_2))
 
 
 def speaks(daemon: Any) -> int:

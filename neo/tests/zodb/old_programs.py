@@ -1,7 +1,7 @@
 """Programs and applications of an older release, for a cluster that this one cannot connect to."""
 from pathlib import Path
 
-from ...local.process import Child
+from ...local.process import Process
 from ..daemons import Cluster
 from ..former import Releases
 
@@ -37,12 +37,9 @@ def main(argv=None):
 
 def run(releases: Releases, cluster: Cluster, module: str, *arguments: object) -> tuple[int, str]:
     """Return the exit status and the output of `module.main()`."""
-    log = Path(cluster.directory, 'old.log')
-    log.write_text('')
-    child = releases(module, list(map(str, arguments)), str(log.parent), str(log))
-    assert isinstance(child, Child)
-    child._process.wait(120)
-    return child.reap(), log.read_text()
+    process = Process('old', module, arguments, cluster.directory, releases)
+    process.output.write_text('')
+    return process.start().wait(120), process.log()
 
 
 def commit(releases: Releases, cluster: Cluster, records: dict[int, bytes],
