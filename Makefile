@@ -71,7 +71,7 @@ $(VENV)/.installed: pyproject.toml $(VERSIONS) tools/make-venv
 $(VENV)/.installed-quick $(VENV)/.installed-check: $(VENV)/.installed-%: pyproject.toml $(VERSIONS) \
     tools/make-venv
 	tools/make-venv $(VENV)
-	$(INSTALL) --no-compile --only-binary :all: --editable '.[$*]'
+	$(INSTALL) --no-compile --only-binary :all: --no-binary zc.zlibstorage --editable '.[$*]'
 	@touch $(VENV)/.installed $(VENV)/.installed-quick $@
 
 $(VENV)/.installed-test: pyproject.toml $(VERSIONS) tools/make-venv tools/install-packages \
