@@ -17,10 +17,11 @@ ARGS =
 JOBS =
 EXTRA = test
 VERSIONS = neo/setup/files/tested.txt
-INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-cache-dir \
-    -c $(VERSIONS)
+INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
 PYTEST = $(VENV)/bin/python -m pytest -q --dist worksteal
 
+# pip's cache is outside the checkout.
+export PIP_NO_CACHE_DIR = 1
 # Each process would compile each module again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -31,7 +32,7 @@ run: $(VENV)/.installed
 	    --self-test --dir $(DIR) $(if $(filter yes,$(TLS)),--tls)
 
 test: $(VENV)/.installed-quick
-	$(PYTEST) -n $(or $(JOBS),3) $(if $(ARGS),-m 'not long' $(ARGS),--quick)
+	$(PYTEST) -n $(or $(JOBS),3) $(or $(ARGS),--quick)
 
 test-all: $(VENV)/.installed-test
 	$(PYTEST) -n $(or $(JOBS),5) $(ARGS)
@@ -71,7 +72,7 @@ $(VENV)/.installed: pyproject.toml $(VERSIONS) tools/make-venv
 $(VENV)/.installed-quick $(VENV)/.installed-check: $(VENV)/.installed-%: pyproject.toml $(VERSIONS) \
     tools/make-venv
 	tools/make-venv $(VENV)
-	$(INSTALL) --no-compile --only-binary :all: --no-binary zc.zlibstorage --editable '.[$*]'
+	$(INSTALL) --no-compile --only-binary :all: --editable '.[$*]'
 	@touch $(VENV)/.installed $(VENV)/.installed-quick $@
 
 $(VENV)/.installed-test: pyproject.toml $(VERSIONS) tools/make-venv tools/install-packages \

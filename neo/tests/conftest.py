@@ -10,7 +10,7 @@ import pytest
 import transaction
 from hypothesis import settings
 
-from . import daemons, databases
+from . import daemons, databases, forkserver
 from .selection import Selection
 from .servers.seaweedfs import isolate_aws
 
@@ -59,6 +59,11 @@ def pytest_configure(config):
 def pytest_sessionfinish(session):
     if TEMPORARY in session.config.stash and not session.testsfailed:
         shutil.rmtree(session.config.stash[TEMPORARY], ignore_errors=True)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtestloop():
+    forkserver.base_environment = dict(os.environ)
 
 
 def pytest_collection_finish():

@@ -26,6 +26,8 @@ ROOT = Path(__file__).parents[2]        # the checkout; it may not be installed
 WARM = ('neo.scripts.neomaster', 'neo.scripts.neostorage', 'neo.scripts.neoadmin',
         'neo.scripts.neoctl', 'neo.client.Storage', 'neo.storage.engine.sqlite.sqlite', 'ZODB',
         'encodings.idna', 'neo.scripts.neobackup', 'neo.scripts.neomigrate')
+# For new servers, so that they do not keep what one test has set.  None means that of this process.
+base_environment = None
 
 
 def enter(namespace):
@@ -140,7 +142,8 @@ class ForkServer:
         with theirs:
             self._process = subprocess.Popen(
                 [sys.executable, '-m', __name__, str(theirs.fileno())],
-                pass_fds=[theirs.fileno()], start_new_session=True, cwd=root)
+                pass_fds=[theirs.fileno()], start_new_session=True, cwd=root,
+                env=base_environment)
         self._answers = self._connection.makefile('r')
 
     def _ask(self, **request):

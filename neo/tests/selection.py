@@ -15,8 +15,9 @@ from . import needs
 # The packages of the extra `test` that the extra `quick` lacks.
 PACKAGES = {
     'AccessControl', 'MySQLdb', 'OFS', 'PIL', 'Products', 'Testing', 'Zope2', 'boto3', 'botocore',
-    'check_jsonschema', 'eventlet', 'gevent', 'jsonschema', 'kubernetes_validate', 'pymysql',
-    'relstorage', 'sphinx', 'supervisor', 'uv', 'webob', 'yaml', 'zodbupdate', 'zodbverify'}
+    'check_jsonschema', 'eventlet', 'gevent', 'jsonschema', 'kubernetes_validate', 'manuel',
+    'pymysql', 'relstorage', 'sphinx', 'supervisor', 'uv', 'webob', 'yaml', 'zc.zlibstorage',
+    'zodbupdate', 'zodbverify'}
 # Layers whose clusters do not all come from a helper that declares the need.
 WHOLE_CLUSTERS = 'advice', 'process', 'simulation'
 LEFT_OUT = 'left to `make test-all`: '
@@ -52,7 +53,7 @@ class Selection:
     def find_spec(self, name, path=None, target=None):
         """As a finder of modules, treat the import of one of PACKAGES as a need."""
         if name in PACKAGES:
-            self._on_need(name, PathFinder.find_spec(name) is not None)
+            self._on_need(name, PathFinder.find_spec(name, path) is not None)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item):
@@ -93,9 +94,11 @@ class Selection:
         return report
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_make_collect_report(self):
+    def pytest_make_collect_report(self, collector):
         report = yield
-        self._refuse_skip(report, is_essential=False)
+        if report.skipped:
+            # The module could not be imported, so only its text shows its markers.
+            self._refuse_skip(report, 'mark.essential' in collector.path.read_text())
         return report
 
     # -- the output -------------------------------------------------------------------------------

@@ -92,7 +92,7 @@ def _run_cluster(lab: Lab, machine: Machine, command: str) -> None:
 def _run_tests_as_user(lab: Lab, machine: Machine, command: str) -> None:
     lab.say('%s$ %s' % (machine.name, command))
     began = time.monotonic()
-    output = machine.run(AS_USER + command)
+    output = machine.run(AS_USER + command, SETUP_TIMEOUT)
     print(*output.splitlines()[-2:], sep='\n')
     lab.say('`%s` has taken %d s' % (command, time.monotonic() - began))
     if 'skipped' in output:

@@ -183,6 +183,10 @@ class TestHexConflicts(ThroughHex, Conflicts):
     pass
 
 
+class TestHexHistory(ThroughHex, History):
+    pass
+
+
 class TestHexUndo(ThroughHex, Undo):
     pass
 

@@ -1,0 +1,67 @@
+"""Each test runs in `make test` or in `make test-all`, and no skip passes for a success."""
+import os
+import subprocess
+import sys
+
+import pytest
+
+from .forkserver import ROOT
+
+pytestmark = pytest.mark.long
+
+TESTS = '''
+import pytest
+from neo.tests.needs import CLUSTER, need
+
+def test_plain(): pass
+def test_program(): need('a program')
+def test_missing(): need('a server', present=False)
+def test_cluster(): need(CLUSTER)
+
+@pytest.mark.essential
+def test_essential(): need(CLUSTER)
+
+@pytest.mark.long
+def test_long(): pass
+'''
+
+
+@pytest.fixture
+def run(tmp_path):
+    (tmp_path / 'test_some.py').write_text(TESTS)
+
+    def run(*arguments, ci=''):
+        command = [sys.executable, '-m', 'pytest', '-q', '-rpfE', '-p', 'neo.tests.conftest']
+        environment = {**os.environ, 'CI': ci, 'PYTHONPATH': str(ROOT)}
+        done = subprocess.run([*command, *arguments], cwd=tmp_path, env=environment, text=True,
+                              stdout=subprocess.PIPE)
+        return done.returncode, done.stdout
+    return run
+
+
+def named(outcome, output):
+    return {line.split()[1].rpartition('test_')[2] for line in output.splitlines()
+            if line.startswith(outcome + ' ')}
+
+
+def test_the_second_run_has_the_rest(run):
+    status, output = run('--quick', '-n1')
+    assert (status, named('PASSED', output)) == (0, {'plain', 'essential'})
+    assert '4 deselected' in output and 'skipped' not in output
+
+    status, output = run('--after-quick')
+    assert (status, named('PASSED', output)) == (0, {'program', 'cluster', 'long'})
+    assert output.splitlines()[-1].startswith('SKIPPED: 1 in test_some.py (needs a server')
+
+    status, output = run(ci='true')
+    assert (status, named('FAILED', output)) == (1, {'missing'})
+
+
+def test_a_quick_run_refuses_to_lose_tests(run, tmp_path):
+    essential = 'import pytest\n@pytest.mark.essential\ndef test_it():\n    import boto3\n'
+    (tmp_path / 'test_late.py').write_text(essential + 'def test_skip(): pytest.skip("no")')
+    (tmp_path / 'test_early.py').write_text('import boto3\n' + essential)
+    (tmp_path / 'test_other.py').write_text('import boto3')
+    status, output = run('--quick', '--continue-on-collection-errors')
+    assert (status, named('FAILED', output)) == (1, {'it', 'skip'})
+    assert named('ERROR', output) == {'early.py'}
