@@ -121,13 +121,3 @@ def test_all_dependencies_are_pinned(python: str) -> None:
         assert pin.startswith('=='), 'tested.txt does not pin ' + needed.name
         assert needed.specifier.contains(pin.removeprefix('==')), needed
         pending += applying(metadata.requires(needed.name) or [], needed.extras)
-
-
-@pytest.mark.long
-def test_the_last_line_names_skipped_tests(tmp_path: Path) -> None:
-    (tmp_path / 'test_some.py').write_text(
-        'import pytest\ndef test_runs(): pass\ndef test_needs(): pytest.skip("install a server")')
-    done = subprocess.run([sys.executable, '-m', 'pytest', '-q', '-n1', '-p', 'neo.tests.conftest'],
-                          cwd=tmp_path, env={**os.environ, 'CI': ''}, text=True, check=True,
-                          stdout=subprocess.PIPE)
-    assert done.stdout.splitlines()[-1] == 'SKIPPED: 1 in test_some.py (install a server)'

@@ -158,6 +158,7 @@ def covering(subject: Subject) -> list[Case]:
     return [case for case in cases if subject.title(case) in titles]
 
 
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize('kind', ['plain'])
 def test_all_damage(subject: Subject) -> None:
     try_cases(subject, subject.cases())

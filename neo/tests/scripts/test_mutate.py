@@ -1,4 +1,4 @@
-"""tools/mutate on a toy project: it tells what is noticed from what is not."""
+"""tools/mutate tells what is noticed from what is not."""
 import json
 import os
 import shutil
@@ -173,3 +173,7 @@ def test_no_mutant_is_judged_by_tests_that_fail_anyway(tmp_path):
     project(tmp_path, TESTS + '    assert False')
     code, printed = mutate(tmp_path, '--conditions')
     assert code == 2 and 'test_rules fails without a mutant' in printed
+
+
+def test_the_listed_modules_and_their_tests_exist():
+    subprocess.run([sys.executable, TOOLS / 'mutate', '--list', '--conditions'], check=True)

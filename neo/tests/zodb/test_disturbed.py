@@ -140,6 +140,7 @@ class PrimaryIsKilled(Disturbed):
 
 class TestStorageIsKilled(StorageIsKilled, StorageTestBase, HistoryStorage.HistoryStorage,
                           RevisionStorage.RevisionStorage, IteratorStorage.IteratorStorage,
+                          ConflictResolution.ConflictResolvingStorage,
                           PackableStorage.PackableStorageWithOptionalGC):
     """The suites that commit, and then read or pack what the storages have."""
 
@@ -151,9 +152,9 @@ class TestStorageIsKilled(StorageIsKilled, StorageTestBase, HistoryStorage.Histo
 
 
 class TestPrimaryIsKilled(PrimaryIsKilled, StorageTestBase, BasicStorage.BasicStorage,
-                          PersistentStorage.PersistentStorage,
+                          PersistentStorage.PersistentStorage, IteratorStorage.IteratorStorage,
                           ConflictResolution.ConflictResolvingStorage):
-    """The suites about the steps of a commit."""
+    """The suites about the steps of a commit, and iterations across it."""
 
     # Their threads take an error that may be tried again for a failure, or wait for one that has
     # ended with it.
