@@ -156,6 +156,7 @@ class TestPrimaryIsKilled(PrimaryIsKilled, StorageTestBase, BasicStorage.BasicSt
                           ConflictResolution.ConflictResolvingStorage):
     """The suites about the steps of a commit, and iterations across it."""
 
+    use_extension_bytes = True
     # Their threads take an error that may be tried again for a failure, or wait for one that has
     # ended with it.
     test_tid_ordering_w_commit = None
