@@ -32,7 +32,7 @@ run: $(VENV)/.installed
 	    --self-test --dir $(DIR) $(if $(filter yes,$(TLS)),--tls)
 
 test: $(VENV)/.installed-quick
-	$(PYTEST) -n $(or $(JOBS),3) $(or $(ARGS),--quick)
+	$(PYTEST) -n $(or $(JOBS),4) $(or $(ARGS),--quick)
 
 test-all: $(VENV)/.installed-test
 	$(PYTEST) -n $(or $(JOBS),5) $(ARGS)

@@ -5,6 +5,7 @@ import shutil
 import signal
 import sys
 import tempfile
+from pathlib import Path
 
 import pytest
 import transaction
@@ -64,6 +65,23 @@ def pytest_sessionfinish(session):
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtestloop():
     forkserver.base_environment = dict(os.environ)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    """Let each worker begin with other directories, so that they share the work of compiling."""
+    report = yield
+    worker = getattr(collector.config, 'workerinput', None)
+    if worker and report.passed and collector.path == Path(__file__).parent:
+        number = int(worker['workerid'].removeprefix('gw'))
+        first = len(report.result) * number // worker['workercount'] % len(report.result)
+        report.result = report.result[first:] + report.result[:first]
+    return report
+
+
+def pytest_collection_modifyitems(items):
+    """All workers must have the same order."""
+    items.sort(key=lambda item: item.path)
 
 
 def pytest_collection_finish():

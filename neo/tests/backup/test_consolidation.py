@@ -238,6 +238,7 @@ def test_little_is_not_worth_reading_and_rewriting_much(folder: Directory) -> No
     assert folder.size(on_disk(folder)) < 1.1 * MiB
 
 
+@pytest.mark.long
 def test_only_a_part_exists_twice_at_any_time(folder: Directory) -> None:
     for day in range(1, 11):
         night(folder, day, {day: MiB * 3 // 4, 100 + day: MiB // 4})

@@ -49,6 +49,7 @@ def test_any_bytes(data: bytes) -> None:
     check(data)
 
 
+@pytest.mark.long
 @given(ANYTHING)
 def test_any_value(value: Any) -> None:
     check(msgpack.packb(value))

@@ -237,6 +237,7 @@ def test_a_pass_in_tid_order_changes_nothing_in_the_result(tmp_path, seed):
                                    ' EXCEPT SELECT large FROM obj').fetchall()
 
 
+@pytest.mark.long
 def test_a_collected_object_with_many_revisions_goes_in_slices(engine):
     engine.lock(1, 1, 1500, (), (), [record(1, tid=tid) for tid in range(1, 1501)])
     engine.unlock(1)

@@ -16,6 +16,7 @@ from ...cluster.ids import tid_at
 from ..commands import Command
 from ..daemons import Cluster, wait_for
 from ..full_disk import SmallDisk
+from ..needs import CLUSTER, need
 from . import databases
 
 LIMIT = 120         # seconds that nothing here should take
@@ -60,6 +61,7 @@ def past_of_file(path):
 @pytest.fixture(scope='module')
 def files(tmp_path_factory):
     """Made once; nobody changes them."""
+    need(CLUSTER)
     folder = tmp_path_factory.mktemp('sources')
     databases.many_objects(str(folder / 'many.fs'), 20_000, 50)
     databases.many_objects(str(folder / 'some.fs'), 3000, 50)
@@ -74,7 +76,6 @@ def cluster():
         yield cluster.wait_running()
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize('name', ['some', 'odd', 'packed'])
 def test_everything(files, name):
     source = files / (name + '.fs')
@@ -280,6 +281,7 @@ def test_a_full_disk(cluster, tmp_path):
         disk.close()
 
 
+@pytest.mark.essential
 def test_blobs(cluster, tmp_path):
     """Into the cluster, in two parts, and out of it."""
     source, files, copy, copies = (tmp_path / name for name in ('s.fs', 's', 'c.fs', 'c'))

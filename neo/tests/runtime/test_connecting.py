@@ -59,6 +59,7 @@ def names(*places):
     return lambda address, done: done(list(candidates), None)
 
 
+@pytest.mark.long
 def test_the_second_address_of_a_name_when_the_first_does_not_answer(echo):
     sockets = full_listener()
     node = Reaching()
@@ -107,6 +108,7 @@ def test_the_address_where_it_went_well_is_the_first_one_next_time(echo):
         assert len(events_of(node, events.Connected)) == 3
 
 
+@pytest.mark.long
 def test_a_name_server_that_does_not_answer_keeps_nobody_waiting(echo):
     """And what it says later does no harm."""
     asked: list[object] = []
@@ -125,6 +127,7 @@ def test_a_name_server_that_does_not_answer_keeps_nobody_waiting(echo):
     assert time.monotonic() - started < 2 * limits.CONNECT_TIMEOUT
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('in_time', [False, True])
 def test_a_slow_name_server_does_not_prevent_connecting(echo, in_time):
     """Only the first lookup is ever answered: in time, or after it has timed out."""

@@ -130,6 +130,7 @@ def test_names_that_the_operator_has_given(name: str, status: int) -> None:
         thread.join(10)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('port', [Brief], indirect=True)
 def test_others_are_served_while_somebody_says_nothing(port: int) -> None:
     with socket.create_connection(('127.0.0.1', port), timeout=20) as mute:

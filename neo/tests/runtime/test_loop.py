@@ -74,6 +74,7 @@ def test_connecting(echo):
         echo.address, ('localhost', echo.address[1])}
 
 
+@pytest.mark.long
 def test_an_address_that_does_not_answer():
     with socket.socket() as full:
         full.bind(('127.0.0.1', 0))

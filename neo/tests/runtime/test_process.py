@@ -125,6 +125,7 @@ class Watcher(Node):
         self.notes.append(reason)
 
 
+@pytest.mark.long
 def test_a_frozen_process_is_named_within_seconds_and_kept():
     with process() as (child, address), running(node := Watcher(address)) as (_, loop, status):
         until(lambda: any(peer.heard > peer.since for peer in list(node.peers.values())))

@@ -48,6 +48,7 @@ class Lost(Admin):
             super().received(connection, packet, request_id)
 
 
+@pytest.mark.long
 def test_of_several_admin_nodes_one_is_asked_that_can_answer(
         capsys: pytest.CaptureFixture[str]) -> None:
     with running(Mute()) as (mute, _, _), running(Lost()) as (lost, _, _), \
@@ -69,6 +70,7 @@ class Busy(Admin):
             super().received(connection, packet, request_id)
 
 
+@pytest.mark.long
 def test_a_request_at_the_time_limit_is_not_cut_short() -> None:
     with running(Busy()) as (address, _, _):
         ask = Admins([address], 30, None)
