@@ -20,9 +20,10 @@ PARTS = {
     'growth': 'mishaps:growth',
     'short': 'story:short',
     'bare': 'bare:rehearse',
+    'bare-short': 'bare:short',
     'systemd': 'systemd:rehearse',
 }
-ALL = [part for part in PARTS if part != 'short']       # which is the beginning of `sites`
+ALL = [part for part in PARTS if not part.endswith('short')]     # these repeat other parts
 LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/{zope,neobackup}*.log'
 
 
