@@ -149,3 +149,17 @@ def test_commits_are_backed_up_after_the_full_backup_has_failed(single: Site) ->
         wait_for(lambda: 'is missing object 0x1' in ''.join(site.said), 'the failure')
         await_backup(site, site.commit({2: b'later'}))
     assert site.restored()[1][1] == b'lost'
+
+
+def test_the_blobs_are_not_checked_in_every_round_of_chores(single: Site) -> None:
+    single.commit({0: b'root'}, {1: b'blob'})
+    single.back_up()
+    source = Source('test', single.cluster.client(read_only=True, cache_size=0))
+    with single.open().writing() as directory, closing(Backup(
+            directory, lambda: source, Progress(io.StringIO()), single.said.append, Gate())
+            ) as backup:
+        backup.run()
+        list(backup._chores_of_follow())
+        due = backup._repair_at
+        list(backup._chores_of_follow())
+        assert backup._repair_at == due > 0

@@ -283,7 +283,7 @@ def test_a_job_begins_at_each_request_of_another(
 
 
 @long
-@pytest.mark.parametrize('seed', range(5))
+@pytest.mark.parametrize('seed', [*range(5), 9, 11])
 def test_random_schedules(world: World, seed: int) -> None:
     random = Random(seed)
     actors = world.start(*JOBS, random.choice(JOBS))

@@ -1,7 +1,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ...client.core.reads.cache import MAX_REVISIONS, OVERHEAD, Cache
+from ...client.core.reads.cache import MAX_REVISIONS, OVERHEAD, Cache, Entry, Prefetched, Queue
 
 OIDS = st.integers(0, 5)
 OPERATIONS = st.lists(st.one_of(
@@ -274,3 +274,14 @@ def test_uses_protect_an_entry_for_a_limited_time():
         cache.add(oid, 1, None, 0, None, b'', wanted=True)
         assert oid > 20 or cache.knows(0)
     assert not cache.knows(0)
+
+
+def test_a_prefetched_entry_that_has_left_is_not_evicted_again() -> None:
+    prefetched, queue = Prefetched(), Queue()
+    entries = [Entry(oid, 1, None, 0, None, b'data', None) for oid in range(3)]
+    for entry in entries:
+        queue.push(entry)
+        prefetched.add(entry, queue.alive)
+    assert prefetched.pop_done() is entries[0]
+    queue.leave(entries[1])
+    assert prefetched.pop_done() is entries[2]

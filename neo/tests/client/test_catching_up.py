@@ -175,3 +175,14 @@ def test_cached_reads_go_on_while_there_is_no_primary_and_that_is_said_once():
     c.wait(15)
     assert c.load(1).result[0] == 5 and not c.load(2).done
     assert len([line for line in c.logged if 'Cached objects remain readable' in line]) == 1
+
+
+def test_catching_up_starts_over_if_the_next_primary_is_lost_too() -> None:
+    c = lost()
+    c.master.breaks()
+    assert c.client.catching_up is None and c.client.heard == 10
+    c.wait(5)
+    c.welcome(term=3, last_tid=30)
+    c.next_ttid = 3 << 43
+    c.catches_up([(15, (2,)), (30, (3,))])
+    assert told(c) == [(15, (2,)), (30, (3,))] and is_cached(c, 1, 31)

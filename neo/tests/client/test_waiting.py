@@ -1,14 +1,17 @@
 """For whom a client waits, how long, and what it says about it."""
+from typing import Any
+
 import pytest
 
 from ...client.core.node import NO_PRIMARY
+from ...client.core.operation import Operation
 from ...client.exception import ClusterUnavailable, OutcomeUnknown
 from ...cluster.nodes import events
 from ...cluster.table.collecting import WORKER
 from ...protocol import limits
 from ...protocol.packets import ClusterStateChanged, Identify, OrderPack, Sync
 from ...protocol.types import ClusterState, ErrorCode
-from .conversation import MASTER, METADATA, Conversation, record
+from .conversation import MASTER, METADATA, Conversation, only_hears, record
 
 
 def waiting(c):
@@ -162,3 +165,30 @@ def test_a_finish_of_unknown_outcome():
     c.wait(limits.OUTCOME_TIMEOUT)
     assert isinstance(finish.error, OutcomeUnknown)
     assert 'the primary master (127.0.0.1:10000' in str(finish.error)
+
+
+def test_an_answer_after_the_timeout_is_ignored() -> None:
+    c = Conversation(wait_timeout=2)
+    storage, = c.up(last_tid=10)
+    load = c.load(1)
+    only_hears(c, storage, seconds=4)
+    assert isinstance(load.error, ClusterUnavailable)
+    storage.loads(5)
+    assert load.result is None and not c.client.cache.knows(1) and not c.closed
+
+
+def test_an_operation_that_an_earlier_one_has_ended_is_not_checked() -> None:
+    checked = []
+
+    class EndsBoth(Operation):
+        def look(self, client: Any) -> None:
+            checked.append(self)
+            for operation in first, second:
+                operation.succeed(client)
+
+    c = Conversation()
+    c.up()
+    first = c.do('attempt', EndsBoth())
+    second = c.do('attempt', EndsBoth())
+    c.wait(2)
+    assert checked == [first] and second.done

@@ -207,3 +207,19 @@ def test_the_last_answer_may_lead_to_the_next_question(node):
     answer(node, peer)
     node.answer_from(peer, Sync.Answer(9), 2)
     assert told == [Sync.Answer(1), Sync.Answer(9)]
+
+
+def test_the_version_of_a_closed_connection_is_ignored(node: Asker) -> None:
+    node.close(node.peers[1])
+    node.step(0, events.Speaks(1, 1))
+    assert not node.peers
+
+
+def test_a_parked_request_is_dropped_if_its_sender_has_left() -> None:
+    node = Asker(2)
+    gone, staying = node.peers.values()
+    node.step(0, events.Closed(gone.connection, 'gone'))
+    served = []
+    node.handle_late(lambda node, peer, packet, request_id: served.append(peer),
+                     [(gone, Sync(), 1), (staying, Sync(), 1)])
+    assert served == [staying]

@@ -12,10 +12,10 @@ from ZODB.MappingStorage import MappingStorage
 from ZODB.serialize import referencesf
 from ZODB.utils import u64
 
-from ...cluster.records import zstd
+from ...cluster.records import usage, zstd
 from ...cluster.records.references import class_name, references
 from ...protocol.limits import AROUND_LOOKED
-from ...protocol.types import Encoding
+from ...protocol.types import CHUNKS, Encoding, StoredRecord
 
 
 class Item(persistent.Persistent):
@@ -102,3 +102,10 @@ def test_any_record(encoding: int, pieces: list[bytes], is_compressed: bool) -> 
     data = zlib.compress(b''.join(pieces)) if is_compressed else b''.join(pieces)
     assert all([0 <= oid < 1 << 48 for oid in references(encoding, data)])
     assert class_name(encoding, data).isascii()
+
+
+def test_the_chunks_of_a_blob_are_not_counted_as_objects() -> None:
+    root = StoredRecord(0, 5, 0, bytes(20), stored()[0], None)
+    names, (subtotal,), left = usage.of_objects([root, root._replace(oid=CHUNKS)])
+    assert names == ('persistent.mapping.PersistentMapping',)
+    assert subtotal.records == 1 and not left

@@ -39,3 +39,15 @@ def test_the_latest_one_counts_unless_it_can_not_be() -> None:
     client.say(ReportBackup(0, MAX_ID))
     assert storage.take(KeepBackup)[0].backup.time == approx(talk.now - 100, abs=1)
     assert known(admin)[1] == 100
+
+
+def test_a_report_counts_although_its_client_has_left() -> None:
+    talk, (storage,) = running()
+    gone, other = talk.client(), talk.client()
+    gone.say(ReportBackup(0, 60))
+    gone.leave()
+    storage.reply(KeepBackup)
+    assert known(talk.admin())[1] == 60
+    other.say(ReportBackup(0, 0))
+    storage.reply(KeepBackup)
+    assert other.hears(ReportBackup.Answer)

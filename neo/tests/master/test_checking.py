@@ -1,6 +1,7 @@
 """Copies of rows are compared, and what is wrong is made anew, step by step."""
 import pytest
 
+from neo.master.serving.checks.comparison import Task
 from neo.master.serving.checks.sweep import ATTEMPTS
 from neo.master.serving.checks.verdict import verdict
 from neo.protocol.packets import (Check, Digest, DigestRows, DropStorage, Error, Fill, Filled,
@@ -312,3 +313,27 @@ def test_a_pack_waits_for_one_step_and_the_check_continues_after_it():
         storage.say(PackProgress(desk.table.last_pack, 1000, 0))
     assert desk.answer(GOOD, GOOD).start == (5, 1)
     assert desk.talk.logged[-1].endswith('all copies are equal')
+
+
+def test_a_partition_whose_reference_is_down_does_not_hold_up_the_others() -> None:
+    desk = Checked(3)
+    desk.storages.pop().leave()
+    write_all(*desk.storages)
+    checking = desk.talk.node.serving.checking
+    checking.order([Task(0), Task(1, 'S3')])
+    desk.talk.act()
+    assert checking.is_comparing(0) and not checking.is_comparing(1)
+    assert any('S3 is currently unreadable' in line for line in desk.talk.logged)
+
+
+def test_a_sweep_continues_after_a_suspected_record_was_compared() -> None:
+    desk = Checked()
+    desk.check()
+    checking = desk.talk.node.serving.checking
+    sweep = checking.current
+    checking.suspect(0, desk.told, 'S1')
+    assert desk.answer(GOOD, GOOD).start.tid == desk.told
+    while checking.current is not sweep:
+        desk.answer(GOOD, GOOD)
+    desk.compare()
+    assert checking.current is None and desk.letters() == ['S1 UU', 'S2 UU']

@@ -96,3 +96,12 @@ def test_the_log_says_why_a_silent_client_is_dropped(separated: bool) -> None:
     storage.say(ClientIsSilent(client.id))
     assert not client.open and not storage.hears(Error)
     assert any('cannot reach each other' in line for line in talk.logged) == separated
+
+
+def test_a_primary_stops_serving_when_a_voter_denies_its_term() -> None:
+    talk, storages, *_ = primary()
+    client = talk.client()
+    client.say(Sync())
+    storages[0].reply(ConfirmTerm, False)
+    assert talk.node.serving is None and not client.hears(Sync.Answer)
+    assert any('has promised a higher term' in line for line in talk.logged)

@@ -6,8 +6,8 @@ from neo.protocol.packets import (DescribeIds, Error, Fill, Filled, FillProgress
                                   Settle, TableChanged, TableInForce, TableTaken, Tweak, WriteTable)
 from neo.protocol.types import CellState, ClusterState, ErrorCode, TableKey
 
-from .conversation import (OUT, UP, back, begin, finish, grant, grown, lock, never_voted, running,
-                           write, write_all)
+from .conversation import (OUT, UP, Conversation, back, begin, finish, grant, grown, lock,
+                           never_voted, running, write, write_all)
 
 
 def behind():
@@ -442,3 +442,11 @@ def test_a_cell_that_was_taken_away_and_given_back_is_a_new_one(missed):
     assert talk.node.tables.newest.rows[0]['S2'] == OUT
     again = second.take(Fill)[0]
     assert again.rows == (0,) and again.upto == tid
+
+
+def test_progress_is_ignored_during_recovery() -> None:
+    talk = Conversation()
+    storage = talk.known(1)
+    storage.heard.clear()
+    storage.say(FillProgress(2, 1000, 250))
+    assert talk.node.serving is None and storage.open and not storage.heard

@@ -3,9 +3,9 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.nodes import roles
-from neo.protocol.packets import DescribeMaster, Error, MasterListKnown
-from neo.protocol.types import Address, Listed, MasterList, TableKey
+from neo.cluster.nodes import events, roles
+from neo.protocol.packets import DescribeMaster, Error, Identify, MasterListKnown
+from neo.protocol.types import Address, ErrorCode, Listed, MasterList, TableKey
 
 from .test_masters import ADDRESSES, MASTER, SECOND, Masters, Store
 
@@ -54,3 +54,21 @@ def test_a_master_that_follows_a_primary_believes_only_that_one() -> None:
     assert talk.node.fellows.listed == tuple(ADDRESSES)
     primary.say(report(9, *ADDRESSES, NEW))
     assert NEW in talk.node.fellows.listed and NEW in talk.connecting
+
+
+def test_a_master_that_reports_its_own_removal_is_not_called_again() -> None:
+    talk = Masters(Store())
+    talk.connecting.clear()
+    removed = talk.fellows[SECOND]
+    removed.leave()
+    talk.wait(1)
+    talk.connecting.remove(SECOND)
+    removed.open = True
+    talk.step(events.Connected(removed.connection, SECOND))
+    removed.say(Error(ErrorCode.REFUSED, 'the lists differ'), removed.take(Identify)[1])
+    remaining = ADDRESSES[0], ADDRESSES[2]
+    removed.reply(DescribeMaster, removed.identity, True, SECOND, CLUSTER_ID,
+                  report(5, *remaining).agreed, remaining, False, ())
+    assert talk.node.fellows.listed == remaining
+    talk.wait(10)
+    assert SECOND not in talk.connecting

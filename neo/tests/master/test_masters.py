@@ -4,7 +4,7 @@ import pytest
 from neo.cluster.nodes import events, roles
 from neo.protocol.limits import CANDIDATE_TIME, CANVASS_DELAY_MAX
 from neo.protocol.packets import (Canvass, CompareMasters, Error, Identify, Ping, RequestTerm,
-                                  WriteTable)
+                                  TableInForce, WriteTable)
 from neo.protocol.types import Address, Member, NodeKind
 
 from .conversation import Conversation, Party, grant, table, write
@@ -254,3 +254,13 @@ def test_what_was_heard_before_another_one_stood_counts_no_more(elected):
         second.leave()
     third.leave()
     assert not any(it.hears(RequestTerm) for it in storages)
+
+
+def test_only_a_table_that_was_written_here_is_committed() -> None:
+    talk = Masters(Store())
+    primary = talk.caller(SECOND)
+    talk.reign(primary, term=5, ptid=8)
+    primary.say(TableInForce((5, 7)))
+    assert talk.node.state.in_force is None
+    primary.say(TableInForce((5, 8)))
+    assert talk.node.state.in_force[:2] == (5, 8)

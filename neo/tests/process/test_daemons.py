@@ -364,3 +364,9 @@ def test_garbage_closes_its_connection_only(cluster):
             while connection.recv(4096):
                 pass
         assert cluster.why_not_running() is None
+
+
+def test_a_storage_starts_as_a_module(tmp_path: Path) -> None:
+    done = subprocess.run(command('neostorage'), cwd=tmp_path, env=environment(),
+                          capture_output=True, text=True, timeout=TIMEOUT)
+    assert 'cluster name is missing' in one_line(done, 'neostorage')

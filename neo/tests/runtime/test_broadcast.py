@@ -1,11 +1,12 @@
 """What a packet for many peers costs."""
-from contextlib import ExitStack
+import socket
+from contextlib import ExitStack, suppress
 from typing import Any
 
 from neo.cluster.nodes import events
 from neo.protocol.codec import encode
 from neo.protocol.packets import Invalidate, Ping
-from neo.runtime.network.connection import Stream
+from neo.runtime.network.connection import Connection, Stream
 
 from ..counting import calls_of
 from .peer import Peer, until
@@ -42,3 +43,17 @@ def test_a_broadcast_is_encoded_once_and_written_once_per_peer() -> None:
                 packets = peer.packets()
                 assert [next(packets)[0] for _ in PACKETS] == PACKETS
             assert len(calls) == expected
+
+
+def test_a_frame_for_a_full_socket_is_queued() -> None:
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        ours.setblocking(False)
+        connection = Connection(1, ours)
+        connection.flush()
+        with suppress(BlockingIOError):
+            while True:
+                ours.send(bytes(65536))
+        frame = encode(PACKETS[0], 0)
+        assert not connection.send_now(frame)
+        assert b''.join(connection.output) == frame

@@ -1,4 +1,5 @@
 """The loop of a reader, with a real database, and the handover of connections."""
+import logging
 import socket
 import sys
 import threading
@@ -6,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
 from math import inf
+from mmap import mmap
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -18,7 +20,7 @@ from ...protocol.codec import Decoder, encode
 from ...protocol.packets import Identify, Ping, ReadSnapshot
 from ...protocol.versions import LISTENING, READ, preamble
 from ...runtime.readers import channel
-from ...runtime.readers.process import ReaderLoop
+from ...runtime.readers.process import ReaderLoop, serve
 from ...runtime.system import clock
 from ...storage import engine
 from ...storage.readers.reader import Reader
@@ -181,3 +183,16 @@ def test_first_bytes_that_arrive_in_parts(first: bytes) -> None:
                 assert peer.ask(Ping()) == Ping.Answer()
         until(lambda: not loop._connections)
         assert not status and bool(handed) == (first == READ)
+
+
+def test_a_reader_reports_that_it_cannot_open_the_database(tmp_path: Path) -> None:
+    path = tmp_path / 'db'
+    ours, theirs = channel.pair()
+    with ours, theirs, mmap(-1, 4096) as memory, closing(
+            engine.open_engine(None, str(path), shared=True)) as database:
+        source = database.snapshot_source()
+        moved = path.rename(tmp_path / 'moved')
+        assert serve(None, memory, memory, theirs, 0, source) == 1
+        moved.rename(path)
+        (kind, level, text), _ = channel.receive(ours)
+    assert (kind, level) == (channel.LOG, logging.ERROR) and 'was removed or replaced' in text

@@ -35,3 +35,12 @@ def test_only_an_alert_that_arrived_counts_as_delivered() -> None:
 def test_a_local_mailbox_is_not_shared_by_machines(email: str | None, is_shared: bool) -> None:
     options = Namespace(alert_command='page', alert_email=email, backup_max_age=None)
     assert (destination(options, 'db1') == destination(options, 'db2')) == is_shared
+
+
+def test_the_next_alert_is_sent_after_the_last_retry(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr('neo.scripts.daemon.alert_channels.PAUSES', (0.0,))
+    log: list[str] = []
+    sender = Sender(by_command('grep -q WARNING'), lambda level, text: log.append(text))
+    refused = sender.send('refused')
+    assert sender.send(TEXT).wait(20) and not refused.is_set()
+    assert ['trying again' in line for line in log] == [True, False]

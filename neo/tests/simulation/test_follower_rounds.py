@@ -14,7 +14,7 @@ from neo.simulation.two_sites import START, STOP, TwoSites
 from neo.standby.batch import Batch
 from neo.standby.follower import AGAIN, COUNTING, POLL, TRANSIENT, ROUND, SKIPPING
 
-from .by_hand import ByHand, commit, small_sites
+from .by_hand import ByHand, changed, commit, small_sites
 
 
 @pytest.fixture
@@ -230,3 +230,16 @@ def test_a_batch_that_has_lost_its_primary_is_not_committed(sites: TwoSites, hos
             assert not count                    # it fails as soon as records are to be sent
             batch.commit()
     assert not host.states()[0].last
+
+
+def test_a_gap_is_not_closed_while_the_upstream_packs(sites: TwoSites, host: ByHand) -> None:
+    commit(sites.a, 20)
+    upstream, last = sites.a.sim, sites.a.tids[-1]
+    upstream.world.slice_rows = 1
+    packing = sites.a.do(sites.a.pack(last))
+    here, there = host.states()
+    there = changed(there, pruned=last)
+    assert upstream.run_for(9, lambda: not upstream.primary().serving.packing.is_over())
+    assert not host.follower._close_gap(here, there) and host.slept == [ROUND]
+    upstream.wait(packing)
+    assert host.follower._close_gap(here, there)

@@ -2,10 +2,12 @@
 import pytest
 
 from neo.cluster.nodes import events
+from neo.cluster.nodes.misdirection import ANOTHER_NODE
 from neo.cluster.placement import Placement
 from neo.protocol import limits
 from neo.protocol.packets import (ClientIsSilent, ClusterStateChanged, Conflict, FillProgress,
-                                  Filled, ListRecords, ListTransactions, Load, Lock, RowsTold, Vote)
+                                  Filled, ListRecords, ListTransactions, Load, Lock, ProbeStorage,
+                                  RowsTold, Vote)
 from neo.protocol.types import NO_PACK, ClusterState, ErrorCode
 from neo.storage.replication.blind_writes import BLIND
 from neo.storage.replication.replicator import FILL
@@ -503,3 +505,22 @@ def test_a_source_that_asks_what_has_to_wait(script):
     script.m.lock(TTID, 200)
     script.s2.party.say(RowsTold(300, (0,)))
     assert not script.s2.party.open and script.a.open
+
+
+# -- probes of other storages ---------------------------------------------------------------
+def test_a_probe_fails_if_another_storage_answers() -> None:
+    script = beginning()
+    script.s2.announced()
+    probe = script.m.say(ProbeStorage('S2'))
+    script.s2.id = 'S3'
+    script.s2.connected()
+    assert script.m.answer_to(probe).failure == ANOTHER_NODE and not script.s2.party.open
+
+
+def test_a_probe_ends_with_the_master_that_asked_for_it() -> None:
+    script = beginning()
+    script.s2.announced()
+    assert script.m.ask(ProbeStorage('S2')) is None
+    link = script.node.links.known['S2']
+    script.m.leave()
+    assert not link.probes and not script.node.links.known

@@ -410,3 +410,10 @@ def test_a_storage_that_was_dropped_ends_with_the_next_primary_too():
     script.recover(script.join(session=2, term=2), term=2,
                    cells=table(2, 3, owner='S2'), added=False)
     assert script.exit == (0, 'it was dropped from the cluster')
+
+
+def test_a_storage_at_the_address_of_a_master_is_not_joined() -> None:
+    script = Script()
+    other = script.master()
+    other.say(Identify.Answer('S2', 'S1', CLUSTER_ID, HISTORY, 1, 1, 0, PARTITIONS), 1)
+    assert not other.open and not script.node.masters.joined() and script.exit is None

@@ -336,3 +336,8 @@ def test_pruned_metadata_needs_no_repair(pruned: Script) -> None:
     without_source(pruned, (101, None))
     ask(pruned, Prune(2, (101,)))
     assert pruned.node.damage.places[101, None] < pruned.now
+
+
+def test_records_are_only_looked_for_in_readable_partitions(pruned: Script) -> None:
+    put_in_force(pruned, cells(1, pruned.node.state.in_force.ptid + 1, 'UUUO'))
+    assert ask(pruned, FindRecorded(ROWS, (103,))).error == ErrorCode.NOT_HERE
