@@ -1,6 +1,6 @@
 # make run    a local cluster in the foreground, until Ctrl-C; what it stores is kept in $(DIR)
 # make run TLS=yes    the same with certificates, which are made for it
-# make test   the tests that need only Python; `make test ARGS=neo/tests/protocol` selects any tests
+# make test   the tests that need only Python; `make test ARGS=neo/tests/protocol` selects others
 # make test-all     also the rest, with MariaDB, S3, Chromium and Zope; asks before it installs them
 # make test-long    only the long ones among them: more random seeds, and the benchmark tool
 # make check  what to run before each commit
@@ -13,8 +13,6 @@
 VENV = .venv
 DIR = var
 ARGS =
-# Many tests wait more than they compute: there are more processes than cores.
-JOBS =
 EXTRA = test
 VERSIONS = neo/setup/files/tested.txt
 INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
@@ -31,6 +29,7 @@ run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
 	    --self-test --dir $(DIR) $(if $(filter yes,$(TLS)),--tls)
 
+# Many tests wait more than they compute, so there are more processes than cores.
 test: $(VENV)/.installed-quick
 	$(PYTEST) -n $(or $(JOBS),4) $(or $(ARGS),--quick)
 

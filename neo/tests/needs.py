@@ -6,6 +6,7 @@ system program or acts as root without a helper has to say so.
 import os
 import shutil
 from collections.abc import Callable
+from importlib.machinery import PathFinder
 
 # Real or simulated.  These tests take long, so `make test` runs only those marked `essential`.
 CLUSTER = 'a whole cluster'
@@ -23,6 +24,11 @@ def need(what: str, present: bool = True) -> None:
 def need_program(name: str) -> None:
     directories = os.pathsep.join([*os.get_exec_path(), '/usr/sbin'])
     need(name, shutil.which(name, path=directories) is not None)
+
+
+def need_package(name: str) -> None:
+    """For a Python package that only another process imports."""
+    need(name, PathFinder.find_spec(name) is not None)
 
 
 def need_root() -> None:

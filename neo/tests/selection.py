@@ -47,7 +47,7 @@ class Selection:
         if self._is_quick and not is_allowed:
             pytest.skip(LEFT_OUT + what, allow_module_level=True)
         if not present:
-            pytest.skip('needs %s: see `make test-all` in TESTS.txt' % what,
+            pytest.skip('needs %s: run `make test-all`' % what,
                         allow_module_level=True)
 
     def find_spec(self, name, path=None, target=None):
@@ -128,7 +128,7 @@ class Selection:
             return
         if self._is_quick and terminal.stats.get('deselected'):
             terminal.write_line('`make test-all` also runs the deselected tests: long ones, more'
-                                ' clusters, and those that need MariaDB, S3, Zope or root.')
+                                ' clusters, and all that need root or other software.')
         files = defaultdict(list)
         for report in terminal.stats.get('skipped', ()):
             reason = ' '.join(reason_of(report).split())

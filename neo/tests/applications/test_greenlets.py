@@ -7,12 +7,14 @@ import pytest
 from ..buckets import use_bucket
 from ..daemons import Cluster
 from ..forkserver import ROOT
+from ..needs import need_package
 from ..zodb.reading import reader_of
 
 
 @pytest.mark.parametrize('order', ['first', 'after'])
 @pytest.mark.parametrize('library', ['gevent', 'eventlet'])
 def test_greenlets(library: str, order: str) -> None:
+    need_package(library)
     with Cluster() as cluster:
         if order == 'first':
             use_bucket(cluster)

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from ..daemons import Cluster, wait_for
+from ..needs import need_package
 from .serving import SERVERS
 
 AT_ONCE = 6
@@ -62,6 +63,7 @@ class Server:
 
 @pytest.mark.parametrize('kind', SERVERS)
 def test_served_by(cluster: Cluster, kind: str) -> None:
+    need_package('gunicorn')            # all these servers are installed together
     server = Server(cluster, kind)
     try:
         _, before = wait_for(server.is_up, 'it serves')

@@ -12,6 +12,7 @@ from ZODB.utils import load_current, p64, z64
 from zodbverify.verify import verify_zodb
 
 from ..daemons import Cluster
+from ..needs import need_package
 
 SECTION = '''
     <NEOStorage%s>
@@ -33,6 +34,7 @@ def section(cluster, name=''):
 
 def run(cluster, module, config, *options):
     """`module.main()` with a configuration file; what it says."""
+    need_package(module.partition('.')[0])
     path = cluster.directory / (module + '.conf')
     path.write_text('%import neo.client\n' + config)
     process = cluster.process(module, module, *options, path)

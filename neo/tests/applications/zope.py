@@ -7,6 +7,7 @@ import urllib.parse
 import urllib.request
 
 from ...local.process import Child, Process
+from ..needs import need_package
 
 USER = 'admin', 'secret'
 TIMEOUT = 120.0                 # seconds that a start or a request may take on a busy machine
@@ -30,6 +31,7 @@ class Zope:
     files {'ca', 'cert', 'key': path}."""
 
     def __init__(self, cluster, name, tls=()):
+        need_package('Zope2')
         self.folder = cluster.directory / name
         cluster.process(name + '-make', 'Zope2.utilities.mkwsgiinstance',
                         '-d', self.folder, '-u', ':'.join(USER)).wait()

@@ -146,7 +146,7 @@ def test_no_server_ends_by_large_data(engine: Any, small: Any, database: str) ->
 # -- servers of other machines --------------------------------------------------------------------
 def test_a_server_that_tells_its_space(tmp_path: Any) -> None:
     """By its plugin, to users with the right for it."""
-    need('the plugin disks.so', (PLUGINS / 'disks.so').exists())
+    need('the MariaDB plugin disks.so', (PLUGINS / 'disks.so').exists())
     with SmallServer(tmp_path, Elsewhere, *DISKS) as small:
         database = small.database(ROOM)
         engine = MysqlEngine(database)

@@ -194,6 +194,7 @@ def test_no_worker_starts_while_there_is_nothing_to_do(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize('jump', [-10 * GRACE, 10 * GRACE])
+@pytest.mark.essential
 def test_the_grace_period_survives_a_restart_and_ignores_the_clocks(
         scene: Scene, jump: int) -> None:
     sim = scene.sim
