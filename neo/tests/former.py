@@ -14,6 +14,7 @@ from ..local.process import ROOT, Child
 from ..protocol.versions import NEO_2_2
 from .forkserver import Fork, ForkServer
 from .needs import need
+from .temporary import TEMPORARY
 
 NEO_2_0, NEO_2_1 = 1, 2
 COMMITS = {NEO_2_0: '8d9bf03', NEO_2_1: '9711ed9', NEO_2_2: 'c4e74a39'}     # by protocol version
@@ -38,7 +39,7 @@ def unpack(version: int, directory: Path, *paths: str) -> None:
 @cache
 def checkout(version: int) -> Path:
     """Unpack a release once, so that its modules are compiled only once."""
-    directory = tempfile.mkdtemp(prefix='neo-former-')
+    directory = tempfile.mkdtemp(prefix='neo-former-', dir=TEMPORARY)
     atexit.register(shutil.rmtree, directory)
     unpack(version, Path(directory), 'neo')
     return Path(directory)

@@ -11,10 +11,10 @@ import subprocess
 from functools import cache
 from pathlib import Path
 from random import Random
-from tempfile import gettempdir
 
 from .database_files import remove
 from .needs import need_program
+from .temporary import TEMPORARY
 
 PAGE = 4096
 SOURCE = Path(__file__).with_suffix('.c')
@@ -23,7 +23,7 @@ SOURCE = Path(__file__).with_suffix('.c')
 @cache
 def _library() -> str:
     need_program('cc')
-    path = os.path.join(gettempdir(), 'neo-lossy-disk-%d.so' % os.getpid())
+    path = os.path.join(TEMPORARY, 'neo-lossy-disk-%d.so' % os.getpid())
     subprocess.run(['cc', '-O1', '-shared', '-fPIC', '-o', path, SOURCE, '-ldl'], check=True)
     atexit.register(os.unlink, path)
     return path

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ...local.process import ClusterError, poll
 from ..needs import need_program
+from ..temporary import TEMPORARY
 
 PR_SET_PDEATHSIG = 1
 START_TIMEOUT = 60.0            # seconds
@@ -33,7 +34,8 @@ class MariaDB:
     def __init__(self, *options, directory=None):
         need_program('mariadbd')
         self._temporary = directory is None
-        self.directory = Path(directory or tempfile.mkdtemp(prefix='neo-mariadb-', dir=in_memory()))
+        self.directory = Path(directory or tempfile.mkdtemp(prefix='neo-mariadb-',
+                                                            dir=in_memory() or TEMPORARY))
         self.socket = self.directory / 'socket'
         self.log = self.directory / 'log'
         self.options = options

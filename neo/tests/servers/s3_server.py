@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, Self
 
 from ...local.ports import Port
 from ..needs import need
+from ..temporary import TEMPORARY
 
 ACCESS_KEY, SECRET_KEY = 'GK' + '0e' * 12, '5ec2e7' + '0' * 58         # Garage requires this form
 REGION = 'us-east-1'
@@ -49,7 +50,7 @@ class S3Server:
         need('%s from conda-forge' % self.package, self.program() is not None)
         self._stack = ExitStack()
         self.directory = self._stack.enter_context(
-            tempfile.TemporaryDirectory(prefix='neo-s3-', dir=parent))
+            tempfile.TemporaryDirectory(prefix='neo-s3-', dir=parent or TEMPORARY))
         self._s3_port = self._new_port()
         self.endpoint = 'http://%s' % self._s3_port
         self.process: subprocess.Popen[bytes] | None = None
