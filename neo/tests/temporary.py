@@ -1,5 +1,6 @@
 """The place for temporary files that outlive the test that makes them."""
-import tempfile
+import os
 
-# Read now: ZODB's suites point `tempfile` to a directory that they delete after each test.
-TEMPORARY = tempfile.gettempdir()
+# Not `tempfile.gettempdir()`: ZODB's suites point it to a directory that they delete after each
+# test, and it fails in a process that has no writable directory.
+TEMPORARY = os.environ.get('TMPDIR') or '/tmp'
