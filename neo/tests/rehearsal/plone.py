@@ -5,12 +5,16 @@ from .lab import APT_INSTALL, Lab
 
 PORT = 8080
 PASSWORD = 'secret'
-# One of Plone's parts asks for an alpha release, which makes pip take the newest of these.
+# One of Plone's parts asks for an alpha release, which makes an installer take the newest of these.
+# pip would need minutes for these 240 packages.
 INSTALL = '''
 apt-get -qq update
 %s git python3-venv
 python3 -m venv /opt/zope
-/opt/zope/bin/pip install --quiet --no-cache-dir Plone==6.2.2 'Zope[wsgi]' 'plone.app.layout<7a0'
+/opt/zope/bin/pip install --quiet --no-cache-dir --target /run/uv uv
+/run/uv/bin/uv pip install --quiet --no-cache --python /opt/zope/bin/python \\
+    ${PIP_INDEX_URL:+--default-index "$PIP_INDEX_URL"} \\
+    Plone==6.2.2 'Zope[wsgi]' 'plone.app.layout<7a0'
 ''' % APT_INSTALL
 INSTANCE = '''
 adduser --quiet --system --group --home /srv/zope zope
@@ -51,6 +55,6 @@ chown -R zope: /srv/zope
 
 
 def layers(lab: Lab) -> list[Path]:
-    lab.substitute("Zope's machine has git, and Plone from pip with a site in a Data.fs")
+    lab.substitute("Zope's machine has git, and Plone from PyPI with a site in a Data.fs")
     programs = lab.layer('plone', INSTALL)
     return [lab.layer('site', INSTANCE, [programs]), programs]
