@@ -31,7 +31,7 @@ run: $(VENV)/.installed
 
 # Many tests wait more than they compute, so there are more processes than cores.
 test: $(VENV)/.installed-quick
-	$(PYTEST) -n $(or $(JOBS),4) $(or $(ARGS),--quick)
+	$(PYTEST) -n $(or $(JOBS),3) $(or $(ARGS),--quick)
 
 test-all: $(VENV)/.installed-test
 	$(PYTEST) -n $(or $(JOBS),5) $(ARGS)
@@ -75,12 +75,12 @@ $(VENV)/.installed-quick $(VENV)/.installed-check: $(VENV)/.installed-%: pyproje
 	@touch $(VENV)/.installed $(VENV)/.installed-quick $@
 
 $(VENV)/.installed-test: pyproject.toml $(VERSIONS) tools/make-venv tools/install-packages \
-    tools/install-programs tools/install-mariadb tools/install-s3-servers
+    tools/install-programs tools/install-mariadb tools/install-s3-servers tools/install-with-uv
 	tools/make-venv $(VENV)
 	tools/install-programs $(VENV)
 	tools/install-mariadb $(VENV)
 	tools/install-s3-servers $(VENV)
-	$(INSTALL) --no-compile --editable '.[$(EXTRA)]'
+	tools/install-with-uv $(VENV) -c $(VERSIONS) --editable '.[$(EXTRA)]'
 	@touch $(VENV)/.installed $(VENV)/.installed-quick $(VENV)/.installed-check $@
 
 clean:

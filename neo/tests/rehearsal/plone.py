@@ -12,6 +12,7 @@ apt-get -qq update
 %s git python3-venv
 python3 -m venv /opt/zope
 /opt/zope/bin/pip install --quiet --no-cache-dir --target /run/uv uv
+export UV_HTTP_TIMEOUT=300
 /run/uv/bin/uv pip install --quiet --no-cache --python /opt/zope/bin/python \\
     ${PIP_INDEX_URL:+--default-index "$PIP_INDEX_URL"} \\
     Plone==6.2.2 'Zope[wsgi]' 'plone.app.layout<7a0'
