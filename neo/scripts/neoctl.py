@@ -5,7 +5,7 @@ import os
 import sys
 from contextlib import redirect_stderr
 from difflib import get_close_matches
-from functools import partial
+from functools import cache, partial
 
 from .. import __version__
 from ..cluster.formatting import json_text, printable
@@ -58,6 +58,9 @@ def parser():
     add_setup_commands(add_commands(result, behind))
     arrange_help(result)
     return result
+
+
+shared_parser = cache(parser)           # for a process that runs many commands
 
 
 def add_general(parser, hidden=False):
@@ -328,7 +331,7 @@ def main(arguments=None):
 
 def execute(arguments, admins=Admins):
     """Return the exit status.  `admins` makes the callable that sends requests."""
-    grammar = parser()
+    grammar = shared_parser()
     options = grammar.parse_args(arguments)
     if options.completion is not None:
         print(completion.script(options.completion, grammar), end='')
@@ -350,8 +353,7 @@ def execute(arguments, admins=Admins):
         print('neoctl: %s' % printable(why), file=sys.stderr)
         return 1
     except Misused as e:
-        grammar.prog += ' ' + options.command       # whose --help says more
-        grammar.error(str(e))
+        Parser(prog='neoctl ' + options.command).error(str(e))      # its --help says more
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1

@@ -121,6 +121,7 @@ def warm_up():
             getattr(packet, name)       # and so are its methods
     for daemon in options.MASTER, options.STORAGE, options.ADMIN:
         options.parser_of(daemon, '').parse_args(['--cluster', 'test'])
+    sys.modules['neo.scripts.neoctl'].shared_parser()
 
 
 def main():
