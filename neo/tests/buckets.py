@@ -15,6 +15,7 @@ from .servers.s3_server import S3Server
 from .servers.seaweedfs import SeaweedFS
 
 STORES = [SeaweedFS, *[pytest.param(kind, marks=pytest.mark.long) for kind in (MinIO, Garage)]]
+FRUGAL_GO = {'GOMAXPROCS': '1', 'GOGC': '300'}      # no spinning threads, and fewer collections
 Server = TypeVar('Server', bound=S3Server)
 _running: dict[type[S3Server], Any] = {}
 
@@ -22,9 +23,12 @@ _running: dict[type[S3Server], Any] = {}
 def running(kind: type[Server]) -> Server:
     """Call this from the main thread first.  A test that stops a server needs one of its own."""
     if kind not in _running:
-        _running[kind] = kind().__enter__()
+        store = kind()
+        store.tuning = FRUGAL_GO
+        _running[kind] = store.__enter__()
         atexit.register(_running[kind].close)
-        forkserver.server().preload('boto3')
+        from .servers import warm_boto
+        forkserver.server().preload(warm_boto.__name__)
     found: Server = _running[kind]
     return found
 

@@ -40,6 +40,18 @@ class User(NamedTuple):
 ADMINISTRATOR = User(ACCESS_KEY, SECRET_KEY)
 
 
+def new_client(endpoint: str, user: User) -> Any:
+    """Return a boto3 client that makes one attempt per request."""
+    import boto3
+    from botocore.config import Config
+
+    from ...client.blobs.bucket.s3 import _shared_loader
+    session = boto3.Session(*user, region_name=REGION)
+    session._session.register_component('data_loader', _shared_loader(None))
+    return session.client('s3', endpoint_url=endpoint,
+                          config=Config(retries={'total_max_attempts': 1}))
+
+
 class S3Server:
     """A context manager.  The server does not outlive the thread that starts it."""
 
@@ -53,6 +65,7 @@ class S3Server:
             tempfile.TemporaryDirectory(prefix='neo-s3-', dir=parent or TEMPORARY))
         self._s3_port = self._new_port()
         self.endpoint = 'http://%s' % self._s3_port
+        self.tuning: dict[str, str] = {}        # more variables for the server's environment
         self.process: subprocess.Popen[bytes] | None = None
 
     @classmethod
@@ -90,19 +103,16 @@ class S3Server:
         raise NotImplementedError
 
     def client(self, user: User = ADMINISTRATOR) -> Any:
-        """Return a boto3 client that makes one attempt per request."""
-        import boto3
-        from botocore.config import Config
-        return boto3.Session(*user, region_name=REGION).client(
-            's3', endpoint_url=self.endpoint, config=Config(retries={'total_max_attempts': 1}))
+        return new_client(self.endpoint, user)
 
     def _run(self, *arguments: str, **environment: str) -> None:
         prctl = ctypes.CDLL(None).prctl
         with open(os.path.join(self.directory, 'log'), 'a') as log:
             self.process = subprocess.Popen(
                 [self.program() or self.program_name, *arguments], cwd=self.directory,
-                env={'HOME': self.directory, **environment}, stdin=subprocess.DEVNULL,
-                stdout=log, stderr=log, preexec_fn=lambda: prctl(PR_SET_PDEATHSIG, signal.SIGKILL))
+                env={'HOME': self.directory, **self.tuning, **environment},
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                preexec_fn=lambda: prctl(PR_SET_PDEATHSIG, signal.SIGKILL))
         self._wait(self.process)
 
     def _prepare(self, client: Any) -> None:
@@ -124,4 +134,4 @@ class S3Server:
                     with open(os.path.join(self.directory, 'log')) as log:
                         raise RuntimeError('%s did not start: %s\n%s'
                                            % (type(self).__name__, error, log.read()[-3000:]))
-                time.sleep(.05)
+                time.sleep(.2)
