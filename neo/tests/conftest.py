@@ -18,8 +18,12 @@ from .servers.seaweedfs import isolate_aws
 TEMPORARY = pytest.StashKey[str]()
 
 # How long an example takes depends on what else this machine does.
-settings.register_profile('neo', deadline=None)
+# With CI=true, Hypothesis would ignore the seed of pyproject.toml, and try other examples.
+settings.register_profile('neo', deadline=None, derandomize=False)
 settings.load_profile('neo')
+
+# Tests make many objects that live briefly, as the daemons do.
+gc.set_threshold(20_000)
 
 # Else each process that a test starts would compile all modules again.
 sys.dont_write_bytecode = False
@@ -79,9 +83,10 @@ def pytest_make_collect_report(collector):
     return report
 
 
-def pytest_collection_modifyitems(items):
-    """All workers must have the same order."""
-    items.sort(key=lambda item: item.path)
+def pytest_collection_modifyitems(config, items):
+    """All workers must have the same order.  A single process keeps that of its arguments."""
+    if hasattr(config, 'workerinput'):
+        items.sort(key=lambda item: item.path)
 
 
 def pytest_collection_finish():

@@ -13,7 +13,7 @@ from weakref import WeakSet
 
 from ..cluster.placement import MODULO
 from ..local.cluster import LocalCluster
-from ..local.process import POLL, Process, poll
+from ..local.process import Process, poll
 from ..protocol.packets import SetPackMetadata, SetPolicy
 from .databases import EVERYTHING, server
 from .forkserver import Fork
@@ -21,15 +21,21 @@ from .needs import CLUSTER, need
 from .servers.mariadb import in_memory
 
 DEADLINE = 30.0
+EAGER = 0.5                     # seconds, after which a wait polls less often
+SLOW_POLL = 0.05
 TOLD = 15                       # lines of the log of a daemon, where a test has failed
 
 _open = WeakSet()               # Clusters
 _closed = deque(maxlen=1)       # what the daemons of the last ones have logged
 
 
-def wait_for(condition, what, deadline=DEADLINE, interval=POLL):
-    """Poll until `condition()` is true, and give what it gave."""
-    result = poll(condition, deadline, interval)
+def wait_for(condition, what, deadline=DEADLINE, interval=None):
+    """Poll until `condition()` is true, and give what it gave.  To catch a state that lasts only
+    briefly, give an `interval`."""
+    if interval is None:
+        result = poll(condition, EAGER) or poll(condition, deadline - EAGER, SLOW_POLL)
+    else:
+        result = poll(condition, deadline, interval)
     if not result:
         raise AssertionError('not within %.0f s: %s' % (deadline, what))
     return result

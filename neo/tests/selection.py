@@ -32,6 +32,10 @@ def is_left_out(report):
     return report.skipped and isinstance(report.longrepr, tuple) and LEFT_OUT in reason_of(report)
 
 
+def has_essential_tests(path):
+    return 'mark.essential' in path.read_text()
+
+
 class Selection:
 
     def __init__(self, config):
@@ -63,6 +67,14 @@ class Selection:
             needs.need('time')
         if item.path.parent.name in WHOLE_CLUSTERS:
             needs.need(needs.CLUSTER)
+
+    def pytest_ignore_collect(self, collection_path):
+        """Do not even import a module whose tests would all be deselected."""
+        if not self._is_quick or collection_path.parent.name not in WHOLE_CLUSTERS:
+            return None
+        if collection_path.suffix == '.py' and not has_essential_tests(collection_path):
+            return True
+        return None
 
     def pytest_collection_modifyitems(self, items):
         if self._config.getoption('after_quick'):
@@ -98,7 +110,7 @@ class Selection:
         report = yield
         if report.skipped:
             # The module could not be imported, so only its text shows its markers.
-            self._refuse_skip(report, 'mark.essential' in collector.path.read_text())
+            self._refuse_skip(report, has_essential_tests(collector.path))
         return report
 
     # -- the output -------------------------------------------------------------------------------
@@ -127,7 +139,7 @@ class Selection:
         if terminal is None or hasattr(config, 'workerinput'):
             return
         if self._is_quick and terminal.stats.get('deselected'):
-            terminal.write_line('`make test-all` also runs the deselected tests: long ones, more'
+            terminal.write_line('`make test-all` also runs the other tests: long ones, more'
                                 ' clusters, and all that need root or other software.')
         files = defaultdict(list)
         for report in terminal.stats.get('skipped', ()):

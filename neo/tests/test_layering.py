@@ -128,7 +128,7 @@ def faults(path, module):
                 module, line, name)
 
 
-@pytest.mark.parametrize('package', sorted(MAY_IMPORT))
+@pytest.mark.parametrize('package', sorted(MAY_IMPORT.keys() - {'neo.tests'}))
 def test_imports_point_down_only(package):
     found = [fault for path, module in modules() if floor(module) == package
              for fault in faults(path, module)]

@@ -57,6 +57,15 @@ def test_the_second_run_has_the_rest(run):
     assert (status, named('FAILED', output)) == (1, {'missing'})
 
 
+def test_a_layer_of_clusters_has_only_its_essential_tests_in_a_quick_run(run, tmp_path):
+    layer = tmp_path / 'process'
+    layer.mkdir()
+    (tmp_path / 'test_some.py').rename(layer / 'test_some.py')
+    (layer / 'test_other.py').write_text('def test_other(): pass')
+    assert named('PASSED', run('--quick')[1]) == {'essential'}
+    assert {'plain', 'other'} <= named('PASSED', run('--after-quick')[1])
+
+
 def test_a_quick_run_refuses_to_lose_tests(run, tmp_path):
     essential = 'import pytest\n@pytest.mark.essential\ndef test_it():\n    import boto3\n'
     (tmp_path / 'test_late.py').write_text(essential + 'def test_skip(): pytest.skip("no")')

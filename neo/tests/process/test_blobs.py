@@ -55,7 +55,8 @@ def size(cluster):
 
 
 def wait_for_half(cluster, before):
-    wait_for(lambda: size(cluster) > before + PARTS // 2 * MiB, 'half of the blob is there')
+    wait_for(lambda: size(cluster) > before + PARTS // 2 * MiB, 'half of the blob is there',
+             interval=.005)
 
 
 def has_a_part(folder):
@@ -106,7 +107,8 @@ def test_a_storage_is_killed(reading):
         thread.start()
         if reading:
             folder = client.temporaryDirectory()
-            wait_for(lambda: has_a_part(folder) or not thread.is_alive(), 'a part of it has come')
+            wait_for(lambda: has_a_part(folder) or not thread.is_alive(), 'a part of it has come',
+                     interval=.005)
         else:
             wait_for_half(cluster, before)
         cluster.storages[1].kill()

@@ -75,7 +75,7 @@ def test_blobs(client: BucketClient, site: Operator) -> None:
     site.ctl('set', 'blob-grace', '1s')
     needed = sorted({sha256(blob).hexdigest() for blob in blobs.values()})
     wait_for(lambda: digests() == needed and not any(client.unfinished()), 'garbage goes', 90,
-             interval=.1)
+             interval=.5)
     site.ctl('set', 'blob-grace', '7d')
     assert 'none is missing' in site.ctl('blobs', 'check', '--contents')
     site.storage = site.cluster.client()        # with an empty cache
