@@ -376,6 +376,22 @@ def test_a_pack_does_not_reach_into_another_branch_that_is_kept(folder: Director
     assert folder.branches[0].spans() == [(tid(1), tid(1))]
 
 
+def test_an_expired_end_stays_while_a_damaged_branch_may_need_it(folder: Directory) -> None:
+    night(folder, 1, {1: b'old'})
+    night(folder, 2, {1: b'new'})
+    # Branch 2 is unfinished, so branch 3 skips it.  Its clock was ahead, so it has not expired.
+    path = path_of(folder, night(folder, 25, {2: b'two'}, after=2, branch=2, parent=1,
+                                 fork=tid(2), history=b'second', complete=False))
+    night(folder, 3, {}, after=1, branch=3, parent=1, fork=tid(1), history=b'third')
+    for data in b'', path.read_bytes():
+        path.write_bytes(data)
+        folder.refresh()
+        assert bool(folder.branches[1].problem) == (not data)
+        run(folder, 30)
+    assert objects(folder, 1) == {1: b'new', 2: b'two'}
+    assert folder.branches[1].latest() == tid(25)
+
+
 @pytest.mark.parametrize('other', ['an older full backup', 'an unfinished branch', 'a gap'])
 def test_what_keeps_a_backup_from_being_rewritten(folder: Directory, other: str) -> None:
     for day in 1, 2, 3:

@@ -223,8 +223,8 @@ def test_a_storage_that_is_needed_is_given_what_it_is_filled_with_though_it_is_n
     c.gives_ids()
     one = c.meet('S1')
     txn = c.begin()                                 # its metadata are of row 0
-    two = c.meet('S2')
     c.do('store', txn, record(1, 5))
+    two = c.meet('S2')
     vote = c.do('vote', txn, METADATA)
     one.votes()
     assert not vote.done

@@ -195,6 +195,13 @@ def test_both_copies_stand_still():
     assert first.open and second.open and talk.node.phase == ClusterState.RUNNING
 
 
+def test_the_answer_of_a_storage_without_a_copy_leaves_nobody_behind():
+    talk, storages = running(3, replicas=1, partitions=1)
+    spare, = [it for it in storages if it.id not in talk.node.tables.in_force.storages()]
+    keep_speaking(talk, SILENCE_TOLD + 4, spare)
+    assert all(it.open for it in storages) and talk.node.phase == ClusterState.RUNNING
+
+
 def test_who_speaks_again_before_the_others_is_not_left_behind():
     talk, (first, second) = running(2, replicas=1)
     client = talk.client()

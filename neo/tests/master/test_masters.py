@@ -221,6 +221,27 @@ def test_what_a_master_has_said_counts_as_long_as_it_is_connected():
     assert storage.hears(RequestTerm)
 
 
+def test_nobody_is_sent_to_a_primary_that_a_master_had_before_it_was_lost():
+    talk, storage, second, known = needed()
+    talk.wait(2 * CANVASS_DELAY_MAX)
+    canvassed(second, led=True, **known)
+    comes_back(talk, second, SECOND)
+    canvassed(storage, **known)
+    assert not talk.admin().hears(Error)
+
+
+def test_a_table_is_in_the_state_file_of_the_primary_before_others_have_written_it():
+    """The primary counts itself among those that have it."""
+    store = Store()
+    talk = Masters(store)
+    storages = talk.two_storages()
+    talk.wait(2 * CANVASS_DELAY_MAX)
+    canvassed(*storages)
+    for storage in storages:
+        grant(storage, TABLE, MEMBERS)
+    assert Masters(store).node.state.table == storages[0].last(WriteTable)[0].table
+
+
 def test_what_a_master_has_promised_counts_as_long_as_it_is_connected():
     """Without a state file it may have forgotten that."""
     talk, storage, second, known = needed()

@@ -150,6 +150,13 @@ def test_a_node_that_is_down_keeps_name_and_address():
     assert nodes(talk.admin())['S2'].name == 'storage_02'
 
 
+def test_only_a_known_storage_has_a_machine():
+    talk = Conversation()
+    talk.known(1)
+    assert talk.node.members.machine_of('S1') == '10.0.0.1'
+    assert talk.node.members.machine_of('S9') == ''
+
+
 def nodes(admin):
     found = {}
     for packet, _ in admin.heard:

@@ -203,6 +203,19 @@ def test_another_primary_goes_on_with_it() -> None:
     assert desk.letters() == ['S2 UUUU', 'S3 UUUU'] and not desk.storages[0].open
 
 
+def test_another_primary_finds_a_target_that_was_away() -> None:
+    desk = Spare(partitions=1)
+    away = desk.newcomer()
+    desk.order(AddStorages(()))
+    desk.order(DROP)
+    away.leave()
+    desk.storages[2].leave()
+    desk.order(Retire(('S3',), False))
+    assert desk.letters() == ['S1 F', 'S2 U']
+    desk.change_primary()
+    assert desk.letters() == ['S1 F', 'S2 U', 'S4 O']
+
+
 def test_a_storage_that_was_started_again_is_still_a_copy_until_others_are() -> None:
     desk = Spare(partitions=1)
     desk.order(DROP)

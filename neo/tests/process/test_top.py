@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import time
+from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -20,6 +21,8 @@ from ZODB.blob import Blob
 from ZODB.POSException import ConflictError
 from ZODB.utils import u64
 
+from ...procedures.top import PACKING, survey
+from ...protocol.types import Packing
 from ..daemons import DEADLINE, Cluster, wait_for
 from .test_daemons import command
 
@@ -96,6 +99,15 @@ def test_classes_growth_and_transactions(cluster: Any) -> None:
         assert after['total']['bytes'] == after['total']['current'] == found['total']['current']
         assert after['total']['objects_growth'] is None and 'was packed' in after['notes'][0]
         assert cluster.ctl('top', '--since', since)[1] == 0
+
+
+def test_a_running_pack_is_noted(cluster: Any) -> None:
+    with closing(ZODB.DB(cluster.client())) as db:
+        db.pack(time.time() + 1)
+    running = cluster.describe()
+    running.packing = (Packing('S1', 500, 0, 1),)
+    options = Namespace(topic='classes', since=None, days=None, limit=1, timeout=DEADLINE)
+    assert survey(options, lambda request: running, {})['notes'] == [PACKING]
 
 
 def test_compressed_records_count_as_they_are_stored(cluster: Any) -> None:

@@ -41,7 +41,8 @@ def test_one_may_be_set_again_while_they_are_taken():
 
 def test_a_timer_that_is_moved_often_takes_no_memory():
     timers = Timers()
+    timers.set('earlier', 1)            # else outdated entries leave at the top of the heap
     for i in range(10_000):
         timers.set('a', 10_000 + i)
     assert len(timers._heap) < 100
-    assert list(timers.due(20_000)) == ['a']
+    assert list(timers.due(20_000)) == ['earlier', 'a']

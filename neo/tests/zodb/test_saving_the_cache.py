@@ -214,7 +214,7 @@ def test_no_thread_begins_after_closing(one: Application) -> None:
 
 def test_the_master_of_uwsgi_starts_no_thread_and_waits_for_none(
         one: Application, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, 'uwsgi', SimpleNamespace(masterpid=os.getpid))
+    monkeypatch.setitem(sys.modules, 'uwsgi', SimpleNamespace(masterpid=os.getpid, workers=list))
     one.file.begin_anew()
     one.file._loaded = Waits(pytest.fail)
     one.file.wait()

@@ -16,7 +16,7 @@ from ZODB.tests.hexstorage import HexStorage
 from ZODB.tests.StorageTestBase import StorageTestBase
 from ZODB.tests.testMVCCMappingStorage import MVCCTests
 
-from .base import ClusterTest, UndoPacks
+from .base import ClusterTest, Replicated, UndoPacks
 
 CLIENTS = 12                    # that are connected at once in a race
 
@@ -175,6 +175,10 @@ class TestHistoryOnMariaDB(OnMariaDB, History):
 
 
 class TestPacksOnMariaDB(OnMariaDB, FewPackRaces):
+    pass
+
+
+class TestThreadsOnBothDatabases(Replicated, ClusterTest, StorageTestBase, MTStorage.MTStorage):
     pass
 
 
