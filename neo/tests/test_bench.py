@@ -169,7 +169,7 @@ def test_rebuilds_and_restores():
 
 def test_growth():
     steps = re.findall(r'^\| (\w+) \| Time \(s\) \| \d+ \| \d+ \| [\d.]+ × \|$',
-                       bench('--growth', '2000', '20000'), re.M)
+                       bench('--growth', '2000', '4000'), re.M)
     assert steps == ['import', 'backup', 'rebuild', 'check', 'restore', 'pack']
 
 

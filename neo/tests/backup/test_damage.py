@@ -28,7 +28,7 @@ SAMPLES = {
                    'truncate file 3 in backup', 'delete lock in backup'],
     'off-site-encrypted': ['flip file 1 in backup', 'flip current in backup',
                            'delete expired in backup'],
-    'off-site-referenced': ['truncate current in bucket']}
+    'off-site-referenced': ['truncate current in bucket', 'delete file 1 in backup']}
 KINDS = list(SAMPLES)
 
 
@@ -142,13 +142,21 @@ def try_cases(subject: Subject, cases: Iterable[Case]) -> None:
                     pytrace=False)
 
 
+def is_covered_by_other_kinds(subject: Subject, case: Case) -> bool:
+    """`referenced` has the same blobs, and `off-site-encrypted` the same files of transactions."""
+    if subject.kind != 'off-site-referenced':
+        return False
+    return case.name.endswith('.neobackup') or subject.content_of(case.name) is not None
+
+
 def covering(subject: Subject) -> list[Case]:
     """Return the sample, and one harm for each other file.  Similar files get different harms, and
     so does the same file in the next kind of backup."""
     cases = list(subject.cases())
     by_file = defaultdict(list)
     for case in cases:
-        by_file[case.place, subject.role(case)].append(case)
+        if not is_covered_by_other_kinds(subject, case):
+            by_file[case.place, subject.role(case)].append(case)
     titles = set(SAMPLES[subject.kind])
     assert titles <= set(map(subject.title, cases))
     for turn, file in enumerate(sorted(by_file), KINDS.index(subject.kind)):

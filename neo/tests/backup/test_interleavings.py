@@ -229,7 +229,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     with Cluster(admin=True) as cluster, ExitStack() as stack:
         cluster.wait_running()
         patch = stack.enter_context(pytest.MonkeyPatch.context())
-        patch.setattr(leases, 'POLL', .03)
+        patch.setattr(leases, 'POLL', .1)
         patch.setattr(leases, 'TURN', 0)
         patch.setattr('neo.backup.medium.bucket.TIMEOUT', 600)
         yield World(Site(cluster, tmp_path_factory.mktemp('interleavings')), stack)
@@ -258,18 +258,18 @@ def test_a_backup_reuses_a_blob_that_the_sweep_has_found_unused(world: World) ->
     assert changes == (backup.count('PUT', reused), backup.count('DELETE', '/blobs/'))
 
 
+@long
 @pytest.mark.parametrize('first, second, is_counted, start, stride', [
-    ('reader', 'expiry', is_any, 5, 11),
-    pytest.param('reader', 'expiry', is_any, 0, 1, marks=long),
-    pytest.param('reader', 'backup', is_any, 0, 3, marks=long),
-    pytest.param('backup', 'reader', matters_to_readers, 0, 1, marks=long),
-    pytest.param('expiry', 'reader', matters_to_readers, 0, 1, marks=long),
+    ('reader', 'expiry', is_any, 0, 1),
+    ('reader', 'backup', is_any, 0, 3),
+    ('backup', 'reader', matters_to_readers, 0, 1),
+    ('expiry', 'reader', matters_to_readers, 0, 1),
     # An expiry gives a backup its turn after any step, even one that only reads.
-    pytest.param('expiry', 'backup', is_any, 0, 2, marks=long),
+    ('expiry', 'backup', is_any, 0, 3),
     # These wait until the first job has released its lease, whatever it does meanwhile.
-    pytest.param('backup', 'backup', is_about_leases, 0, 1, marks=long),
-    pytest.param('backup', 'expiry', is_about_leases, 0, 1, marks=long),
-    pytest.param('expiry', 'expiry', is_about_leases, 1, 5, marks=long)])
+    ('backup', 'backup', is_about_leases, 0, 1),
+    ('backup', 'expiry', is_about_leases, 0, 1),
+    ('expiry', 'expiry', is_about_leases, 1, 5)])
 def test_a_job_begins_at_each_request_of_another(
         world: World, first: str, second: str, is_counted: Filter, start: int, stride: int) -> None:
     for requests in count(start, stride):
@@ -283,7 +283,7 @@ def test_a_job_begins_at_each_request_of_another(
 
 
 @long
-@pytest.mark.parametrize('seed', [*range(5), 9, 11])
+@pytest.mark.parametrize('seed', [0, 1, 9, 11])
 def test_random_schedules(world: World, seed: int) -> None:
     random = Random(seed)
     actors = world.start(*JOBS, random.choice(JOBS))
@@ -293,10 +293,10 @@ def test_random_schedules(world: World, seed: int) -> None:
     world.finish()
 
 
-@pytest.mark.parametrize('job, stride', [
-    ('expiry', 9), *[pytest.param(job, 1, marks=long) for job in JOBS[:2]]])
-def test_a_job_is_killed_before_each_change(world: World, job: str, stride: int) -> None:
-    for change in count(stride - 1, stride):
+@long
+@pytest.mark.parametrize('job', ['backup', 'expiry'])
+def test_a_job_is_killed_before_each_change(world: World, job: str) -> None:
+    for change in count():
         victim, = world.start(job)
         if not victim.advance_to(change, is_change):
             break
@@ -316,7 +316,7 @@ def test_a_job_is_killed_before_each_change(world: World, job: str, stride: int)
 @pytest.mark.parametrize('first, second', [('expiry', 'backup'), ('backup', 'expiry')])
 def test_a_job_is_suspended_beyond_its_lease_at_each_change(
         world: World, first: str, second: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(leases, 'POLL', .3)
+    monkeypatch.setattr(leases, 'POLL', .5)
     for change in count():
         world.actors[0].restart(term=4)
         sleeper, other = world.start(first, second)

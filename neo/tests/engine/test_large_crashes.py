@@ -8,6 +8,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import threading
 import traceback
 from contextlib import closing
@@ -17,12 +18,14 @@ from random import Random
 import pytest
 
 from neo.protocol.types import Pack
+from neo.storage.engine import reserved_space
 from neo.storage.engine.interface import EngineError
 from neo.storage.engine.sqlite import large_files, sqlite_large
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..database_files import large_paths
 from ..lossy_disk import LossyDisk
+from ..servers.mariadb import in_memory
 from .samples import add, all_records, clean, pack_all, record
 
 NAME = 'data.sqlite'
@@ -91,6 +94,7 @@ def main(directory: str, fault: str, settings: str, restarts: str) -> None:
     sqlite_large.SMALLEST = sqlite_large.WORTH_A_SYNC = 0
     large_files.FILE_SIZE, large_files.PER_DIRECTORY = 3 * SIZE, 3
     large_files.SYNC_AHEAD = 2 * SIZE
+    reserved_space.STEP = 1 << 16
     empty = LossyDisk(Path(directory, 'empty'))
     SqliteEngine(str(empty.files / NAME)).close()
     empty.sync()
@@ -117,9 +121,10 @@ def main(directory: str, fault: str, settings: str, restarts: str) -> None:
 def test_nothing_is_lost_and_nothing_leaks(tmp_path: Path, fault: str, settings: str,
                                            restarts: int) -> None:
     """The power fails at once, or after the next process has written too."""
-    done = subprocess.run(
-        [sys.executable, '-m', __name__, tmp_path, fault, settings, str(restarts)],
-        env=LossyDisk(tmp_path / 'unused').environment(), capture_output=True, text=True)
+    with tempfile.TemporaryDirectory(dir=in_memory()) as directory:
+        done = subprocess.run(
+            [sys.executable, '-m', __name__, directory, fault, settings, str(restarts)],
+            env=LossyDisk(tmp_path).environment(), capture_output=True, text=True)
     cases = len(done.stdout.split())
     assert done.returncode == 0 and cases > 30, 'case %d: %s' % (cases, done.stderr[-3000:])
 

@@ -26,7 +26,7 @@ class Workload(NamedTuple):
     relinks: bool = False       # garbage is linked again
 
 
-BUSY, CALM, RELINKING = Workload(), Workload(pause=.05), Workload(relinks=True)
+BUSY, CALM, RELINKING = Workload(), Workload(pause=.15), Workload(relinks=True)
 
 
 class Load:

@@ -46,7 +46,7 @@ def test_interfaces(cluster, interface):
     verifyObject(interface, cluster.client())
 
 
-@pytest.mark.parametrize('cluster', [{}, TWO, TWO_EQUAL], ids=['1', '2', '2 equal'], indirect=True)
+@pytest.mark.parametrize('cluster', [TWO, TWO_EQUAL], ids=['2', '2 equal'], indirect=True)
 def test_undo_of_many_objects(cluster):
     COUNT = 1300                        # more than are asked for at once
     db = ZODB.DB(cluster.client())

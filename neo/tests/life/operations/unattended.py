@@ -26,6 +26,7 @@ PERIOD = 3                      # seconds: `rebuild-after` at the usual pace
 OLDEST = 240.0                  # seconds of history: packs wait for a minute after each failover
 COMMAND = 'ordered by A'
 PASS_BEGINS = 'check-every is .*: comparing all copies'
+REPLACED = 'has replaced'
 ROTTEN = b'rotten'
 
 
@@ -46,7 +47,7 @@ def leave_unattended(life: Life) -> None:
         life.serve(Request.add)
     period = max(1, round(PERIOD * life.pace))
     life.has_workers = True
-    for setting in ('keep-history 0 -y', 'collect-every %ds' % (2 * period - 1),
+    for setting in ('keep-history 0 -y', 'collect-every %ds' % (period + 2),
                     'check-every %ds' % (2 * period), 'rebuild-after %ds' % period):
         site.must('set', *setting.split())
     life.commands = count_logged(site, COMMAND)
@@ -101,12 +102,15 @@ def _kill_machine(life: Life, with_master: bool = False) -> tuple[str, list[Proc
 
 @operation(2, when=_is_unattended, load=CALM)
 def lose_disk(life: Life) -> None:
+    before = count_logged(life.live, REPLACED)
     id, (storage,) = _kill_machine(life)
     life.live.erase(storage)
     life.pause(2 * PERIOD)
     life.live.cluster.start()
     _await_redundancy(life.live, id)
     _recover(life)
+    if count_logged(life.live, REPLACED) > before + 1:
+        raise Violation('needless replacement', 'only %s was lost' % id)
 
 
 @operation(1, when=_is_unattended, load=CALM)
