@@ -9,7 +9,8 @@ def _look():
     """Wall time is looked at once in each process: a clock that is set back later must not turn
     timers or tids back."""
     global _offset
-    _offset = time.time() - time.monotonic()
+    # If the process is preempted between the two calls, their difference is too small.
+    _offset = max(time.time() - time.monotonic() for _ in range(3))
 
 
 _look()
