@@ -9,7 +9,7 @@ from ...protocol import limits
 from ...protocol.packets import (Abort, Finish, GaveWay, GiveWay, Invalidate, ListTransactions,
                                  Ping, Store, Sync, Vote, WhatBecameOf)
 from ...protocol.types import CHUNKS, MAX_ID, ErrorCode
-from .conversation import METADATA, NOT_READY, Conversation, record
+from .conversation import METADATA, NOT_READY, Conversation, only_hears, record
 
 
 def finishing(last_tid=10):
@@ -387,6 +387,20 @@ def test_an_import_needs_its_storages_before_it_is_described(place, trouble):
         c.act()
         c.wait(2 * limits.BLIND_GRACE)
         assert not giving.done and not done.transaction.without
+
+
+def test_a_portion_of_an_import_waits_for_a_slow_storage_beyond_the_wait_timeout() -> None:
+    c = Conversation(wait_timeout=2)
+    storage, = c.up()
+    done = begun(c, past(5, 0))
+    giving = done.add(c.client, [record(1, None, bytes(limits.STORE_WINDOW), 5)])
+    c.act()
+    only_hears(c, storage, seconds=5)
+    assert not giving.done
+    for packet, request_id in list(storage.heard):
+        if type(packet) is Store:
+            storage.says(Store.Answer(done.ttid), request_id)
+    assert giving.done and giving.error is None
 
 
 def test_large_imports_go_in_batches():

@@ -126,6 +126,19 @@ def test_what_misses_something_before_the_table_that_has_it_is_copied_again():
     assert state(talk, second) == {UP}
 
 
+def test_who_leaves_before_the_table_that_has_it_stays_out_of_date() -> None:
+    """It is filled while another table is under way."""
+    talk, _, first, second = behind()
+    order = second.take(Fill)[0]
+    tables = talk.node.tables
+    tables.write(tables.newest.next())
+    talk.act()
+    second.say(Filled((0, 1), order.upto))
+    second.leave()
+    write_all(first)
+    assert not tables.pending and state(talk, second) == {OUT}
+
+
 def test_it_is_not_told_to_copy_what_nobody_was_told():
     talk, client, first, second = behind()
     second.take(Fill)

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.master.leading.hand_over import HOLD
+from neo.master.leading.hand_over import HAND_OVER, HOLD
 from neo.protocol.limits import ABSENT_GRACE, CANVASS_DELAY_MAX, STOP_GRACE
 from neo.protocol.packets import (Canvass, Error, Finish, HoldFinish, RequestTerm, SetPrimary,
                                   Settle, TableInForce, TakeOver, WriteTable)
@@ -146,6 +146,20 @@ def test_if_nobody_takes_over_the_primary_leads_on() -> None:
     assert admin.take(Error)[0].message.startswith('no other master has taken over')
     assert talk.exit is None and talk.node.term > term
     assert storages[0].hears(RequestTerm)
+
+
+def test_a_recovery_cancels_a_handover_that_waits_for_clients() -> None:
+    talk, storages, second, third = primary()
+    client, admin = talk.client(), talk.admin()
+    admin.say(SetPrimary('M1', False))
+    assert client.hears(HoldFinish)
+    for storage in storages:
+        storage.leave()
+    assert not client.open
+    assert admin.take(Error)[0].message.startswith('no other master has taken over')
+    talk.wait(.1)
+    assert HAND_OVER not in talk.timers
+    assert not second.hears(TakeOver) and not third.hears(TakeOver)
 
 
 def test_who_can_not_lead_is_refused_before_anything_is_done() -> None:

@@ -358,3 +358,20 @@ def test_a_cell_that_was_to_go_is_wanted_again():
     desk.order(Tweak((), False))
     catch_up(desk)
     assert desk.letters() == ['S1 U', 'S2 U']
+
+
+# -- an operator who leaves --------------------------------------------------------------
+@pytest.mark.parametrize('committed', [True, False])
+def test_nothing_is_sent_to_an_operator_who_has_left(committed: bool) -> None:
+    desk = Desk(1)
+    desk.newcomer()
+    desk.admin.say(AddStorages(()))
+    desk.admin.leave()
+    desk.admin.heard.clear()
+    desk.admin.open = True              # to record what the master still sends
+    if committed:
+        write_all(*desk.storages)
+        assert not desk.talk.node.tables.pending and 'S2' in desk.talk.node.members.added()
+    else:
+        desk.storages[0].leave()
+    assert desk.talk.node.serves == committed and not desk.admin.heard

@@ -524,3 +524,14 @@ def test_a_probe_ends_with_the_master_that_asked_for_it() -> None:
     link = script.node.links.known['S2']
     script.m.leave()
     assert not link.probes and not script.node.links.known
+
+
+def test_a_probe_fails_while_its_address_is_tried_for_another_storage() -> None:
+    script = beginning()
+    script.s2.announced()
+    assert script.m.ask(ProbeStorage('S2')) is None
+    script.s2.id = 'S3'
+    script.s2.announced()
+    assert script.m.ask(ProbeStorage('S3')) == ProbeStorage.Answer(
+        'its address is being tried for another storage')
+    assert script.connecting.count(SOURCE) == 1
