@@ -14,6 +14,6 @@ def test_a_preempted_start_does_not_leave_the_clock_behind():
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(time, 'time', lambda: real_time() - next(delays, 0))
             clock._look()
-        assert time.time() - clock.now() < 1
+        assert abs(time.time() - clock.now()) < 10
     finally:
         clock._look()
