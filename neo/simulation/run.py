@@ -187,18 +187,30 @@ class Run(Scenario):
         self._check()
 
     def _heal(self):
-        """Everybody commits again."""
+        """Everybody commits again.  A client may lose every race for the same few objects: if it
+        has met conflicts, it gets as much time again, with less contention."""
         sim = self.sim
         commits = sim.history.commits
         before = commits.copy()
+        earlier_conflicts = len(sim.history.conflicts)
 
         def done():
             # A commit from before may be told only now: the cluster must run as well.
             return not self.workers.waiting_for_setup and all(
                 commits[a.label] > before[a.label] for a in sim.applications.values()
             ) and sim.running()
-        self._require(done, HEAL, lambda: 'a commit of everybody after all faults: %s' % (
-            commits - before))
+
+        def goal():
+            return 'a commit of everybody after all faults: %s' % (commits - before)
+        if not sim.run_for(HEAL, lambda: bool(sim.world.violations) or done()):
+            waiting = {a.label for a in sim.applications.values()} - set(commits - before)
+            losers = {attempt.client for attempt, *_ in sim.history.conflicts[earlier_conflicts:]}
+            if waiting and waiting <= losers:
+                with self._quiet():
+                    self._require(done, HEAL, goal)
+            else:
+                sim.world.violation('not within %s s: %s' % (HEAL, goal()))
+        self._check()
 
     def _fill(self):
         """Whatever has copies elsewhere is copied.  Some may stay until what is broken is whole."""

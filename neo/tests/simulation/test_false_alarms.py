@@ -12,7 +12,7 @@ from neo.protocol.limits import AMOUNTS
 from neo.protocol.packets import Finish
 from neo.protocol.types import NodeKind
 from neo.simulation.calm import ENOUGH, Calm
-from neo.simulation.run import SETTLE, Failed, Run
+from neo.simulation.run import HEAL, SETTLE, Failed, Run
 from neo.simulation.simulation import Simulation
 from neo.simulation.witness import EXPECTED, SEPARATED
 from neo.simulation.world import World
@@ -113,6 +113,24 @@ def test_waiting_beyond_a_pause_is_found():
 @pytest.mark.long
 def test_a_seed_in_which_a_pause_blocks_three_transactions():
     assert not Run(52170)().violations
+
+
+# -- a client loses every race for the same objects ----------------------------------------------
+def test_a_seed_in_which_a_client_meets_only_conflicts_for_long():
+    assert not Run(80389)().violations
+
+
+@pytest.mark.parametrize('hangs_after, periods', [(0, 1), (HEAL / 2, 2)])
+def test_a_client_that_never_commits_again_is_found(hangs_after, periods):
+    class Hanging(Run):
+        def _heal(self):
+            self.healing_began = self.sim.world.now
+            self.sim.world.scheduler.after(hangs_after, self.sim.freeze, 'C3')
+            super()._heal()
+    run = Hanging(80389)
+    result = run()
+    assert 'a commit of everybody' in result.violations[0]
+    assert result.seconds - run.healing_began == pytest.approx(periods * HEAL)
 
 
 # -- pruning takes longer than anything else may -------------------------------------------------
