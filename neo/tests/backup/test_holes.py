@@ -51,6 +51,11 @@ def test_of_imported_packed_transactions_only_the_last_is_complete() -> None:
     assert holes(state(), transaction(10), at_end=False) == []
 
 
+def test_no_state_is_whole_before_the_last_deletion_of_garbage() -> None:
+    assert state(packed=10).whole_from == 10
+    assert state(packed=10)._replace(collected=30).whole_from == 30
+
+
 def test_separate_series_are_separate_holes() -> None:
     seen = [transaction(tid, status) for tid, status in enumerate('pp pp', 1)]
     assert holes(state(), *seen) == [(1, 2, True), (4, 5, True)]
