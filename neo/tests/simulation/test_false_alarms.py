@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from neo.client.exception import PrimaryLost
 from neo.cluster.nodes.node import handles
 from neo.master.node import Master
 from neo.master.serving.history.pruning import Pruning
@@ -12,6 +13,7 @@ from neo.protocol.limits import AMOUNTS
 from neo.protocol.packets import Finish
 from neo.protocol.types import NodeKind
 from neo.simulation.calm import ENOUGH, Calm
+from neo.simulation.history import Attempt
 from neo.simulation.run import HEAL, SETTLE, Failed, Run
 from neo.simulation.simulation import Simulation
 from neo.simulation.witness import EXPECTED, SEPARATED
@@ -113,6 +115,24 @@ def test_waiting_beyond_a_pause_is_found():
 @pytest.mark.long
 def test_a_seed_in_which_a_pause_blocks_three_transactions():
     assert not Run(52170)().violations
+
+
+# -- an import meets a handover ------------------------------------------------------------------
+def test_a_seed_in_which_an_import_meets_a_handover():
+    assert not Run(80978)().violations
+
+
+@pytest.mark.parametrize('is_import, is_ordered', [(True, False), (False, True)])
+def test_any_other_loss_of_the_primary_is_found(is_import, is_ordered):
+    calm = Calm(World(0))
+    calm.begin()
+    attempt = Attempt(1, 'C1', 'any')
+    if is_import:
+        attempt.imposed = [(1, {})]
+    if is_ordered:
+        calm.handover_until = 1
+    calm.failed(attempt, 0, PrimaryLost('the primary was lost', 0))
+    assert 'while nothing is wrong' in calm.world.violations[0]
 
 
 # -- a client loses every race for the same objects ----------------------------------------------
