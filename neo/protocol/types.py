@@ -4,7 +4,7 @@ from enum import IntEnum
 from . import limits
 from .type_system import (HEADER, UTF8, Default, Enum, Integer, List, New, Optional, Sized, Struct,
                           Type)
-from .versions import OLDEST, VERSIONS
+from .versions import FINALIZED, OLDEST
 
 MAX_ID = (1 << 63) - 1          # oids, tids and ttids are below 2^63
 ZERO = 0                        # the root object; and "before any transaction" as a tid
@@ -60,7 +60,8 @@ BucketId = Type('BucketId', '(type({0}) is bytes and len({0}) == 8)', largest=HE
 Checksum = Type('Checksum', '(type({0}) is bytes and len({0}) == 16)', largest=HEADER + 16)
 Data = Sized('Data', 'bytes', limits.MAX_OBJECT)
 Run = Type('Run', '(type({0}) is int and 0 < {0} <= %d)' % limits.MAX_RUN, largest=HEADER)
-Version = Type('Version', '(type({0}) is int and %d <= {0} <= %d)' % VERSIONS, largest=HEADER)
+Version = Type('Version', '(type({0}) is int and %d <= {0} <= %d)' % (OLDEST, FINALIZED),
+               largest=HEADER)
 Trail = Sized('Trail', 'bytes', 8 * limits.TRAIL)       # oids of 8 bytes each, little-endian
 IndexData = Sized('IndexData', 'bytes', limits.INDEX_BLOCK)
 Bytes = Sized('Bytes', 'bytes', limits.MAX_METADATA)

@@ -11,7 +11,7 @@ from ..configuration import advertising
 from ..configuration.options import MASTER, UsageError, ask
 from ..master.leading.state import State, StateError
 from ..master.node import Master
-from ..protocol.versions import OLDEST, PRESENT
+from ..protocol.versions import FINALIZED, OLDEST
 from ..runtime.daemon.statefile import SavedState, StateFile
 from .daemon.checks import check_writable, collide
 from .daemon.lifecycle import run_daemon
@@ -53,7 +53,7 @@ def make(options, address):
         idle_timeout=options.idle_timeout, vote_timeout=options.vote_timeout,
         run=1 if options.placement == MODULO else RUN, needs_run=options.placement == RUNS,
         policies=NEW_CLUSTER,
-        cluster_version=OLDEST if options.cluster_version == PREVIOUS else PRESENT))
+        cluster_version=OLDEST if options.cluster_version == PREVIOUS else FINALIZED))
     master.verifies_addresses = True
     master.topology = options.topology or ''
     return master

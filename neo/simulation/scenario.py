@@ -5,7 +5,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from ..protocol.versions import PRESENT
+from ..protocol.versions import FINALIZED
 from .ambush import Ambush
 from .calm import Calm
 from .checks import Checks, check_continuously
@@ -87,7 +87,7 @@ class Scenario:
         versions = Random('versions %s' % seed)
         is_mixed = self._choose_versions(versions)
         if not (is_mixed or options.get('nodes')) and versions.random() < FINALIZED:
-            sim.cluster_version = PRESENT
+            sim.cluster_version = FINALIZED
         if self.real_disks and not options.get('nodes'):
             sim.amounts = sim.amounts._replace(bulk_run=Random('bulk %s' % seed).choice(BULK_RUNS))
         sim.world.slice_rows = rnd.choice([1, 10, SLICE])

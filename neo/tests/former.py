@@ -11,13 +11,14 @@ from pathlib import Path
 from unittest import SkipTest
 
 from ..local.process import ROOT, Child
-from ..protocol.versions import NEO_2_2
+from ..protocol.versions import NEO_2_2, NEO_2_3
 from .forkserver import Fork, ForkServer
 from .needs import need
 from .temporary import TEMPORARY
 
 NEO_2_0, NEO_2_1 = 1, 2
-COMMITS = {NEO_2_0: '8d9bf03', NEO_2_1: '9711ed9', NEO_2_2: 'c4e74a39'}     # by protocol version
+# By protocol version.
+COMMITS = {NEO_2_0: '8d9bf03', NEO_2_1: '9711ed9', NEO_2_2: 'c4e74a39', NEO_2_3: '3d08a858'}
 
 
 def need_history() -> None:
@@ -54,7 +55,7 @@ def _server(version: int) -> ForkServer:
 class FormerFork:
 
     def __init__(self, version: int, **request: object) -> None:
-        if version == NEO_2_2:
+        if version >= NEO_2_2:
             request['files'] = None
         self._server = _server(version)
         self.pid = self._server.start(network=None, **request)

@@ -32,7 +32,7 @@ from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import DescribeSite, IsPacking, Load, ObjectHistory, ReportBackupCheck
 from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind,
                                StoredMetadata, StoredRecord)
-from ...protocol.versions import PRESENT
+from ...protocol.versions import FINALIZED
 from ..store.entries import (CHUNK, METADATA, REFERENCED, REMOVED, STORED, STORED_BLOB, Entry,
                              logical)
 from ..store.errors import REPLACE_RECORD
@@ -119,7 +119,7 @@ class Source:
         of a directory, the backups that it reports keep holding after others have been made.
         With a `new_key` instead, the directory is only listed."""
         if (tid, key) != self._held:
-            self._access.run(Client.hold_history, HoldKind.BACKUP, tid, key, PRESENT,
+            self._access.run(Client.hold_history, HoldKind.BACKUP, tid, key, FINALIZED,
                              printable(name)[-MAX_NAME:], pin, 0, new_key)
             self._held = tid, key
 

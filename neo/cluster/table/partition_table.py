@@ -5,7 +5,7 @@ A table is a value: every change makes another one, with the next ptid.
 from ...protocol.limits import MAX_CUTS
 from ...protocol.types import (NO_PACK, NO_POLICIES, NO_REBUILD, NO_SITE, Cell, CellState, Pack,
                                Policies, Rebuild, Site, Table, TableKey)
-from ...protocol.versions import OLDEST, PRESENT
+from ...protocol.versions import FINALIZED, OLDEST
 from ..ids import node_order
 from ..placement import Placement
 from .blob_settings import suspend_deletion
@@ -205,7 +205,7 @@ class PartitionTable:
 
     def finalized(self):
         """Return the next table, with the cluster version of this release."""
-        return self._changed(version=PRESENT)
+        return self._changed(version=FINALIZED)
 
     def with_pruned(self, tid):
         """Return the next table, in which emptied transactions up to `tid` may lack metadata."""

@@ -17,7 +17,7 @@ from ...cluster.monitoring import health, summary
 from ...cluster.table.stored import version_of
 from ...configuration.conf_syntax import UsageError
 from ...protocol.types import NodeKind
-from ...protocol.versions import PRESENT
+from ...protocol.versions import FINALIZED
 from ...runtime.ask import NoAnswer
 from ...runtime.security.protection import ProtectionError
 from ..bundles.bundle import unpack_bundle
@@ -98,13 +98,13 @@ class Agent:
         if found is None:
             return None
         status, reason = health.check(found)
-        older = {entry.id for entry in found.protocols if entry.version < PRESENT}
+        older = {entry.id for entry in found.protocols if entry.version < FINALIZED}
         return {
             'text': '%s (%s: %s)' % (summary.state_of(found), health.NAMES[status], reason),
             'serves': restarts.serves(found),
             'catches_up': any(entry['state'] == 'RUNNING' for entry in summary.filling(found)),
             'lacks_backup': lacks_backup(found),
-            'is_finalized': version_of(found.table) == PRESENT,
+            'is_finalized': version_of(found.table) == FINALIZED,
             'primary': [host for host in self._bundle.layout.hosts
                         if found.primary in [node.id for node in restarts.nodes_of(found, host)]],
             'older': [restarts.label(node)

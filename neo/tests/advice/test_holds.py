@@ -13,7 +13,7 @@ from neo.protocol.limits import MAX_STANDBYS
 from neo.protocol.packets import (AdoptPolicies, DescribeHolds, HoldHistory, KeepBackup,
                                   ReportBackup, ReportBackupCheck, SetPolicy, Truncate)
 from neo.protocol.types import HoldKind
-from neo.protocol.versions import NEO_2_2, PRESENT
+from neo.protocol.versions import NEO_2_2, FINALIZED
 from neo.simulation.switchovers import SWITCHOVER, table_of
 from neo.simulation.two_sites import START, TwoSites
 
@@ -72,7 +72,7 @@ def report(desk: Desk, hold: HoldHistory, **peer: Any) -> None:
 def test_a_holder_is_listed_until_it_is_retired(kind, name, limit, effect):
     site = Site().begin()
     neoctl = Simulated(site)
-    site.call('hold_history', kind, site.first, 7, PRESENT, name)
+    site.call('hold_history', kind, site.first, 7, FINALIZED, name)
     if kind == HoldKind.BACKUP:
         site.call('report_backup', site.first, 0)
     site.kill('C2')

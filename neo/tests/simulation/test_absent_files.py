@@ -14,7 +14,7 @@ from neo.protocol.checksum import NO_DATA, checksum
 from neo.protocol.limits import KiB, MiB
 from neo.protocol.packets import AddStorages, DescribeCluster, SetReplicas, Tweak
 from neo.protocol.types import MAX_ID, CheckedRow, StoredRecord
-from neo.protocol.versions import PRESENT
+from neo.protocol.versions import FINALIZED
 from neo.simulation.disk import SqliteDisk
 from neo.simulation.simulation import Simulation
 
@@ -30,7 +30,7 @@ def sim(tmp_path: Path) -> Iterator[Any]:
     """S1 has the only copy, with one large value."""
     sim: Any = Simulation(storages=2, replicas=0, partitions=1, autostart=1,
                           disk=lambda rnd, name: SqliteDisk(rnd, str(tmp_path / name)))
-    sim.cluster_version = PRESENT
+    sim.cluster_version = FINALIZED
     with closing(sim.start()):
         sim.neoctl = Neoctl(sim)
         sim.record = StoredRecord(OID, commit(sim), 0, checksum(DATA), DATA, None)

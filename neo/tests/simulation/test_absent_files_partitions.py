@@ -11,7 +11,7 @@ from neo.protocol.checksum import NO_DATA, checksum
 from neo.protocol.limits import AMOUNTS, MiB
 from neo.protocol.packets import AddStorages, SetReplicas, Tweak
 from neo.protocol.types import MAX_ID, CheckedRow, StoredRecord
-from neo.protocol.versions import PRESENT
+from neo.protocol.versions import FINALIZED
 from neo.simulation.disk import SqliteDisk
 from neo.simulation.simulation import Simulation
 
@@ -28,7 +28,7 @@ def sim(tmp_path: Path, request: Any) -> Iterator[Any]:
     """S1 has the only copy of four partitions, with large values in 0 and 2."""
     sim: Any = Simulation(storages=2, replicas=0, partitions=4, autostart=1,
                           disk=lambda rnd, name: SqliteDisk(rnd, str(tmp_path / name)))
-    sim.cluster_version = PRESENT
+    sim.cluster_version = FINALIZED
     with closing(sim.start()):
         sim.neoctl, sim.records, tid = Neoctl(sim), {}, commit(sim)
         for oid, data in VALUES.items():
@@ -130,7 +130,7 @@ def test_the_copies_are_equal_after_commits_packs_and_crashes(tmp_path: Path, se
     sim: Any = Simulation(seed, storages=2, replicas=0, partitions=4, autostart=1,
                           amounts=AMOUNTS._replace(fill_rows=rnd.choice([2, 3, 5]), bulk_run=16),
                           disk=lambda rnd, name: SqliteDisk(rnd, str(tmp_path / name)))
-    sim.cluster_version = PRESENT
+    sim.cluster_version = FINALIZED
     with closing(sim.start()):
         sim.neoctl, tids = Neoctl(sim), [commit(sim) for _ in range(6)]
         for tid in tids:
@@ -167,7 +167,7 @@ def test_the_value_of_a_drained_storage_survives_corrupt_records_in_both_sources
         tmp_path: Path, lacking: str, corrupt: str, other: int) -> None:
     sim: Any = Simulation(storages=3, replicas=1, partitions=4, autostart=2,
                           disk=lambda rnd, name: SqliteDisk(rnd, str(tmp_path / name)))
-    sim.cluster_version = PRESENT
+    sim.cluster_version = FINALIZED
     with closing(sim.start()):
         neoctl, record = Neoctl(sim), StoredRecord(8, commit(sim), 0, checksum(DATA), DATA, None)
         put(sim, lacking, record)

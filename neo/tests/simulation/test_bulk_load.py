@@ -9,7 +9,7 @@ import pytest
 from neo.client.core.primary_requests import Adopt
 from neo.cluster.table.facts import Facts
 from neo.protocol.limits import AMOUNTS
-from neo.protocol.versions import OLDEST, PRESENT
+from neo.protocol.versions import FINALIZED, OLDEST
 from neo.simulation.disk import SqliteDisk
 from neo.simulation.simulation import Simulation
 from neo.simulation.two_sites import START, TwoSites
@@ -24,7 +24,7 @@ def sim(tmp_path: Path) -> Iterator[Any]:
     sim = Simulation(storages=3, replicas=1, partitions=6,
                      amounts=AMOUNTS._replace(fill_rows=5, bulk_run=16),
                      disk=lambda rnd, name: SqliteDisk(rnd, str(tmp_path / name)))
-    sim.cluster_version, sim.world.slice_rows = PRESENT, 5
+    sim.cluster_version, sim.world.slice_rows = FINALIZED, 5
     yield sim.use_readers(sim.storage_names)
     for name in sim.storage_names:
         disk(sim, name).close()
@@ -168,7 +168,7 @@ def test_an_import_does_not_keep_replicated_partitions_unreadable(sim: Any) -> N
 class FinalizedSites(TwoSites):
 
     def _configure(self, sim: Any, name: str) -> None:
-        sim.cluster_version = PRESENT
+        sim.cluster_version = FINALIZED
 
 
 def test_a_standby_that_keeps_up_rebuilds_a_storage_in_one_load(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ import pytest
 from neo.procedures.holds import run
 from neo.protocol.packets import AdoptPolicies
 from neo.protocol.types import HoldKind
-from neo.protocol.versions import PRESENT
+from neo.protocol.versions import FINALIZED
 from neo.runtime.ask import NoAnswer
 
 from ..advice.following import Simulated, Stepped, _Admins
@@ -23,7 +23,7 @@ def test_a_hold_that_a_standby_has_lowered_survives_a_failover():
     site = Site(kept=None).begin()
     last = site.write()
     for tid in last, site.first:
-        site.call('hold_history', HoldKind.STANDBY, tid, 7, PRESENT, 'lyon', '', last)
+        site.call('hold_history', HoldKind.STANDBY, tid, 7, FINALIZED, 'lyon', '', last)
     site.kill('C2')
     site.write()
     site.fail_over()
@@ -33,7 +33,7 @@ def test_a_hold_that_a_standby_has_lowered_survives_a_failover():
 
 def test_retiring_a_directory_leaves_the_hold_of_a_later_export():
     site = Site(kept=None).begin()
-    site.call('hold_history', HoldKind.BACKUP, site.first, 7, PRESENT, NIGHTLY)
+    site.call('hold_history', HoldKind.BACKUP, site.first, 7, FINALIZED, NIGHTLY)
     site.call('report_backup', site.first, 0)
     site.call('hold_history', HoldKind.BACKUP, None)
     site.call('report_backup', site.write(), 0)

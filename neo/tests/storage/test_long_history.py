@@ -9,7 +9,7 @@ from neo.cluster.nodes import events
 from neo.protocol.limits import AMOUNTS, LAZY_COMMIT, PROGRESS_INTERVAL, SLICE_MOST
 from neo.protocol.packets import PackProgress
 from neo.protocol.types import MAX_ID, Pack
-from neo.protocol.versions import OLDEST, PRESENT
+from neo.protocol.versions import FINALIZED, OLDEST
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..engine import samples
@@ -37,7 +37,7 @@ def script(tmp_path: Any, version: int) -> Iterator[Script]:
     put_in_force(script, packed(1, 2, PACK)._replace(version=version))
     while revisions(script, OIDS[-1]) == len(TIDS):
         script.step(events.Slice(1000))
-    assert script.engine.index_deferred == (version == PRESENT)
+    assert script.engine.index_deferred == (version == FINALIZED)
     yield script
     script.engine.close()
 
@@ -74,14 +74,14 @@ def test_the_oldest_transactions_go_first_even_after_a_restart(script: Script) -
     assert {revisions(script, oid) for oid in OIDS} == {1}
 
 
-@pytest.mark.parametrize('version', [PRESENT])
+@pytest.mark.parametrize('version', [FINALIZED])
 @pytest.mark.parametrize('event', ['none', 'restart', 'another pack', 'replication'])
 def test_a_pack_restores_the_index_that_it_deferred(script: Any, event: str) -> None:
     if event == 'restart':
         stop(script)
-        restart(script, PRESENT)
+        restart(script, FINALIZED)
     elif event == 'another pack':
-        put_in_force(script, packed(1, 3, Pack(300, 300, 300))._replace(version=PRESENT))
+        put_in_force(script, packed(1, 3, Pack(300, 300, 300))._replace(version=FINALIZED))
         assert script.node.bulk.is_building
     elif event == 'replication':
         script.node.bulk.finish()
@@ -91,7 +91,7 @@ def test_a_pack_restores_the_index_that_it_deferred(script: Any, event: str) -> 
     assert script.engine._execute('PRAGMA integrity_check').fetchall() == [(b'ok',)]
 
 
-@pytest.mark.parametrize('version', [OLDEST, PRESENT])
+@pytest.mark.parametrize('version', [OLDEST, FINALIZED])
 def test_the_scan_takes_over_at_a_corrupt_page(script: Any, version: int) -> None:
     stop(script)
     samples.break_page(script.engine.path, 'obj', 30)
@@ -101,7 +101,7 @@ def test_the_scan_takes_over_at_a_corrupt_page(script: Any, version: int) -> Non
     assert told(script)[-1].done == 1000 and script.node.state.passed
 
 
-@pytest.mark.parametrize('version', [PRESENT])
+@pytest.mark.parametrize('version', [FINALIZED])
 def test_a_storage_that_loses_the_primary_restores_the_index(script: Any) -> None:
     script.m.leave()
     script.slices()

@@ -18,7 +18,7 @@ from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import MAX_NAME, MAX_STANDBYS, PEER_TIMEOUT, HoldLimits
 from ....protocol.packets import HoldHistory, Identify, OldestSnapshot
 from ....protocol.types import MAX_TID, Backup, ErrorCode, HoldKind, Upstream
-from ....protocol.versions import PRESENT
+from ....protocol.versions import FINALIZED
 from ...members import Members
 from ...tables import Tables
 from ..commit.tids import Clock, Transactions
@@ -207,7 +207,7 @@ class Holds:
         elif tid is None:
             (self.running if packet.kind == HoldKind.BACKUP else self._importers).pop(peer, None)
         elif packet.kind == HoldKind.BACKUP:
-            entry = self._reported(peer, packet, tid, peer.version)
+            entry = self._reported(peer, packet, tid, min(peer.version, FINALIZED))
             self.running[peer] = self._dated(entry, self.running.get(peer))
         elif peer.role == READER:
             raise Refused(ErrorCode.READ_ONLY, "this client's certificate is read-only")
@@ -230,7 +230,7 @@ class Holds:
         return entry._replace(
             tid=tid, copied=max(tid, packet.copied), release=RELEASES[version],
             name=packet.name or entry.name or _name_of_older(peer, packet)[-MAX_NAME:],
-            pin=_own_pin(packet) if peer.version == PRESENT else entry.pin, is_one_off=is_one_off)
+            pin=_own_pin(packet) if peer.version >= FINALIZED else entry.pin, is_one_off=is_one_off)
 
     def _dated(self, entry: Dependent, before: Dependent | None) -> Dependent:
         now = self.now()
@@ -258,7 +258,7 @@ def _own_pin(packet: HoldHistory) -> str:
 
 def _name_of_older(peer: Peer, packet: HoldHistory) -> str:
     """Return a name for a holder of NEO 2.2, which sends none, or ''."""
-    if peer.version == PRESENT:
+    if peer.version >= FINALIZED:
         return ''
     if packet.kind == STANDBY:          # its client is the "follower in ADMIN of CLUSTER"
         return str(peer.data.name.rpartition(' of ')[2])

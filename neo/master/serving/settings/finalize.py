@@ -10,7 +10,7 @@ from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.limits import RECONNECT_DELAY_MAX
 from ....protocol.packets import Finalize
 from ....protocol.types import ErrorCode, NodeKind, SiteReport
-from ....protocol.versions import PRESENT
+from ....protocol.versions import FINALIZED
 from ...announcements import ordered
 from ...members import Members
 from ...roster import Roster
@@ -87,8 +87,8 @@ def _need_not_go_first(table: PartitionTable, other: SiteReport | None) -> list[
 
 
 def _older_peers(members: Members, peers: Iterable[Peer]) -> list[str]:
-    ids = [entry.id for entry in members.protocols() if entry.version < PRESENT]
-    watchers = [peer for peer in peers if peer.role in WATCHERS and peer.version < PRESENT]
+    ids = [entry.id for entry in members.protocols() if entry.version < FINALIZED]
+    watchers = [peer for peer in peers if peer.role in WATCHERS and peer.version < FINALIZED]
     return [*map(members.describe, sorted(ids, key=node_order)),
             *["the other site's application at %s" % peer.host for peer in watchers]]
 
