@@ -45,7 +45,7 @@ OFTEN, SELDOM = .5, 3.0         # seconds between two orders then, on average, a
 AIMED = .25                     # of all seeds
 UPGRADED = .2                   # of all seeds
 FINALIZING = .7                 # of those; the others may stay mixed to the end
-FINALIZED = .5                  # of the seeds that are not upgraded
+FINALIZED_SHARE = .5            # of the seeds that are not upgraded
 
 
 class Scenario:
@@ -86,7 +86,7 @@ class Scenario:
         sim.use_readers(*choose_readers(Random('readers %s' % seed), sim.storage_names))
         versions = Random('versions %s' % seed)
         is_mixed = self._choose_versions(versions)
-        if not (is_mixed or options.get('nodes')) and versions.random() < FINALIZED:
+        if not (is_mixed or options.get('nodes')) and versions.random() < FINALIZED_SHARE:
             sim.cluster_version = FINALIZED
         if self.real_disks and not options.get('nodes'):
             sim.amounts = sim.amounts._replace(bulk_run=Random('bulk %s' % seed).choice(BULK_RUNS))
