@@ -77,7 +77,7 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
     if description.backup and description.backup.last:
         yield 'neo_last_backup_timestamp_seconds', 'Point in time of the last backup', [
             ({}, '%.3f' % description.backup.last.time)]
-    yield 'neo_job_trouble', '1 if a backup check has failed, or a migration is unfinished', [
+    yield 'neo_job_trouble', '1 if a backup check has failed, or a migration or copy is partial', [
         ({'job_name': job}, 1) for job in found['jobs']]
     following = found['following']
     if following:

@@ -7,6 +7,7 @@ from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
 from ..client.exception import BucketUnavailable, ClusterRefused, NEOStorageError
+from ..cluster.table.incomplete import incomplete_text, is_partial
 from ..migrate.cluster import report_backup
 from ..migrate.migration import Interrupted
 from ..migrate.progress import Progress
@@ -230,12 +231,16 @@ class Backup:
     def _report(self, state: State) -> None:
         self.chores.record_extent()
         was_emptied = not state.last and self._directory.branches       # that is not backed up
-        if self._is_sound() and not was_emptied:
+        warning = self._warning
+        if is_partial(state.incomplete):
+            warning = ('%s. This backup is marked as incomplete, and neither replaces nor expires'
+                       ' an earlier one' % incomplete_text(state.incomplete))
+        elif self._is_sound() and not was_emptied:
             warning = report_backup(self.copying.source.storage, state.last,
                                     time.time() - state.time)
-            if warning and warning != self._warning:
-                self._notify(warning)
-            self._warning = warning
+        if warning and warning != self._warning:
+            self._notify(warning)
+        self._warning = warning
         with suppress(NEOStorageError):     # the backup is complete, even if the cluster is lost
             self._warn_of_drill()
 

@@ -146,7 +146,7 @@ class Chores:
 
     def _wants_new_copy(self) -> bool:
         state, current = self._copying.read_state(), self._directory.current
-        if not state.last:
+        if not state.last or state.incomplete:
             return False
         # A chore may have found damage in the only file that had completed a backup.
         if current is None or current.copy == self._outdated:
@@ -193,6 +193,8 @@ class Chores:
         if self._keep is None or time.monotonic() < self._retry_at or not self._may_expire():
             return
         state = self._copying.read_state()
+        if state.incomplete or self._directory.ends_incomplete:
+            return
         if self._clock and self._directory.current and not self._clock.allows(
                 state.time, self._notify):
             return

@@ -31,6 +31,7 @@ from ..runtime.system.forks import at_first_use, begin_anew, here
 from .blobs.directory import BlobDir
 from .blobs.fshelper import BlobHelper
 from .blobs.transfer import Blobs
+from .copying.facts import ClusterFacts
 from .core.client import Client
 from .core.sites.choice import Sites
 from .core.sites.state import OTHER_SITE
@@ -511,11 +512,16 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def copyTransactionsFrom(self, other, verbose=0):
         """Copy all transactions of another storage, which must have an iterator.  They are
         committed in batches; with `verbose`, the time of each batch's last transaction is
-        printed."""
+        printed.  A cluster that was empty counts as incomplete until a call has succeeded."""
+        self._check_writable()
+        facts = ClusterFacts(self)
+        if not u64(self.lastTransaction()):
+            facts.report_migration(finished=False)
         transactions = (imports.past(other, transaction) for transaction in other.iterator())
         for tid in self.import_transactions(imports.batches(transactions)):
             if verbose:
                 print(TimeStamp(p64(tid)))
+        facts.report_migration(finished=True)
 
 
 def _boolean(option, value):

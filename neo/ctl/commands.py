@@ -510,7 +510,7 @@ def _add_sites(commands, add):
               'make this cluster the active site because the other one is lost, and fence that one.'
               ' Asks for confirmation on a terminal')
     sub.add_argument('--force', action='store_true',
-                     help='take over even if the first copy is empty or incomplete, or if'
+                     help='take over even if the data is incomplete, or if'
                      ' transactions that must be removed cannot be saved quickly')
     _add_care(sub, 'only show what this cluster has and lacks')
 
@@ -523,6 +523,8 @@ def _add_holds(commands, add):
     _add_care(sub, 'only show what would end')
     sub = add(commands, 'resume', None, 'end the suspensions that a restore, a truncation or a'
               ' takeover began. Asks for confirmation on a terminal')
+    sub.add_argument('--accept-data', action='store_true', help='also accept incomplete data as it'
+                     ' is, after an unfinished restore or migration, or a forced takeover')
     _add_care(sub, 'only show what may then be deleted')
 
 

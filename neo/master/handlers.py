@@ -3,6 +3,7 @@ import logging
 
 from ..cluster.ids import tid_text
 from ..cluster.nodes.node import Peer, handles, refused
+from ..cluster.table.incomplete import is_partial
 from ..protocol.packets import (AlertsSent, BackupKept, ConflictsMet, DescribeActivity,
                                 DescribeConflicts, DescribeVitals, DiskFull, ForgetAdmin, KeepNotes,
                                 ReportBackup, ReportBackupCheck, ReportMigration, TidsAcknowledged)
@@ -51,6 +52,9 @@ def report_backup(master: MasterWithServing, peer: Peer, packet: ReportBackup,
     last = master.serving.transactions.last_told
     if packet.tid > last:
         raise refused('the backup ends after the last transaction, %s', tid_text(last))
+    if is_partial(master.serving.completeness.reason):      # that backup must not end a warning
+        master.answer(peer, request_id, ReportBackup.Answer())
+        return
     backup = Backup(packet.tid, max(0.0, float(master.now - packet.age)))
     master.backups.report(peer, request_id, backup)
     master.serving.holds.backed_up(peer, backup)

@@ -70,5 +70,9 @@ class Imports:
         """Return whether ordinary commits, up to `last_tid`, follow an unfinished migration."""
         return self.has_unfinished_migration() and last_tid > self._end_of_migrated()
 
+    def can_resume_migration(self, last_tid: int) -> bool:
+        """Return whether a migration is unfinished, and the site has not gone live without it."""
+        return self.has_unfinished_migration() and not self.has_commits_after_migration(last_tid)
+
     def _end_of_migrated(self) -> int:
         return self._before_commits.remaining() or self.last.remaining()

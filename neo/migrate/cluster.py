@@ -1,7 +1,6 @@
 """A NEO cluster as one side of a migration."""
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from itertools import chain
 from typing import Any, TypeVar
 
@@ -12,13 +11,12 @@ from ..client.blobs.upkeep.references import has_blobs
 from ..client.copying.facts import ClusterFacts
 from ..client.core.client import Client
 from ..client.core.primary_requests import Question
-from ..client.exception import NEOStorageError, RequestRefused
+from ..client.exception import NEOStorageError
 from ..client.Storage import Storage
 from ..client.writing.imports import Imports, imports_of
 from ..cluster.table.facts import Facts
 from ..cluster.table.policies import POLICIES
-from ..protocol.packets import ReportMigration
-from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Policies
+from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Incomplete, Policies
 from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
 
 T = TypeVar('T')
@@ -40,6 +38,7 @@ class NEOSide(StorageSide):
 
     size: Any
     may_not_have_blobs = False
+    stays_incomplete = False            # a restore has only incomplete data for it
 
     def __init__(self, name: str, storage: Storage, unavailable: Callable[[Exception], None],
                  future: bool = False) -> None:
@@ -112,8 +111,13 @@ class NEOSide(StorageSide):
             lambda core: core.attempt(Question(request))))
 
     def report_migration(self, finished: bool) -> None:
-        with suppress(RequestRefused):          # by NEO 2.2
-            self.ask(ReportMigration(finished))
+        self._retry(ClusterFacts.report_migration, finished)
+
+    def mark_restore(self, restoring: bool) -> None:
+        self._retry(ClusterFacts.mark_restore, restoring or self.stays_incomplete)
+
+    def incomplete(self) -> Incomplete:
+        return self._retry(ClusterFacts.last_and_incomplete)[1]
 
     def _hold(self, kind: HoldKind, tid: int) -> None:
         """Hold automatic packs back until the storage is closed."""

@@ -6,7 +6,6 @@ from typing import Any
 
 from ZODB.utils import u64
 
-from ..client.copying.facts import ClusterFacts
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
 from .cluster import NEOSide
@@ -194,7 +193,7 @@ class StateCopy(Migration):
     def _mark(self, restoring: bool) -> None:
         """Have monitoring warn of the copy while it has only a part of the state."""
         if isinstance(self.destination, NEOSide) and self.source.point:
-            self.destination._retry(ClusterFacts.mark_restore, restoring)
+            self.destination.mark_restore(restoring)
 
     def _index(self, after: int) -> bool:
         self.progress.start('reading', 0, None, False)

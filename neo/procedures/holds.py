@@ -168,8 +168,9 @@ def _retirement(holder: Holder, options: Namespace, answers: Admins, dry_run: bo
 def _resume(options: Namespace, answers: Admins) -> str:
     confirmed = None
     if asks(options):
-        plan = answer_when_ready(answers, ResumePolicies(True, None))
+        plan = answer_when_ready(answers, ResumePolicies(True, None, options.accept_data))
         if plan.changes:
             confirm_plan(plan.message, 'Resume?')
         confirmed = plan.plan
-    return str(answer_when_ready(answers, ResumePolicies(options.dry_run, confirmed)).message)
+    request = ResumePolicies(options.dry_run, confirmed, options.accept_data)
+    return str(answer_when_ready(answers, request).message)

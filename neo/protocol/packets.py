@@ -1232,7 +1232,7 @@ class FinishSeeding:
 @request(code=357, route='ctl -> admin, admin -> master')
 class Takeover:
     """Make this cluster the active site in a higher epoch, whatever the other site does.  With
-    `needs_copy`, a standby refuses until it has completed its first copy."""
+    `needs_copy`, a cluster refuses if its data is incomplete."""
     dry_run: Bool
     needs_copy: New(Bool, False, since=4)
 
@@ -1628,6 +1628,7 @@ class ResumePolicies:
     answer with the `plan` that the operator has confirmed."""
     dry_run: Bool
     plan: Optional(Text)
+    accepts_data: New(Bool, False, since=5)     # incomplete data counts as complete from now on
 
     class Answer:
         message: Text

@@ -940,6 +940,7 @@ class RetireHolder(_Packet):
 class ResumePolicies(_Packet):
     dry_run: bool
     plan: str | None
+    accepts_data: bool = ...
     class Answer(_Packet):
         message: str
         changes: bool

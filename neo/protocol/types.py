@@ -129,6 +129,11 @@ class HoldKind(IntEnum):
     SNAPSHOT, BACKUP, STANDBY, IMPORT = range(4)
 
 
+class Incomplete(IntEnum):
+    """Why a cluster does not have all of its data."""
+    NO, EMPTIED, RESTORE, MIGRATION, FIRST_COPY, UPSTREAM, PROMOTED = range(7)
+
+
 class Encoding(IntEnum):
     """The format of a stored revision: its data, plain or compressed; BLOB: a list of the objects
     that hold the chunks of a blob, plus its data; CHUNK: one of those chunks.  A deletion has no
@@ -172,6 +177,7 @@ CellStateType = Enum(CellState)
 ClusterStateType = Enum(ClusterState)
 ClientKindType = Enum(ClientKind)
 HoldKindType = Enum(HoldKind)
+IncompleteType = Enum(Incomplete)
 EncodingType = Enum(Encoding)
 ErrorCodeType = Enum(ErrorCode)
 
@@ -258,7 +264,7 @@ Table = Struct('Table', """The partition table.  `masters` lists those with a st
 as do storages with a readable cell.  `cuts` lists the branch points, oldest first.  Nothing up to
 `packed` can be undone; `last_pack` is the pack that storages carry out.  Storages in `leaving` hand
 their partitions to others and then leave the cluster, except the `drained` ones, which stay without
-partitions.  `restoring` means that a restore is unfinished.  `run` consecutive oids share a
+partitions.  `restoring` means that the data is incomplete.  `run` consecutive oids share a
 partition: 1 for the placement `modulo`.  Transactions up to `pruned` that have no record left may
 lack their metadata too.  `listed` is empty until a command changes the masters.  `version` is the
 cluster version: the protocol version of the release whose formats the cluster writes.""",
@@ -316,8 +322,8 @@ admin node adds the maximum age, `most` (0: no limit).  A backup that is not one
 is left out, and `obsolete` says why.""",
                    last=Optional(Backup), seconds=Count, most=Count,
                    obsolete=New(Label, '', since=4))
-JobProblem = Struct('JobProblem', """A `job` that has failed or is unfinished: "backup check" or
-"migration".""", job=Name, text=Text)
+JobProblem = Struct('JobProblem', """A `job` that has failed or is unfinished: "backup check",
+"migration" or "copy".""", job=Name, text=Text)
 Lag = Struct('Lag', """Replication lag of a standby: it has everything committed until
 `milliseconds` ago, and lacks `transactions`, or `more` (None: unknown).  `trouble` says why it
 cannot continue.""",
@@ -332,7 +338,8 @@ is a request to its upstream.  `obstacle` says why it cannot take part in a swit
                     policies=Policies, lag=Optional(Lag), watches=Optional(Uuid),
                     saw_offer=Optional(Uuid), attempt=Optional(Attempt), obstacle=Text,
                     version=New(Version, OLDEST, since=4),
-                    in_drill=New(Optional(Bool), None, since=4))
+                    in_drill=New(Optional(Bool), None, since=4),
+                    incomplete=New(Optional(IncompleteType), None, since=5))
 SiteStatus = Struct('SiteStatus', """A fence or a drill (`problem`), the last switchover, and
 a recent report of the `other` site.""",
                     problem=Text, attempt=Optional(Attempt), other=Optional(SiteReport))

@@ -107,6 +107,15 @@ class HoldKind(IntEnum):
     STANDBY = 2
     IMPORT = 3
 
+class Incomplete(IntEnum):
+    NO = 0
+    EMPTIED = 1
+    RESTORE = 2
+    MIGRATION = 3
+    FIRST_COPY = 4
+    UPSTREAM = 5
+    PROMOTED = 6
+
 class Encoding(IntEnum):
     PLAIN = 0
     ZLIB = 1
@@ -150,6 +159,7 @@ CellStateType: Type
 ClusterStateType: Type
 ClientKindType: Type
 HoldKindType: Type
+IncompleteType: Type
 EncodingType: Type
 ErrorCodeType: Type
 
@@ -418,6 +428,7 @@ class SiteReport(NamedTuple):
     obstacle: str
     version: int = ...
     in_drill: bool | None = ...
+    incomplete: int | None = ...
 
 class SiteStatus(NamedTuple):
     problem: str

@@ -195,7 +195,8 @@ class Command:
                 finally:                # `write` may start again, and these count only once
                     options.full = backup.chores.owes_full_backup
                     options.trust_clock = backup.chores.trusts_clock
-                last = directory.current and directory.current.last
+                current = directory.current
+                last = current and (current.incomplete_after or current.last)
                 self.inform('stopped. %s' % ('%s is complete up to %s'
                                           % (directory.path, tid_text(last))
                                           if last else 'No backup was completed'))
@@ -205,8 +206,9 @@ class Command:
             except Interrupted:
                 raise BackupError('interrupted. To resume, run the same command')
         self.progress.clear()
-        print('%s has cluster %s up to %s: %s added, %.1f MB' % (
-            printable(directory.path), printable(options.cluster), tid_text(state.last),
+        subject = 'the incomplete data of cluster' if state.incomplete else 'cluster'
+        print('%s has %s %s up to %s: %s added, %.1f MB' % (
+            printable(directory.path), subject, printable(options.cluster), tid_text(state.last),
             count(backup.copying.copied, 'transaction'), backup.copying.written / MB)
             if state.last else 'cluster %s is empty: nothing to back up' % options.cluster)
         return 0
@@ -218,7 +220,7 @@ class Command:
             self.own_state(directory)
         with writing(directory.path), directory.reading() if is_preview else directory.expiring():
             state = self.own_state(directory) if has_cluster else state_of_backup(directory, keep)
-            if is_preview:
+            if is_preview or state.incomplete or directory.ends_incomplete:
                 return self.preview(directory, state)
             self.stop.listen()
             try:
@@ -234,6 +236,8 @@ class Command:
     def preview(self, directory: Directory, state: State) -> int:
         keep = self.options.keep
         objection = ClockGuard(directory, keep, self.options.trust_clock).objection(state.time)
+        if state.incomplete or directory.ends_incomplete:
+            objection = 'nothing expires until the cluster has all of its data, and is backed up'
         for line in [objection] if objection else Preview(directory, state, keep).lines():
             print(line, flush=True)
         return 0

@@ -18,6 +18,7 @@ from ..backup.restoring.without_history import ClusterHistory
 from ..backup.verifying.report import suspensions
 from ..cluster.formatting import printable
 from ..cluster.table.blob_settings import copy_notice
+from ..cluster.table.incomplete import incomplete_text, is_partial
 from ..cluster.table.policies import KEEP_HISTORY, PLACEHOLDERS, POLICIES
 from ..configuration.client_options import (add_client_options, check_config, complete_client,
                                             complete_from_environment, compression, credentials,
@@ -236,6 +237,7 @@ def migrate(options, progress, stop):
         sides.callback(source.close)
         source.may_lack_files = source.may_lack_objects = options.lost_blobs
         source.may_not_have_blobs = options.blob_dir is None and not is_uri(options.destination)
+        is_incomplete = warn_if_incomplete(source, options)
         if options.no_history:
             return copy_state(source, options, sides, progress, stop, unavailable)
         warning = survey(source, progress, time.time(), options.future)
@@ -264,12 +266,26 @@ def migrate(options, progress, stop):
         migration.finish()
         if is_import:
             destination.report_migration(finished=True)
-        if isinstance(destination, NewFileSide):
+        is_incomplete = is_incomplete or warn_if_incomplete(source, options)
+        if isinstance(destination, NewFileSide) and not is_incomplete:
             from ..migrate.cluster import report_backup
             warning = report_backup(source.storage, migration.last, time.monotonic() - began)
             if warning:
                 print('neomigrate: %s' % printable(warning), file=sys.stderr)
         report(migration)
+
+
+def warn_if_incomplete(source, options):
+    """Return whether the source is a cluster with incomplete data."""
+    if not is_cluster(options.source):
+        return False
+    incomplete = source.incomplete()
+    if not is_partial(incomplete):
+        return False
+    print('neomigrate: %s. So is this export, which does not count as a backup'
+          % incomplete_text(incomplete), file=sys.stderr)
+    source.name = 'the incomplete ' + source.name
+    return True
 
 
 def copy_state(source, options, sides, progress, stop, unavailable):

@@ -27,6 +27,7 @@ from ..client.exception import BucketRefused
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
 from ..cluster.table.blob_settings import copy_notice
+from ..cluster.table.incomplete import ACCEPT
 from ..cluster.table.policies import PLACEHOLDERS
 from ..disk import make_directories
 from ..migrate.migration import Interrupted
@@ -110,7 +111,13 @@ class RestoreJob:
             if not self.options.no_blobs:
                 self.blobs.begin(branch, point, destination, not self.options.no_history)
             self.inform('restoring %s from branch %d' % (tid_text(point), branch.number))
-            if len(directory.branches) > 1 and not (self.options.at or self.options.branch):
+            is_incomplete = branch.is_incomplete_at(point)
+            is_default = not (self.options.at or self.options.branch)
+            if is_incomplete:
+                self.keep_incomplete(destination)
+            elif directory.ends_incomplete and not self.options.at:
+                self.notify('later backups have incomplete data: --list shows them')
+            elif len(directory.branches) > 1 and is_default:
                 self.notify('that is the newest of %d branches: --list shows the others'
                          % len(directory.branches))
             if not (self.options.no_blobs or self.options.standby) and (notice := copy_notice(
@@ -148,8 +155,9 @@ class RestoreJob:
                 destination.name, tid, lost))
         for dropped in restore.dropped:
             self.notify('%s does not keep %s' % (destination.name, dropped))
-        print('%s is restored and compared%s: %s' % (
-            printable(destination.name), self.report_losses(destination.name),
+        outcome = 'has the incomplete data' if is_incomplete else 'is restored and compared'
+        print('%s %s%s: %s' % (
+            printable(destination.name), outcome, self.report_losses(destination.name),
             restore.description() if self.options.no_history else
             '%s, up to %s' % (count(restore.total, 'transaction'), tid_text(restore.last))))
         if self.options.standby:
@@ -160,6 +168,16 @@ class RestoreJob:
         if branch.has_placeholders and not self.options.no_history:
             self.notify(PLACEHOLDERS)
         return 0
+
+    def keep_incomplete(self, destination: ClusterSide | FileSide) -> None:
+        """Pass the mark of a backup of incomplete data on to its destination."""
+        text = "the cluster's data was incomplete when this point was backed up"
+        if self.options.standby:
+            raise BackupError(text + ': seed the standby from another one')
+        if isinstance(destination, ClusterSide):
+            destination.stays_incomplete = True
+            text += ', so the restore will count as unfinished. ' + ACCEPT
+        self.notify(text)
 
     @contextmanager
     def destination(self, directory: Directory, branch: Branch, source: BackupSide,

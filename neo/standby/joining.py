@@ -6,6 +6,7 @@ from typing import Any
 from ..client.exception import RequestRefused, TransactionFailed
 from ..cluster.ids import tid_text
 from ..cluster.table.cluster_version import PREVIOUS
+from ..cluster.table.incomplete import incomplete_in, incomplete_text, is_partial
 from ..cluster.table.sites import SiteRole, is_in_drill, outranks, role_of
 from ..protocol.packets import DescribeSite
 from .connection import Site, State
@@ -48,10 +49,12 @@ class Joining:
         former = here.table.upstream
         is_trial = role_of(here.table) is SiteRole.TRIAL
         began_empty = is_trial and (former.cluster_id, former.whole) == (there.cluster_id, 0)
+        fork = self.find_fork(shared(here, there))
+        if fork < (former.whole if is_trial and ends_drill else here.last):
+            self._check_upstream_is_complete()
         if here.last and not there.last and not began_empty:
             raise RequestRefused('cluster %s is empty, and this one is not. %s: run it there'
                                  % (name, ELSEWHERE))
-        fork = self.find_fork(shared(here, there))
         if here.last and not fork and not began_empty:
             raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
                                  ' %s' % (name, RESYNC))
@@ -96,6 +99,16 @@ class Joining:
         if fork < here.last and ends_drill:
             text += '. The newest: ' + self._newest(fork, here.last)
         return fork if fork < here.last else None, text
+
+    def _check_upstream_is_complete(self) -> None:
+        """Never give up complete data for a part of it."""
+        ours = incomplete_in(self._here.ask(DescribeSite())[0].report)
+        theirs = incomplete_in(self._there.ask(DescribeSite())[0].report)
+        if is_partial(theirs) and not ours:
+            raise RequestRefused(
+                'in cluster %s, %s. To keep the data of this cluster, run `neoctl takeover` here.'
+                ' Otherwise, first complete or accept the data there'
+                % (self._there.name, incomplete_text(theirs)))
 
     def check_version(self, here: State, there: State) -> None:
         if here.table.version < there.table.version:

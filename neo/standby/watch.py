@@ -19,10 +19,10 @@ class Watch:
         self.should_follow = False      # the local cluster is fenced, and may become a standby
         self.not_following = ''         # why it has not
 
-    def relay(self) -> None:
+    def relay(self, at_once: bool = False) -> None:
         """Relay a report if one is due.  Neither cluster is waited for while it is unreachable."""
         site, now = self._there.known_site(), self._now()
-        if not self.is_urgent and self._relayed and self._relayed[0] == site and (
+        if not (at_once or self.is_urgent) and self._relayed and self._relayed[0] == site and (
                 0 <= now - self._relayed[1] < EVERY):
             return
         self._relayed = site, now

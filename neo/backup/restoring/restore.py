@@ -163,9 +163,6 @@ class ClusterSide(NEOSide):
     def adopt_policies(self, policies: Policies) -> list[str]:
         return self._retry(ClusterFacts.adopt_policies, for_restore(policies))
 
-    def mark_restore(self, restoring: bool) -> None:
-        self._retry(ClusterFacts.mark_restore, restoring)
-
     def read_state(self) -> State:
         return self._retry(lambda _: self._source.read_state())
 
@@ -293,7 +290,8 @@ def facts_at(directory: Directory, branch: Branch, point: int) -> Facts:
         # The summary does not say when the pack ran, but its deletions do.
         if most > packed and (file.name.last > last or file.facts is None and file.level):
             packed = max(packed, min(most, _last_collection(directory, file, last)))
-    newest = [branch.files[-1] for branch in directory.branches if branch.files][-1:]
+    newest = [other.files[-1] for other in directory.branches
+              if other.files and (other.incomplete_after != 0 or other.copy == branch.copy)][-1:]
     settings = [*[file for file, _, _ in files[-1:]], *newest]
     latest = next((file.facts for file in newest if file.facts), Facts())
     return Facts(packed, collected,

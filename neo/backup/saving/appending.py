@@ -54,6 +54,7 @@ class Tip(NamedTuple):
     whole_from: int = 0         # where the holes of earlier files end
     complete: bool = False      # was a backup completed in this branch?
     pruned: int = 0
+    incomplete_after: int | None = None
 
 
 class Copying:
@@ -106,6 +107,8 @@ class Copying:
         handover, has_begun, pace = HANDOVER, False, self._pace_beside
         pace.cancelled.clear()
         while (state := self.read_state()).last and not pace.cancelled.is_set():
+            if state.incomplete:
+                return
             tip = self.unfinished(state) or self._new_copy(state)
             if self._may_start(tip, state):
                 if not (has_begun and tip.after):
@@ -203,7 +206,7 @@ class Copying:
             return None
         return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
                    max([hole.stop for hole in branch.holes], default=0), branch.complete,
-                   origin.pruned)
+                   origin.pruned, branch.incomplete_after)
 
     def _forked(self, branch: Branch, state: State) -> Tip | None:
         history = branch.origin.history if branch.origin else b''
@@ -238,13 +241,16 @@ class Copying:
             self._cancel_beside()       # it may be writing to this very branch
         if not self._may_start(tip, state):
             return False
-        if tip.complete and tip.after == state.last and self._has_settings(tip):
+        if tip.after == state.last and (state.incomplete or self._is_up_to_date(tip)):
             return True
         if not (self._has_begun and tip.after):     # a run or a new full backup starts
             self._pace.begin(state.last)
             self._has_begun = True
         with self._directory.new_file(_format(state)) as writer:
-            return self._add(writer, self._writing(writer, tip, state, seconds, self._pace)())
+            summary = self._writing(writer, tip, state, seconds, self._pace)()
+            if self._add(writer, summary):
+                return True
+        return bool(summary and state.incomplete and summary.name.last == state.last)
 
     def _hold(self, tid: int) -> None:
         key, name = self._directory.key_of_hold, self._directory.location
@@ -310,9 +316,11 @@ class Copying:
         self.written += self._directory.size([summary.name]) + writer.contents.written
         return summary.complete
 
-    def _has_settings(self, tip: Tip) -> bool:
-        """Return whether the branch has the cluster's settings.  If not, it gets a file without
-        transactions."""
+    def _is_up_to_date(self, tip: Tip) -> bool:
+        """Return whether the branch is complete, and has the cluster's settings.  If not, it gets a
+        file without transactions."""
+        if not tip.complete or tip.incomplete_after is not None:
+            return False
         branch, = [branch for branch in self._directory.branches if branch.number == tip.branch]
         saved, now = branch.files[-1].facts or Facts(), self.source.facts.read()
         return (saved.collects, saved.policies or NO_POLICIES) == (now.collects, now.policies)
@@ -369,11 +377,12 @@ class Copying:
         if left_out:
             holes.left_out(after)
         found = holes.end(after, at_end)
-        return Summary(
+        summary = Summary(
             Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
             upto=last, began=state.time, time=state.time, level=0, facts=facts, pruned=tip.pruned)
+        return _marked(summary, tip, state)
 
     def _previous(self, tip: Tip) -> StoredMetadata | None:
         """Return the transaction that the file follows, or a blank one if that was pruned."""
@@ -411,6 +420,16 @@ def _write_records(writer: Writer, tid: int, entries: Iterator[Entry], stored: O
         if len(oids) < UNPACED:
             return
         pace.worked(tid)
+
+
+def _marked(summary: Summary, tip: Tip, state: State) -> Summary:
+    """Mark a file of incomplete data.  The mark lasts until a later file completes the backup."""
+    after = tip.incomplete_after
+    if state.incomplete and after is None:
+        after = tip.after if tip.complete else 0
+    if state.incomplete or not summary.complete:
+        return summary._replace(complete=False, incomplete_after=after)
+    return summary
 
 
 def _format(state: State) -> int:

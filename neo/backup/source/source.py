@@ -30,7 +30,7 @@ from ...cluster.table.timelines import since
 from ...protocol.checksum import matches
 from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import DescribeSite, IsPacking, Load, ObjectHistory, ReportBackupCheck
-from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind,
+from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind, Incomplete,
                                StoredMetadata, StoredRecord)
 from ...protocol.versions import FINALIZED
 from ..store.entries import (CHUNK, METADATA, REFERENCED, REMOVED, STORED, STORED_BLOB, Entry,
@@ -64,6 +64,7 @@ class State(NamedTuple):
     forgotten: tuple[Bucket, ...] = ()      # the buckets that are gone for good
     current_bucket: bytes | None = None
     is_finalized: bool = False  # otherwise NEO 2.2 can read all records up to `last`
+    incomplete: Incomplete = Incomplete.NO
 
     @property
     def whole_from(self) -> int:
@@ -101,11 +102,11 @@ class Source:
         the state includes every pack that has removed anything."""
         while True:
             now, past = time.time(), self._access.ready().core.past
-            last = self._access.run(Client.sync)
+            last, incomplete = self.facts.last_and_incomplete()
             packs = self._access.run(lambda core: core.attempt(Question(IsPacking())))
             state: State = self._access.call(_state, now, last, packs)
             if state.past == past:
-                return state
+                return state._replace(incomplete=incomplete)
 
     def drill_upstream(self) -> str:
         """Return the name of the upstream if the cluster is in a drill, or ''."""

@@ -29,7 +29,7 @@ class Branch:
         self.copy, self.number = extent[:2]
         found = [intact[name] for name in names if name in intact]
         self.origin = found[0] if found else None       # every file records the branch point
-        self.complete = any(file.complete for file in found)
+        self.complete = any(file.complete or file.incomplete_after for file in found)
         self.files: list[Summary] = []
         self.chain: list[tuple[Summary, int]] = []
         self.last = 0
@@ -89,6 +89,15 @@ class Branch:
         return self.best((0, self.last))
 
     @property
+    def incomplete_after(self) -> int | None:
+        """The tid after which the cluster's data was incomplete, unless it was completed since."""
+        last = self.files[-1] if self.files else self.origin
+        return None if last is None else last.incomplete_after
+
+    def is_incomplete_at(self, point: int) -> bool:
+        return self.incomplete_after is not None and point > self.incomplete_after
+
+    @property
     def has_placeholders(self) -> bool:
         """Whether the cluster was a copy made with --no-blobs."""
         return any(file.facts.placeholders for file in self.files if file.facts)
@@ -141,7 +150,11 @@ def choose(branches: list[Branch], wanted: Span | None, number: int | None = Non
             raise BackupError('there is no branch %d: see --list' % number)
     if wanted is None:
         return _last(branches)
-    branch = max(reversed(branches), key=lambda branch: branch.best(wanted))
+
+    def rank(branch: Branch) -> tuple[int, bool]:
+        point = branch.best(wanted)
+        return point, not branch.is_incomplete_at(point)
+    branch = max(reversed(branches), key=rank)
     if not branch.best(wanted):
         last = max(branch.latest() for branch in branches)
         if 0 < last < wanted[0]:
@@ -155,13 +168,18 @@ def choose(branches: list[Branch], wanted: Span | None, number: int | None = Non
 
 
 def _last(branches: list[Branch]) -> tuple[Branch, int]:
+    """Return the latest point with complete data, or else the latest one of incomplete data."""
     problem = 'no backup was completed'
-    for branch in reversed(branches):
+    marked = [branch for branch in branches
+              if not branch.complete and branch.incomplete_after is not None]
+    others = [branch for branch in branches if branch not in marked]
+    for branch in reversed(marked + others):
         if branch.problem:
             problem = branch.problem
             break
-        if branch.complete and branch.latest():
-            return branch, branch.latest()
+        point = branch.best((0, branch.incomplete_after or branch.last))
+        if point and (branch.complete or branch in marked):
+            return branch, point
     raise BackupError('%s. To restore an earlier state, use --at. %s' % (
         problem, _nearest(branches, 1 << 64)))
 

@@ -268,6 +268,13 @@ class Directory:
         return next((branch for branch in reversed(self.branches) if branch.complete), None)
 
     @property
+    def ends_incomplete(self) -> bool:
+        """Whether the cluster's data was incomplete at the last backup.  Nothing expires then."""
+        current = self.current
+        return any(branch.incomplete_after is not None for branch in self.branches
+                   if current is None or branch.number >= current.number)
+
+    @property
     def any_file(self) -> Summary | None:
         """The summary of any file, which identifies the cluster."""
         return next(iter(self.intact.values()), None)

@@ -119,6 +119,7 @@ class Summary(NamedTuple):
     pruned: int = 0             # how far the cluster was pruned when this branch began
     omitted: Omitted = Omitted()
     format: int = FORMAT        # from the header: `Writer.finish` ignores it
+    incomplete_after: int | None = None     # later points of the branch have only part of the data
 
 
 class IndexedBlob(NamedTuple):
@@ -557,6 +558,7 @@ def summary_of(packed: bytes, format: int) -> Summary:
     facts = found.get('facts')
     found['facts'] = facts and _facts_of(facts)
     found.setdefault('pruned', 0)
+    found.setdefault('incomplete_after', None)
     return Summary(*[found[field] for field in Summary._fields])
 
 

@@ -46,6 +46,10 @@ def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
         yield 'of which %.1f MB in blobs' % (blobs / MB)
     if branch.problem:
         yield 'DAMAGED'
+    elif branch.incomplete_after:
+        yield 'INCOMPLETE DATA after %#018x' % branch.incomplete_after
+    elif branch.incomplete_after is not None:
+        yield 'INCOMPLETE DATA'
     elif not branch.complete:
         yield 'unfinished'
     if branch.files:

@@ -3,9 +3,11 @@ from contextlib import suppress
 from typing import Any
 
 from ...cluster.table.facts import Facts
+from ...cluster.table.incomplete import incomplete_in
 from ...cluster.table.policies import settings_text
-from ...protocol.packets import AdoptFacts, AdoptPolicies, IsPacking, MarkPlaceholders
-from ...protocol.types import NO_POLICIES, Policies
+from ...protocol.packets import (AdoptFacts, AdoptPolicies, DescribeSite, IsPacking,
+                                 MarkPlaceholders, ReportMigration)
+from ...protocol.types import NO_POLICIES, Incomplete, Policies
 from ..core.client import Client
 from ..core.primary_requests import Adopt, KeepGarbage, Question, ReadFacts
 from ..exception import RequestRefused
@@ -25,6 +27,19 @@ class ClusterFacts:
         scheduled = self._run(Question, IsPacking()).collected      # first: it moves to the table
         facts: Facts = self._run(ReadFacts)
         return facts.with_collection(scheduled)
+
+    def last_and_incomplete(self) -> tuple[int, Incomplete]:
+        """Return the last tid, and why the data up to there is incomplete."""
+        while True:
+            # Asked afterwards, the primary could describe a restore that has finished meanwhile.
+            report = self._run(Question, DescribeSite()).report
+            last = self._access.run(Client.sync)
+            if report.last_tid or not last:     # else one may have begun meanwhile
+                return last, incomplete_in(report)
+
+    def report_migration(self, finished: bool) -> None:
+        with suppress(RequestRefused):          # by NEO 2.2
+            self._run(Question, ReportMigration(finished))
 
     def is_packing(self) -> bool:
         return bool(self._run(Question, IsPacking()).packing)

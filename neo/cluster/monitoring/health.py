@@ -5,6 +5,7 @@ from ...protocol.limits import FOLLOWER_LAG
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach, Rebuild
 from ..formatting import rows_text
+from ..table.incomplete import ACCEPT
 from ..table.partition_table import PartitionTable
 from ..table.policies import REBUILD_AFTER, REPLACES
 from .machines import machines
@@ -15,7 +16,7 @@ UNFINISHED = 'a migration has not finished'
 MIGRATING = UNFINISHED + ': keep the applications stopped'
 MIGRATION_IN_USE = ('a migration did not finish, and applications have committed since, so data may'
                     ' be missing: this warning ends with the next backup')
-BACKUP_CHECK, MIGRATION = 'backup check', 'migration'       # jobs
+BACKUP_CHECK, MIGRATION, COPY = 'backup check', 'migration', 'copy'       # jobs
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'
@@ -106,6 +107,8 @@ def _has_reserve_with(description: DescribeCluster.Answer, ids: Collection[str])
 
 
 def is_restoring(description: DescribeCluster.Answer) -> bool:
+    if COPY in dict(description.jobs):  # a promotion has marked the table
+        return False
     return bool(description.table and description.table.restoring)
 
 
@@ -192,6 +195,8 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     elif migration == MIGRATING:
         result.append('If `neomigrate` is no longer running, repeat it. To abandon the migration'
                       ' and delete all data of the cluster, run `neoctl truncate 0x0`.')
+    if is_restoring(description) or migration == MIGRATING:
+        result.append(ACCEPT + '.')
     if BACKUP_CHECK in found['jobs']:
         result.append('Run `neobackup --check` with the cluster again for each directory that'
                       ' failed, and follow its advice until it passes.')

@@ -241,8 +241,8 @@ class PartitionTable:
         return self._changed(disputes=disputes)
 
     def cut(self, cut):
-        """The next one of the same primary, of another history.  That abandons a restore."""
-        return self._changed(cuts=(*self.cuts, cut)[-MAX_CUTS:], restoring=False)
+        """The next one of the same primary, of another history."""
+        return self._changed(cuts=(*self.cuts, cut)[-MAX_CUTS:])
 
     def forced(self, term, rows, masters, cut, disputes):
         """The first one of the primary of `term`, with nobody who is away; `disputes` are new."""

@@ -10,15 +10,17 @@ from ...cluster.balancing import balance
 from ...cluster.balancing.change_text import moves_text
 from ...cluster.formatting import rows_text
 from ...cluster.ids import node_order
-from ...cluster.monitoring.health import (BACKUP_CHECK, MIGRATING, MIGRATION, MIGRATION_IN_USE,
-                                          UNFINISHED)
+from ...cluster.monitoring.health import (BACKUP_CHECK, COPY, MIGRATING, MIGRATION,
+                                          MIGRATION_IN_USE, UNFINISHED)
 from ...cluster.nodes.context import Gathering
 from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ...cluster.table.incomplete import ACCEPT, incomplete_text
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.limits import MAX_REPLICAS
 from ...protocol.packets import (AddStorages, Check, DescribeIds, DropStorage, KillNode, Leave,
                                  SetClusterState, SetReplicas, Shrink, Tweak)
-from ...protocol.types import CellState, CheckedRow, ClusterState, ErrorCode, JobProblem, NodeKind
+from ...protocol.types import (CellState, CheckedRow, ClusterState, ErrorCode, Incomplete,
+                               JobProblem, NodeKind)
 from ..announcements import ordered
 from ..import_progress import Imports
 from ..last_backup import Backups
@@ -83,17 +85,23 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         serving.switching.status() if serving else None,
         protocols=master.members.protocols(),
         jobs=job_problems(master.backups, master.imports,
-                          serving.transactions.last_told if serving else None),
+                          serving.transactions.last_told if serving else None,
+                          serving.completeness.reason if serving else Incomplete.NO),
         pack_awaits_standby=bool(serving and serving.packing.awaits_standby())))
 
 
-def job_problems(backups: Backups, imports: Imports,
-                 last_tid: int | None) -> tuple[JobProblem, ...]:
+def job_problems(backups: Backups, imports: Imports, last_tid: int | None,
+                 incomplete: Incomplete) -> tuple[JobProblem, ...]:
     """`last_tid` is None while it is unknown, and with it whether applications have committed."""
     found = []
     if failure := backups.failed_check():
         found.append(JobProblem(BACKUP_CHECK, failure))
-    if imports.has_unfinished_migration():
+    if incomplete is Incomplete.PROMOTED:
+        found.append(JobProblem(COPY, '%s: restore a backup. %s' % (
+            incomplete_text(incomplete), ACCEPT)))
+    elif incomplete in (Incomplete.FIRST_COPY, Incomplete.UPSTREAM):
+        found.append(JobProblem(COPY, incomplete_text(incomplete)))
+    elif imports.has_unfinished_migration():
         if last_tid is None:
             text = UNFINISHED
         else:

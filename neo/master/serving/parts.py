@@ -2,6 +2,7 @@
 from collections.abc import Callable
 
 from ...cluster.nodes.node import Peer
+from ...cluster.table.incomplete import is_partial
 from ...protocol.packets import AddStorages, Finish
 from ...protocol.types import ClusterState, NodeKind, TableKey
 from ..base import MasterBase
@@ -28,6 +29,7 @@ from .copies.replication import FILL, Replication
 from .copies.retiring import DroppedStorages, Retiring
 from .history.automatic_packs import AutomaticPacks
 from .history.collecting import Collecting
+from .history.completeness import Completeness
 from .history.hold_limits import LimitedHolds
 from .history.holds import Holds
 from .history.packing import PACK, Packing
@@ -73,6 +75,7 @@ class Serving:
         self.blocking = BlockingClients(node, members, announcements, master.idle_timeout,
                                         master.vote_timeout, self._has_nothing_older)
 
+        self.completeness = Completeness(tables, transactions, master.notes, master.imports)
         limits = master.amounts.holds
         self.registry = Registry(master.cluster.id, tables, master.backups, master.notes, limits,
                                  self.clock.cautious_time)
@@ -113,12 +116,13 @@ class Serving:
         self.truncation = Truncation(node, tables, transactions, self.packing, master.truncations,
                                      master.notes)
         self.standby = Standby(node, members, tables, transactions, self.packing,
-                                   self.truncation, self.commands, self.holds, master.notes)
+                                   self.truncation, self.commands, self.holds, self.completeness)
         self.sites: Sites = Sites(node, master.cluster.id, tables, transactions, self.standby,
-                                  self.commands, self.holds, master.notes,
+                                  self.commands, self.holds, master.notes, self.completeness,
                                   lambda: master.handle_late(finish, transactions.take_parked()))
         self.switching = Switching(node, master.cluster.name, members, tables, transactions,
-                                   self.packing, self.holds, self.standby, self.sites)
+                                   self.packing, self.holds, self.standby, self.sites,
+                                   self.completeness)
 
         # Policies.
         self.automatic_packs = AutomaticPacks(
@@ -134,7 +138,7 @@ class Serving:
             node, members, tables, transactions, master.notes, self.turns, self.findings,
             self.checking, master.amounts.fill_chunk)
         self.collecting = Collecting(node, members, tables, transactions, self.holds, master.notes,
-                                     master.amounts.collect, self.standby_waits)
+                                     master.amounts.collect, self.standby_waits, self.completeness)
         self.deletion = BlobDeletion(node, members, tables, transactions, self.clock, master.notes,
                                      master.amounts.collect)
         self.policies: list[PolicyPart] = [self.automatic_packs, self.rebuilding,
@@ -154,6 +158,8 @@ class Serving:
     def _obstacle_to_packs(self) -> str:
         """Return what an automatic pack would disturb, in words, or ''."""
         master = self._master
+        if is_partial(self.completeness.reason):
+            return 'the rest of the data'
         if master.phase != ClusterState.RUNNING or master.hand_over.begun:
             return 'the next primary'
         if master.truncations or self.standby.is_starting:

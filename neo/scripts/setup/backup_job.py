@@ -64,9 +64,9 @@ class Job:
 
     def back_up(self) -> int:
         recovery = self._recovery()
-        if awaited := recovery.awaited():
-            raise UsageError(restore_advice(awaited))
         if not recovery.own.last:
+            if awaited := recovery.awaited():
+                raise UsageError(restore_advice(awaited))
             self._check_key()
         preview = ['--dry-run'] if self._options.dry_run else []
         return neobackup.main([recovery.own.url, *self._common, *self._arguments, *preview])

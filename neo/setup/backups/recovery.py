@@ -7,6 +7,7 @@ from ZODB.utils import u64
 
 from ...client.tool_storages import WorkerStorage
 from ...cluster.ids import tid_text
+from ...cluster.monitoring.health import is_restoring
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration.conf_syntax import UsageError
 from ...procedures.admin_connection import Admins, admin_addresses, admin_protection, tls_files
@@ -52,7 +53,7 @@ class Recovery:
 
     def awaited(self) -> str | None:
         """Return why the cluster must not be backed up before a restore, or None."""
-        if self.table.restoring:
+        if is_restoring(self._found):
             return 'The backup is only partly restored'
         if not self._written or self.own.last or self.table.follows or self._continues_site:
             return None

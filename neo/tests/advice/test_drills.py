@@ -184,6 +184,9 @@ def test_the_first_copy_takes_over_only_by_force(apart: Pair, drills: bool) -> N
     lyon(*advised(refusal, 'anyway, run `neoctl takeover --force`'))
     apart.heal()
     apart.run_for(8)
+    assert 'the data is incomplete' in apart.paris.refused('standby', '-y')
+    lyon(*advised(lyon.problems(), 'as it is, run `neoctl resume --accept-data`'))
+    apart.run_for(5)
     apart.paris(*advised(apart.paris.problems(), 'follow cluster %s: neoctl standby'))
     assert apart.rescued(a)[0][1] == a.tids[-1]
     apart.check(b, last)

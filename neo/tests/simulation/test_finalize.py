@@ -6,7 +6,9 @@ from typing import Any
 import pytest
 
 from neo.cluster.table.cluster_version import is_finalized
+from neo.cluster.ids import standby_key
 from neo.cluster.table.sites import SiteRole
+from neo.master.serving.sites.drill import FOLLOWED
 from neo.master.serving.settings.finalize import RECONNECTING
 from neo.protocol.packets import Finalize, WriteTable
 from neo.protocol.versions import VERSIONS
@@ -159,6 +161,37 @@ def test_after_a_switchover_the_former_upstream_goes_first(sites: TwoSites) -> N
     sites.swap()
     assert 'run `neoctl finalize` there first' in str(sites.b.ask(FINALIZE)[1])
     assert sites.a.ask(FINALIZE)[0].changes
+
+
+def test_after_a_manual_failover_the_former_upstream_goes_first(sites: TwoSites) -> None:
+    follow(sites)
+    active = Simulated(sites.b.sim)
+    active('set', 'cluster', 'STOPPING_BACKUP')
+    sites.run_for(RECONNECTING)
+    assert 'finalizing enables' in active('finalize', '-n')     # so far, this is a drill
+    sites.a.order(START)
+    sites.run_for(2)
+    sites.swap()
+    assert 'run `neoctl finalize` there first' in str(sites.b.ask(FINALIZE)[1])
+    for host in sites.b.hosts:          # NEO 2.2 has not noted that the other site follows
+        host.kill()
+    sites.b.sim.primary().notes.put(FOLLOWED)
+    assert 'run `neoctl finalize` there first' in str(sites.b.ask(FINALIZE)[1])
+    for host in sites.b.hosts:
+        host.start()
+
+
+def test_the_active_site_warns_of_a_standby_that_it_has_overtaken(sites: TwoSites) -> None:
+    follow(sites)
+    active = Simulated(sites.a.sim)
+    sites.cut_line()
+    active('release', '%08x' % standby_key(described(sites.b).cluster_id))
+    active('finalize')
+    sites.heal()
+    sites.run_for(5)
+    Simulated(sites.b.sim)(*advised(active.problems(), 'upgrade it, and run `neoctl finalize`'))
+    sites.run_for(3)
+    assert not active.problems()
 
 
 def test_a_switchover_needs_equal_versions(sites: TwoSites) -> None:

@@ -74,9 +74,6 @@ class AutomaticPacks:
         return self._interval(kept) == self._cadence.shortest
 
     def _waits_for(self) -> str:
-        table = self._tables.newest
-        if table.restoring:
-            return 'the restore to finish'
         if self._packing.is_claimed():
             return 'a command'
         return self._obstacle()

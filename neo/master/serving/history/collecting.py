@@ -11,6 +11,7 @@ from ....cluster.nodes.context import Context
 from ....cluster.nodes.node import Node, Peer, Refused
 from ....cluster.table.collecting import WORKER, nothing_removed, obstacle
 from ....cluster.table.facts import Facts
+from ....cluster.table.incomplete import REASONS, is_partial
 from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES
 from ....protocol.limits import MAX_MESSAGE, CollectLimits
 from ....protocol.packets import Collect, CollectProgress, Error, Finish, OrderPack, StopCollecting
@@ -21,6 +22,7 @@ from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
 from .collection_schedule import PATIENT_FAILURES, ChunkSchedule, Schedule
+from .completeness import Completeness
 from .holds import Holds
 from .standby_waits import StandbyWaits
 
@@ -63,8 +65,10 @@ class Collecting:
     """The PolicyPart.  While it `watches`, it is shown each commit."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 holds: Holds, notes: Notes, limits: CollectLimits, standbys: StandbyWaits) -> None:
+                 holds: Holds, notes: Notes, limits: CollectLimits, standbys: StandbyWaits,
+                 completeness: Completeness) -> None:
         self._standbys = standbys
+        self._completeness = completeness
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._holds, self._limits = transactions, holds, limits
         self._garbage = Schedule(notes, limits, node.now)
@@ -180,8 +184,8 @@ class Collecting:
             return 'this cluster is a standby'
         if table.read_only:
             return 'this cluster is fenced'
-        if table.restoring:
-            return 'a restore is unfinished'
+        if is_partial(self._completeness.reason):
+            return REASONS[self._completeness.reason]
         if now < self._importing or self._holds.has_importers():
             return 'an import or a restore is running, or has just ended'
         if standby := self._holds.unheard_standby():
@@ -226,7 +230,7 @@ class Collecting:
             if not hindrance and self._node.phase == ClusterState.RUNNING:
                 self._start(objects)
             table = self._tables.in_force
-            needs_new_table = hindrance and (not table.packed or table.read_only or table.restoring)
+            needs_new_table = hindrance and (not table.packed or table.read_only)
             due = inf if needs_new_table else now + POLL
         if self._run is not None:
             due = self._run.heard + self._limits.silence

@@ -6,10 +6,11 @@ from ....cluster.ids import tid_text
 from ....cluster.nodes.context import Gathering
 from ....cluster.nodes.node import Node, Peer, Refused, handles, refused
 from ....cluster.table.cluster_version import is_too_old
+from ....cluster.table.incomplete import ACCEPT, REASONS, incomplete_text, is_partial
 from ....cluster.table.timelines import binding, is_removed
 from ....protocol.packets import (CollectProgress, FindLast, HoldHistory, OrderPack, PackProgress,
                                   PlanHistory, PruningWanted, ReleaseHold, SetPackGc, Truncate)
-from ....protocol.types import ClusterState, ErrorCode, NodeKind
+from ....protocol.types import ClusterState, ErrorCode, Incomplete, NodeKind
 from ...announcements import ordered
 from ...status import SERVING
 from ..parts import MasterWithServing
@@ -59,10 +60,13 @@ def release_hold(master: MasterWithServing, peer: Peer, packet: ReleaseHold,
 def order_pack(master: MasterWithServing, peer: Peer, packet: OrderPack, request_id: int) -> None:
     last_told = master.serving.transactions.last_told
     master.check_writable()
-    if packet.tid and master.tables.newest.restoring:
-        raise refused('a restore has not finished, and could not resume after a pack. Repeat it,'
+    incomplete = master.serving.completeness.reason
+    if packet.tid and incomplete is Incomplete.PROMOTED:
+        raise refused('%s. %s', incomplete_text(incomplete), ACCEPT)
+    if packet.tid and is_partial(incomplete):
+        raise refused('%s, and could not resume after a pack. Repeat it,'
                       ' with more disk space if it needs that, or abandon it with neoctl truncate'
-                      ' 0x0, which removes everything')
+                      ' 0x0, which removes everything. %s', REASONS[incomplete], ACCEPT)
     if packet.tid > last_told:
         raise Refused(ErrorCode.REFUSED, 'cannot pack up to %s: the last transaction is %s' % (
             tid_text(packet.tid), tid_text(last_told)))

@@ -65,7 +65,7 @@ class Truncation:
             raise refused('%s is before the first transaction: nothing would be left. To remove'
                           ' everything: neoctl truncate 0x0', tid_text(tid))
         node, transactions, table = self._node, self._transactions, self._tables.newest
-        is_marked = table.restoring or table.policies.placeholders and not last
+        is_marked = not last and (table.restoring or table.policies.placeholders)
         if last == transactions.last and not is_marked and all(
                 cut.last <= last for cut in binding(table.cuts)):
             node.answer(peer, request_id, Truncate.Answer('there is nothing to remove: %s' % (
@@ -74,7 +74,10 @@ class Truncation:
             return
         ordered(node, peer, 'removing all transactions%s', (
             ' after %s' % tid_text(last) if last else ''))
-        cut = self.cut(table.suspending_deletion('a truncation'), last, node.rnd.randbytes(16))
+        table = table.suspending_deletion('a truncation')
+        if table.restoring and not last:
+            table = table.with_restore(False, table.policies)
+        cut = self.cut(table, last, node.rnd.randbytes(16))
         self._orders.append(Order(peer, request_id, cut))
 
     def cut(self, table: PartitionTable, last: int, history: bytes) -> Cut:

@@ -125,6 +125,8 @@ def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, reques
     master.check_no_change()
     policies = (suspend_deletion(for_restore(table.policies), 'a restore') if restoring
                 else table.policies)
+    if restoring:
+        master.serving.completeness.begin_restore()
     if (restoring, policies) == (table.restoring, table.policies):
         master.answer(peer, request_id, AdoptFacts.Answer())
         return

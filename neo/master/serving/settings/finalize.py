@@ -9,13 +9,14 @@ from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.limits import RECONNECT_DELAY_MAX
 from ....protocol.packets import Finalize
-from ....protocol.types import ErrorCode, NodeKind, SiteReport
+from ....protocol.types import ErrorCode, NodeKind, Upstream
 from ....protocol.versions import FINALIZED
 from ...announcements import ordered
 from ...members import Members
 from ...roster import Roster
 from ..history.registry import BACKUP, STANDBY, Registry
 from ..parts import MasterWithServing
+from ..sites.takeover import Sites
 
 RECONNECTING = 1.5 * RECONNECT_DELAY_MAX    # seconds in which clients return to a new primary
 NAMED = 3                                   # obstacles of each kind in a refusal
@@ -35,7 +36,7 @@ def finalize(master: MasterWithServing, peer: Peer, packet: Finalize, request_id
             'the cluster is already finalized for NEO ' + CURRENT, False))
         return
     members, serving = master.members, master.serving
-    exempt = _need_not_go_first(master.tables.in_force, serving.sites.other)
+    exempt = _need_not_go_first(master.tables.in_force, serving.sites, serving.registry)
     _refuse_for(_older_peers(members, master.peers.values()), _absent_nodes(members, master.roster),
                 serving.registry, exempt)
     if serving.switching.is_urgent():
@@ -75,15 +76,25 @@ def _refuse_for(older: list[str], absent: list[str], registry: Registry, exempt:
         raise Refused(code, 'the cluster cannot be finalized yet. ' + '. '.join(obstacles))
 
 
-def _need_not_go_first(table: PartitionTable, other: SiteReport | None) -> list[int]:
+def _need_not_go_first(table: PartitionTable, sites: Sites, registry: Registry) -> list[int]:
     """Return the keys of the sites that this one follows or will follow, or that are finalized.
     They may have a hold here, which they no longer renew."""
     role, ids = role_of(table), []
-    if role in (SiteRole.STANDBY, SiteRole.TRIAL):
+    other = sites.other
+    is_drill = sites.drills.is_running and not _has_followed(table.upstream, registry)
+    if role is SiteRole.STANDBY or is_drill:
         ids.append(table.upstream.cluster_id)
     if other is not None and (is_finalized(other) or role is SiteRole.FENCED):
         ids.append(other.cluster_id)
     return [standby_key(id) for id in ids]
+
+
+def _has_followed(former: Upstream, registry: Registry) -> bool:
+    """Return whether the former upstream has reported as a standby since the promotion."""
+    entry = registry.get(STANDBY, standby_key(former.cluster_id))
+    if entry is None:
+        return False
+    return entry.key not in registry.unheard or entry.copied > (former.whole or 0)
 
 
 def _older_peers(members: Members, peers: Iterable[Peer]) -> list[str]:

@@ -2,11 +2,14 @@
 from ....cluster.durations import period_words
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.blob_settings import is_by_operator, suspension_text
+from ....cluster.table.incomplete import ACCEPT, REASONS, incomplete_text, is_partial
 from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY
 from ....protocol.packets import ResumePolicies
 from ....protocol.types import NodeKind, Policies
 from ...announcements import ordered
 from ..parts import MasterWithServing
+
+ACCEPTED = 'the data counts as complete although %s, so its backups replace the earlier ones'
 
 
 @handles(ResumePolicies, sender=NodeKind.ADMIN)
@@ -14,11 +17,16 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     master.status.check_runs()
     master.check_no_change()
     table = master.tables.newest
-    if table.restoring:
-        raise refused('a restore has not finished, and could lose what it has restored: let it'
-                      ' finish, or repeat it if it was interrupted')
+    incomplete = master.serving.completeness.reason
+    accepts = packet.accepts_data and is_partial(incomplete)
+    if table.restoring and not accepts:
+        raise refused('%s: complete it first. %s', incomplete_text(incomplete), ACCEPT)
+    if accepts and master.serving.holds.has_importers():
+        raise refused('a restore or a migration is still running: let it finish, or stop it')
     policies, effects = _resumed(table.policies)
-    changes = policies != table.policies
+    if accepts:
+        effects = '; '.join(filter(None, [ACCEPTED % REASONS[incomplete], effects]))
+    changes = accepts or policies != table.policies
     if changes:
         master.check_writable()
     text = 'after resuming, ' + effects if changes else 'there is nothing to resume'
@@ -32,7 +40,9 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
         raise refused('the suspensions have changed meanwhile: repeat the command')
     answer = ResumePolicies.Answer('resumed: ' + effects + rest, True, plan)
     ordered(master, peer, '%s', answer.message)
-    master.serving.commands.write(peer, request_id, table.with_policies(policies), answer)
+    if accepts:
+        master.imports.end_migration()
+    master.serving.commands.write(peer, request_id, table.with_restore(False, policies), answer)
 
 
 def _resumed(policies: Policies) -> tuple[Policies, str]:

@@ -6,6 +6,7 @@ from typing import Any
 from ....cluster.ids import tid_text, time_of
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.nodes.roles import may_send_commands
+from ....cluster.table.incomplete import REASONS
 from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.sites import RESCUER, is_paused, without_fence
 from ....protocol.limits import FOLLOWER_WAIT
@@ -13,9 +14,9 @@ from ....protocol.packets import Drill, PlanFollowing, ReportRescue, SetClusterS
 from ....protocol.types import NO_PACK, ErrorCode, Lag, Pack, Site, as_reason
 from ...announcements import ordered
 from ...members import Members
-from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
+from ..history.completeness import Completeness
 from ..history.holds import Holds
 from ..history.packing import Packing
 from ..history.truncation import Order, Truncation
@@ -23,9 +24,9 @@ from ..settings.pending_commands import PendingCommands
 from .hidden import Hidden
 
 START = 'start following'       # timer
-FIRST_COPY = 'first copy'       # note: the upstream's last tid when this cluster began empty
 FRESH = 2.0                     # seconds for which it is believed that nothing is missing
 UNKNOWN = Lag(None, None, False, '')
+MARKED = '. Its data stays marked as incomplete, because %s'
 NOBODY = 'no admin node with `upstream-cluster` and `upstream-masters` is running'
 
 
@@ -40,11 +41,12 @@ class Standby:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  packing: Packing, truncation: Truncation, commands: PendingCommands,
-                 holds: Holds, notes: Notes) -> None:
+                 holds: Holds, completeness: Completeness) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._packing = transactions, packing
         self._truncation, self._commands, self._holds = truncation, commands, holds
-        self._notes, self._hidden = notes, Hidden(node)
+        self._completeness = completeness
+        self._hidden = Hidden(node)
         self._appointed: Peer | None = None
         self._gives_way = False                     # it has reported a problem, and may be replaced
         self._starting: tuple[Peer, int] | None = None      # an operator, and a request id
@@ -57,10 +59,7 @@ class Standby:
 
     @property
     def last_shown(self) -> int:
-        """Return the last tid that applications see."""
-        table, last = self._tables.in_force, self._transactions.last_told
-        whole = table and table.whole
-        return last if whole is None else min(whole, last)
+        return self._completeness.last_shown
 
     def last_shown_to(self, peer: Peer) -> int:
         return self._transactions.last_told if peer.data.name == RESCUER else self.last_shown
@@ -98,15 +97,6 @@ class Standby:
         if lag.transactions == 0 and last < self._transactions.last_told:
             lag = lag._replace(transactions=1, more=True)   # copied, and not shown yet
         return lag._replace(milliseconds=max(0, int(1000 * (now - as_of))) if as_of else None)
-
-    def is_first_copy(self, copied: int) -> bool:
-        """Return whether the first copy is incomplete with the transactions up to this tid."""
-        return copied < max(self._notes.get(FIRST_COPY), default=0)
-
-    def learn_upstream(self, last: int) -> None:
-        """End the first copy once it is complete, which a truncation upstream brings forward."""
-        if 0 < last <= self.last_shown or not self.is_first_copy(self.last_shown):
-            self._notes.put(FIRST_COPY)
 
     # -- the operator ---------------------------------------------------------------------------
     @property
@@ -201,6 +191,8 @@ class Standby:
         if lag is not None and lag.transactions != 0:
             text += '. That cluster %s later transactions, which are not here' % (
                 'has' if lag.transactions else 'may have')
+        if self._completeness.reason:
+            text += MARKED % REASONS[self._completeness.reason]
         return text
 
     def promote(self, epoch: int | None, operator: tuple[Peer, int, Any] | None) -> None:
@@ -214,6 +206,7 @@ class Standby:
             table = table.with_site(Site(epoch, history, False, int(node.now), None))
         if operator is not None:        # only a switchover has none, and it loses nothing
             table = table.suspending_deletion('a promotion' if epoch is None else 'a takeover')
+            table = self._completeness.promoted(table)
         cut = self._truncation.cut(table, last, history)
         if operator is not None:
             self._truncation.answer_later(Order(*operator[:2], cut, operator[2]))
@@ -277,8 +270,10 @@ class Standby:
             if operator[0].connection in self._node.peers:
                 self._node.answer(*operator, answer)
             return
-        if not before.follows and 0 in (packet.last_tid, packet.keep):
-            self._notes.put(FIRST_COPY, packet.upstream_last)
+        if packet.keep is not None:
+            self._completeness.follow(packet.keep, packet.upstream_last)
+        elif not before.follows:
+            self._completeness.follow(packet.last_tid, packet.upstream_last)
         if packet.message:
             ordered(self._node, peer, '%s', packet.message)
         if packet.keep is not None:     # its client is closed with the term

@@ -12,16 +12,18 @@ import logging
 from ....cluster.ids import node_order
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.table.facts import Facts
+from ....cluster.table.incomplete import incomplete_text, is_partial
 from ....cluster.table.sites import (IMPORTING, SiteRole, is_granted, is_paused, role_of,
                                      without_fence)
 from ....protocol.limits import SWITCH_LAG, SWITCH_PAUSE, SWITCH_PREPARE
 from ....protocol.packets import Switchover
-from ....protocol.types import (Attempt, ClusterState, ErrorCode, Offer, Pack, SiteReport,
-                                SiteStatus, as_reason)
+from ....protocol.types import (Attempt, ClusterState, ErrorCode, Incomplete, Offer, Pack,
+                                SiteReport, SiteStatus, as_reason)
 from ...announcements import ordered
 from ...members import Members
 from ...tables import Tables
 from ..commit.tids import Transactions
+from ..history.completeness import Completeness
 from ..history.holds import Holds
 from ..history.packing import Packing
 from .standby import Standby
@@ -44,7 +46,8 @@ class Switching:
 
     def __init__(self, node: Node, name: str, members: Members, tables: Tables,
                  transactions: Transactions, packing: Packing, holds: Holds, standby: Standby,
-                 sites: Sites) -> None:
+                 sites: Sites, completeness: Completeness) -> None:
+        self._completeness = completeness
         self._node, self._name, self._members, self._tables = node, name, members, tables
         self._transactions, self._packing, self._holds = transactions, packing, holds
         self._standby, self._sites = standby, sites
@@ -71,7 +74,7 @@ class Switching:
             table.upstream, last, Pack(facts.packed, 0, facts.collected), table.collects,
             table.policies, self._standby.lag(), other.cluster_id if other else None,
             offer.id if offer else None, self._attempt, as_reason(self._obstacle()), table.version,
-            self._sites.drills.is_running)
+            self._sites.drills.is_running, self._completeness.reason)
 
     def status(self) -> SiteStatus | None:
         status = SiteStatus(as_reason(self._sites.problem()), self._attempt, self._sites.other)
@@ -91,7 +94,10 @@ class Switching:
             return FINALIZED % other.cluster
         if self._tables.in_force.follows:
             return 'the disk of %s is full' % ', '.join(full) if full else ''
-        if self._tables.newest.restoring or self._holds.has_importers():
+        incomplete = self._completeness.reason
+        if incomplete is Incomplete.PROMOTED:
+            return incomplete_text(incomplete)
+        if is_partial(incomplete) or self._holds.has_importers():
             return IMPORTING
         return STARTING if self._standby.is_starting else ''
 

@@ -7,21 +7,23 @@ from ....cluster.formatting import duration
 from ....cluster.ids import tid_text, time_of
 from ....cluster.nodes.node import Node, Peer, refused
 from ....cluster.table.cluster_version import PREVIOUS
+from ....cluster.table.incomplete import REASONS, incomplete_text
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.sites import (SiteRole, are_related, claim_in, is_paused, outranks, role_of,
                                      supersedes, without_fence)
 from ....cluster.table.timelines import since
 from ....protocol.limits import MAX_EPOCH_STEP, RESTART_CHECK, RESTART_IDLE, SITE_FRESH
 from ....protocol.packets import Takeover
-from ....protocol.types import Claim, Site, SiteReport, as_reason
+from ....protocol.types import Claim, Incomplete, Site, SiteReport, as_reason
 from ...announcements import ordered
 from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
+from ..history.completeness import Completeness
 from ..history.holds import Holds
 from ..settings.pending_commands import PendingCommands
 from .drill import Drills
-from .standby import Standby
+from .standby import MARKED, Standby
 
 CHECK = 'other site'            # timer
 
@@ -31,10 +33,12 @@ class Sites:
 
     def __init__(self, node: Node, cluster_id: bytes, tables: Tables,
                  transactions: Transactions, standby: Standby, commands: PendingCommands,
-                 holds: Holds, notes: Notes, release: Callable[[], None]) -> None:
+                 holds: Holds, notes: Notes, completeness: Completeness,
+                 release: Callable[[], None]) -> None:
         self._node, self.cluster_id, self._tables = node, cluster_id, tables
         self._standby, self._commands, self._release = standby, commands, release
         self._holds = holds
+        self._completeness = completeness
         self.drills = Drills(node, cluster_id, tables, notes, standby, holds)
         self._other: SiteReport | None = None
         self._heard = 0.0
@@ -68,7 +72,7 @@ class Sites:
         self._not_following = as_reason(not_following)
         self.drills.learn(report)
         if table.follows and report.cluster_id == table.upstream.cluster_id:
-            self._standby.learn_upstream(report.last_tid)
+            self._completeness.learn_upstream(report)
         if not table.follows:
             self.consider(claim_in(report))
         elif (report.cluster_id == table.upstream.cluster_id
@@ -112,10 +116,14 @@ class Sites:
         table = self._tables.in_force
         site = table.site
         if not site.fenced:
-            return self.drills.problem(self.other)
+            return self.drills.problem(self.other) or self._outdated_standby()
         if is_paused(table):
             return 'writes are paused for a switchover'
         other = self.other
+        if self._completeness.reason and site.offer is None and not self.should_follow():
+            return ('this cluster is fenced, and %s. It becomes a standby once the other site is'
+                    ' active and reachable. Only if that site is lost, run `neoctl takeover'
+                    ' --force`, and restore a backup' % incomplete_text(self._completeness.reason))
         idle = [SiteRole.TRIAL, SiteRole.FENCED]
         follows_us = other and other.upstream and other.upstream.cluster_id == self.cluster_id
         if follows_us and site.offer is None and other and not outranks(site, other.site):
@@ -135,20 +143,31 @@ class Sites:
         return text + ('. It becomes a standby once an admin node reaches that site. If that site'
                        ' is lost: neoctl takeover')
 
+    def _outdated_standby(self) -> str:
+        other = self.other
+        if other is None or other.upstream is None or role_of(other) is not SiteRole.STANDBY:
+            return ''
+        is_ours = other.upstream.cluster_id == self.cluster_id
+        if is_ours and other.version < self._tables.in_force.version:
+            return ('cluster %s cannot replicate this finalized cluster: upgrade it, and run'
+                    ' `neoctl finalize` there' % other.cluster)
+        return ''
+
     # -- takeover -------------------------------------------------------------------------------
     def take_over(self, peer: Peer, request_id: int, packet: Takeover) -> None:
         """Raises Refused."""
         node, table, other = self._node, self._tables.newest, self.other
         dry_run = packet.dry_run
         self._check_takeover(table)
-        if packet.needs_copy and (table.follows or self.drills.is_running):
-            self._check_copy(table)
         if other is not None and not self._is_related(other):
             other = None
         role, offer = role_of(table), table.site.offer
         if role is SiteRole.ACTIVE and (text := self._why_needless(table, other)):
             node.answer(peer, request_id, Takeover.Answer(text, False))
             return
+        if packet.needs_copy and (lack := self._what_is_missing(table)):
+            raise refused('%s. The other site or a backup may have more. To take over anyway, run'
+                          ' `neoctl takeover --force`', lack)
         # The standby that was offered the next epoch may have begun it.
         epoch = 1 + max(table.site.epoch + (offer is not None),
                         other.site.epoch if other and self._is_plausible(other.site) else 0)
@@ -160,6 +179,8 @@ class Sites:
             text += self._drill_text(table, dry_run)
         elif role is SiteRole.FENCED:
             text += '. It lacks what the other site has committed since it was fenced'
+        if role is not SiteRole.STANDBY and self._completeness.reason:
+            text += MARKED % REASONS[self._completeness.reason]
         if dry_run and self._other is not None and self._is_related(self._other):
             text += '. Cluster %s was last heard %s ago' % (
                 self._other.cluster, duration(int(max(0, node.now - self._heard))))
@@ -183,16 +204,18 @@ class Sites:
         else:
             promotion = table.upstream.ended if table.upstream else self._tables.history
             table = table.suspending_deletion('a takeover')
-            self._commands.write(peer, request_id, table.with_site(
-                Site(epoch, promotion, False, int(node.now), None)), answer)
+            table = table.with_site(Site(epoch, promotion, False, int(node.now), None))
+            self._commands.write(peer, request_id, self._completeness.promoted(table), answer)
 
     def _drill_text(self, table: PartitionTable, dry_run: bool) -> str:
         copied = self._copied(table)
+        if not copied:
+            return '. It has only what was restored or committed during the drill'
         text = '. It lacks what cluster %s has committed after %s' % (
             table.upstream.cluster, tid_text(copied))
         if self._standby.last_shown > copied:
             text += ', and keeps the commits of the drill'
-            if dry_run and copied:
+            if dry_run:
                 text += '. To discard those, first run `neoctl truncate %#018x`' % copied
         return text
 
@@ -203,14 +226,21 @@ class Sites:
         truncations = [cut.tid for cut in since(table.cuts, table.upstream.ended)]
         return int(min([table.upstream.whole, *truncations]))
 
-    def _check_copy(self, table: PartitionTable) -> None:
+    def _what_is_missing(self, table: PartitionTable) -> str:
+        """Return why a takeover has to be forced, or ''."""
+        if self._completeness.reason:
+            last = self._standby.last_shown
+            has = 'only the transactions up to ' + tid_text(last) if last else 'nothing'
+            return '%s: it has %s' % (incomplete_text(self._completeness.reason), has)
+        if not (table.follows or self.drills.is_running):
+            return ''
         copied = self._copied(table)
-        if not copied or self._standby.is_first_copy(copied):
-            raise refused('this cluster has not completed its first copy of cluster %s: it has %s.'
-                          ' A backup may have more. To take over anyway, run `neoctl takeover'
-                          ' --force`', table.upstream.cluster,
-                          'only the transactions up to ' + tid_text(copied) if copied
-                          else 'nothing')
+        if not copied:
+            return 'this cluster is no copy of cluster %s: it has nothing that was replicated' % (
+                table.upstream.cluster)
+        if self._completeness.is_below_goal(copied):    # NEO 2.3 has not marked its drills
+            return REASONS[Incomplete.FIRST_COPY]
+        return ''
 
     def _why_needless(self, table: PartitionTable, other: SiteReport | None) -> str:
         """Return why this active site has nobody to take over from, or ''."""
@@ -224,9 +254,3 @@ class Sites:
         # The rescue for a failback may take hours, and the other site can be lost meanwhile.
         is_urgent = self.other is None and role_of(table) is not SiteRole.ACTIVE
         self._standby.check_no_change(cancels_start=is_urgent)
-        if table.restoring:
-            raise refused('a restore has not finished')
-        if role_of(table) is SiteRole.TRIAL and any(
-                not cut.tid for cut in since(table.cuts, table.upstream.ended)):
-            raise refused('this cluster was emptied after it was a standby of cluster %s: it is no'
-                          ' longer a copy that could take over', table.upstream.cluster)

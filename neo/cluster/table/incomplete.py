@@ -1,0 +1,32 @@
+"""How messages describe a cluster whose data is incomplete (docs/design/history.md)."""
+from ...protocol.types import Incomplete, SiteReport
+from .sites import IMPORTING
+
+REASONS = {
+    Incomplete.EMPTIED: 'the cluster was emptied',
+    Incomplete.RESTORE: 'a restore has not finished',
+    Incomplete.MIGRATION: 'a migration has not finished',
+    Incomplete.FIRST_COPY: 'the standby has not completed its first copy',
+    Incomplete.UPSTREAM: 'the upstream cluster has only a part of its data',
+    Incomplete.PROMOTED: 'the cluster was promoted without all of its data',
+}
+ACCEPT = 'To accept the data as it is, run `neoctl resume --accept-data`'
+
+
+def incomplete_in(report: SiteReport) -> Incomplete:
+    """Return why that cluster's data is incomplete.  NEO 2.3 reports only running imports and
+    unfinished restores."""
+    if report.incomplete is not None:
+        return Incomplete(report.incomplete)
+    if report.obstacle == IMPORTING:
+        return Incomplete.RESTORE
+    return Incomplete.NO
+
+
+def is_partial(reason: Incomplete) -> bool:
+    """Return whether the data could be mistaken for the whole.  An emptied cluster has none."""
+    return reason not in (Incomplete.NO, Incomplete.EMPTIED)
+
+
+def incomplete_text(reason: Incomplete) -> str:
+    return 'the data is incomplete, because ' + REASONS[reason]

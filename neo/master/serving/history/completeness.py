@@ -1,0 +1,99 @@
+"""Whether the cluster has all of its data (docs/design/history.md, "Incomplete data").
+
+Whatever treats the cluster as the truth asks `Completeness.reason`, and never the flags from which
+that is derived."""
+from ....cluster.table.incomplete import incomplete_in, is_partial
+from ....cluster.table.partition_table import PartitionTable
+from ....cluster.table.sites import SiteRole, role_of
+from ....protocol.types import MAX_TID, Incomplete, SiteReport
+from ...import_progress import Imports
+from ...notes import Notes
+from ...tables import Tables
+from ..commit.tids import Transactions
+
+# A note.  A standby is complete once it shows the highest of these tids:
+#   (tid,)              the upstream was complete at that transaction
+#   (MAX_TID,)          the upstream is incomplete
+#   (tid, MAX_TID)      the upstream had that transaction, and has not reported its state since
+GOAL = 'first copy'
+PROMOTED = 'incomplete promotion'       # a note: this, and no restore, has set `table.restoring`
+
+
+class Completeness:
+
+    def __init__(self, tables: Tables, transactions: Transactions, notes: Notes,
+                 imports: Imports) -> None:
+        self._tables = tables
+        self._transactions = transactions
+        self._notes = notes
+        self._imports = imports
+
+    @property
+    def last_shown(self) -> int:
+        """Return the last tid that applications see."""
+        table = self._tables.in_force
+        last = self._transactions.last_told
+        if table is None or table.whole is None:
+            return last
+        return int(min(table.whole, last))
+
+    @property
+    def reason(self) -> Incomplete:
+        table = self._tables.in_force
+        last = self._transactions.last_told
+        if table.restoring or self._tables.newest.restoring:
+            return Incomplete.PROMOTED if self._notes.get(PROMOTED) else Incomplete.RESTORE
+        if table.follows:
+            goal = self._notes.get(GOAL)
+            if goal == (MAX_TID,):
+                return Incomplete.UPSTREAM
+            if self.is_below_goal(self.last_shown) and (last or goal[0]):
+                return Incomplete.FIRST_COPY
+        elif self._imports.can_resume_migration(last):
+            return Incomplete.MIGRATION
+        if not last and any(cut.last for cut in table.cuts):
+            return Incomplete.EMPTIED
+        return Incomplete.NO
+
+    # -- a standby --------------------------------------------------------------------------------
+    def is_below_goal(self, copied: int) -> bool:
+        return copied < max(self._notes.get(GOAL), default=0)
+
+    def follow(self, kept: int, upstream_last: int) -> None:
+        """Record that replication starts or continues with the transactions up to `kept`."""
+        table = self._tables.in_force
+        if not kept or self.reason and not table.follows:
+            self._notes.put(GOAL, upstream_last, MAX_TID)
+        elif role_of(table) in (SiteRole.ACTIVE, SiteRole.FENCED):
+            self._notes.put(GOAL)
+
+    def learn_upstream(self, report: SiteReport) -> None:
+        """Adopt the upstream's state.  The report may be of any age: a restore or a migration marks
+        its cluster before the first transaction, so an unmarked state with data is complete."""
+        table = self._tables.in_force
+        if table.cuts != self._tables.newest.cuts or not table.follows:
+            return
+        if report.history != table.upstream.history:
+            return                      # the report describes other data than this standby has
+        goal = max(self._notes.get(GOAL), default=0)
+        if is_partial(incomplete_in(report)):
+            self._notes.put(GOAL, MAX_TID)
+        elif not report.last_tid:
+            if not self._transactions.last_told:
+                self._notes.put(GOAL, 0, MAX_TID)
+        elif self.last_shown < min(goal, report.last_tid):
+            self._notes.put(GOAL, min(goal, report.last_tid))
+        else:
+            self._notes.put(GOAL)
+
+    # -- commands ---------------------------------------------------------------------------------
+    def promoted(self, table: PartitionTable) -> PartitionTable:
+        """Return the table of a drill or a takeover, marked if the data is incomplete."""
+        if table.restoring or not self.reason:
+            return table
+        self._notes.put(PROMOTED, 1)
+        return table.amended(restoring=True)
+
+    def begin_restore(self) -> None:
+        self._notes.put(PROMOTED)
+        self._notes.put(GOAL)
