@@ -28,7 +28,7 @@ def machine_names(nodes: Iterable[NodeInfo]) -> dict[str, str]:
     host.  A master or admin node that names only a host takes the label of the other nodes there,
     if they agree."""
     daemons = [node for node in nodes if node.kind in KINDS]
-    hosts = {node.id: node.address.host if node.address else UNKNOWN for node in daemons}
+    hosts = {node.id: node.address[0] if node.address else UNKNOWN for node in daemons}
     names = {node.id: node.topology or hosts[node.id] for node in daemons}
     labels: dict[str, set[str]] = {}    # by host, and by the last level of a label
     for kind in NodeKind.STORAGE, NodeKind.MASTER:

@@ -20,6 +20,8 @@ from ..table.facts import packed_so_far
 from ..table.partition_table import PartitionTable
 from ..table.policies import BLOB_GRACE, MAINTENANCE_LEFT, POLICIES
 from ..table.sites import role_of
+from .machines import machine_names
+from .quorum_reserve import quorum_reserve
 
 Data = dict[str, Any]
 LOST_FILES = 'files of large values are missing, unreadable or too short'       # a condition
@@ -143,8 +145,8 @@ def is_damaged(info: NodeInfo, partition: int) -> bool:
 
 
 def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
-    """Return how many storages, machines and, if labels have levels, zones can still fail; None if
-    the cluster is not serving."""
+    """Return how many storages, machines and, if labels have levels, zones can fail at once without
+    stopping the cluster; None if it is not serving."""
     if description.table is None or description.state != ClusterState.RUNNING:
         return None
     homes = {info.id: info.topology for info in description.nodes
@@ -155,8 +157,14 @@ def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
     storages, machines, zones = balance.may_lose(table, homes, broken)
     if storages < 0:
         return None
-    return {'storages': storages, 'machines': machines} | (
-        {'zones': zones} if topology.has_zones(homes.values()) else {})
+    names = machine_names(description.nodes)
+    alone = {id: id for id in homes}
+    found = {'storages': min(storages, quorum_reserve(description, table, alone)),
+             'machines': min(machines, quorum_reserve(description, table, names))}
+    if topology.has_zones(homes.values()):
+        zone_names = {id: topology.zone(name) for id, name in names.items()}
+        found['zones'] = min(zones, quorum_reserve(description, table, zone_names))
+    return found
 
 
 def filling(description: DescribeCluster.Answer) -> list[Data]:

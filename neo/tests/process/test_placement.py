@@ -90,4 +90,5 @@ def test_zones_and_disk_sizes(tmp_path: Path) -> None:
         table = PartitionTable.unpack(found.table)
         assert {info.topology: len(table.rows_of(info.id)) for info in found.nodes
                 if info.topology} == {'east/a': 12, 'west/b': 3, 'west/c': 9}
-        assert 'any 1 storage, any 1 machine, any 1 zone' in cluster.ctl('print', 'summary')[0]
+        # The cluster depends on the machine of its only master.
+        assert 'any 1 storage, no machine, no zone' in cluster.ctl('print', 'summary')[0]
