@@ -105,6 +105,9 @@ class Primary(Awaited):
 
 
 def copied(id: str, table: PartitionTable, description: DescribeCluster.Answer) -> str:
-    progress = '; '.join([show.filling_text(found) for found in summary.filling(description)])
+    texts = [show.filling_text(found) for found in summary.filling(description)]
+    # If the copies differ, nothing moves until the operator has chosen one.
+    texts += [info.condition for info in description.nodes if info.id == id and info.condition]
+    progress = '; '.join(texts)
     return '%s (%s)%s' % (id, show.count(len(table.rows_of(id)), 'partition'),
                           progress and ': ' + progress)

@@ -103,7 +103,8 @@ class Serving:
         self.findings = Findings(node, members, tables, announcements)
         self.checking = Checking(node, members, tables, transactions, self.turns, self.findings,
                                  self.departures, on_change=lambda: self.replication.settle())
-        self.last_copies = LastCopies(members, tables, storages, self.checking, self.departures)
+        self.last_copies = LastCopies(members, tables, storages, self.checking, self.departures,
+                                      lambda id: self.replication.is_catching_up(id))
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
         self.replication = Replication(node, tables, transactions, self.oids, self.checking,
                                self.departures, self.kept_cells, self.reachability.bars)

@@ -84,6 +84,7 @@ def test_copies_that_are_right_stay_if_the_others_are_wrong():
     desk = Checked(3)
     desk.order(SetReplicas(0))
     desk.client.say(TableTaken(desk.table.key))
+    desk.check((0, None), (1, None))
     desk.order(Tweak(('S2', 'S3'), False))
     desk.client.say(TableTaken(desk.table.key))
     desk.answer_together(), desk.answer_together(differing=[1])
@@ -99,7 +100,7 @@ def test_copies_that_are_right_stay_if_the_others_are_wrong():
     desk.storages[0].say(Filled(order.rows, order.upto))
     write_all(*desk.storages)
     desk.client.say(TableTaken(desk.table.key))
-    write_all(*desk.storages)
+    desk.compare()
     assert order.rows == (1,) and desk.letters() == ['S1 UU']
 
 
@@ -265,14 +266,14 @@ def test_a_reference_that_feeds_stays_until_the_check_has_ended():
     write_all(*desk.storages, third)
     desk.client.say(TableTaken(desk.table.key))
     write_all(*desk.storages, third)
-    assert desk.letters() == ['S1 UU', 'S2 F.', 'S3 OU']
+    assert desk.letters() == ['S1 UU', 'S2 FF', 'S3 OU']
     desk.answer(GOOD, GOOD), desk.answer(GOOD, GOOD)
     desk.storages.append(third)                         # it is compared with S2 as well
     write_all(*desk.storages)
     desk.client.say(TableTaken(desk.table.key))
     write_all(*desk.storages)
-    assert desk.letters() == ['S1 UU', 'S2 F.', 'S3 UU']
-    desk.answer(GOOD, GOOD, GOOD), desk.answer(GOOD, GOOD, GOOD)
+    assert desk.letters() == ['S1 UU', 'S2 FF', 'S3 UU']
+    desk.compare()
     write_all(*desk.storages)
     assert desk.letters() == ['S1 UU', 'S3 UU']
     assert not desk.talk.node.serving.checking.current and not desk.table.disputes

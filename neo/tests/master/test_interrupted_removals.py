@@ -130,7 +130,10 @@ def new_copy_misses_a_commit(removal: Removal) -> Steps:
 
 
 def transaction_stays_open(removal: Removal) -> Steps:
-    return removal.withhold(packets.TableChanged, removal.client)
+    table = removal.tables.in_force
+    client, = removal.talk.node.members.clients.values()
+    if table.out_of_date or client.data.taken < table.key:      # later, it writes to the new cells
+        yield from removal.withhold(packets.TableChanged, removal.client)
 
 
 def more_replicas_are_wanted(removal: Removal) -> Steps:

@@ -1,6 +1,8 @@
 """Edge cases of maintenance windows, drops and replacements."""
 from neo.master.serving.checks.departing_cells import Departures
+from neo.master.serving.copies.replication import REVIEW
 from neo.protocol import packets
+from neo.protocol.limits import FILL_STUCK
 from neo.protocol.limits import LONGEST_MAINTENANCE, MAX_NODES
 from neo.protocol.packets import Retire, SetMaintenance
 from neo.protocol.types import Maintenance
@@ -45,14 +47,26 @@ def test_a_replacement_ends_when_the_operator_drops_the_old_storage() -> None:
 
 
 def test_a_cancelled_drop_removes_the_new_copies_once_they_are_not_needed() -> None:
-    """The next primary cannot know that they were never readable, so it compares the others."""
+    """The next primary cannot know that they were never readable, so it compares them too."""
     desk = Spare()
     desk.order(DROP)
     desk.change_primary()
     desk.order(CANCEL)
     assert 'S3' in desk.table.storages()
-    desk.compare()
+    desk.fill(desk.storages[2])
     assert desk.letters() == ['S1 UUUU', 'S2 UUUU']
+
+
+def test_a_departing_cell_that_does_not_catch_up_goes_uncompared() -> None:
+    desk = Spare()
+    desk.order(DROP)
+    desk.change_primary()
+    desk.order(CANCEL)
+    desk.compare()
+    assert 'S3' in desk.table.storages()
+    desk.talk.now += FILL_STUCK
+    desk.talk.fire(REVIEW)
+    assert 'S3' not in desk.talk.node.tables.newest.storages()
 
 
 def test_the_next_primary_knows_of_a_replacement_from_the_start() -> None:

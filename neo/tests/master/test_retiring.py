@@ -25,12 +25,13 @@ class Spare(Desk):
         self.order(AddStorages(()))
 
     def fill(self, *storages: Any) -> None:
-        """What these are told to copy they have."""
+        """What these are told to copy they have, and it equals the other copies."""
         for storage in storages:
             while storage.hears(Fill):
                 order = storage.take(Fill)[0]
                 storage.say(Filled(order.rows, order.upto))
         write_all(*[storage for storage in self.storages if storage.open])
+        self.compare()
 
     def readable(self) -> list[int]:
         return [len(row) for row in self.table.readable]
@@ -198,8 +199,6 @@ def test_another_primary_goes_on_with_it() -> None:
     desk.change_primary()
     assert desk.letters() == ['S1 FFFF', 'S2 UUUU', 'S3 OOOO']
     desk.fill(desk.storages[2])
-    assert desk.letters() == ['S1 FFFF', 'S2 UUUU', 'S3 UUUU']      # it has not seen all copied
-    desk.compare()
     assert desk.letters() == ['S2 UUUU', 'S3 UUUU'] and not desk.storages[0].open
 
 

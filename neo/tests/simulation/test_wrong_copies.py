@@ -3,7 +3,8 @@ from typing import Any
 
 import pytest
 
-from neo.protocol.packets import AddStorages, Check, Retire, SetReplicas, Truncate, Tweak
+from neo.protocol.packets import (AddStorages, Check, DropStorage, Retire, SetReplicas, Truncate,
+                                  Tweak)
 from neo.protocol.types import MAX_TID, CheckedRow
 
 from .clusters import begin, broken, content, lose, whole, write
@@ -49,6 +50,35 @@ def test_a_copy_that_may_be_right_stays_until_the_operator_has_named_one(
     assert sim.run_for(60, lambda: sim.primary().tables.in_force.storages() == ('S1', 'S3'))
     assert content(sim, 'S1') == content(sim, 'S3') == sim.expected
     assert not sim.neoctl.conditions()
+
+
+@pytest.mark.parametrize('catches_up', [False, True])
+@pytest.mark.parametrize('order', [Tweak(('S2',), False), Retire(('S2',), False)])
+def test_a_move_finds_a_loss_that_no_check_has_seen(order: Any, catches_up: bool) -> None:
+    """S3 copies from S1, which lacks a record.  S2 has it, and is to go."""
+    sim = begin(3, replicas=1, autostart=2)
+    write(sim)
+    lose(sim, 'S1')
+    sim.neoctl.ask(AddStorages(()))
+    sim.world.network.cut('S3', 'S2')
+    sim.world.network.cut('S2', 'S3')
+    if catches_up:
+        sim.kill('S2')
+        sim.wait(sim.commit('C1', o9=1))
+        sim.world.network.cut('S2', 'S1')
+        sim.restart('S2')
+        sim.run_for(1)
+    sim.neoctl.ask(order)
+    assert sim.run_for(60, lambda: sim.primary().tables.in_force.letters('S3') == 'U')
+    sim.run_for(1)
+    sim.world.heal()
+    assert sim.run_for(60, lambda: sim.primary().serving.checking.doubtful)
+    assert 'copies differ' in sim.neoctl.conditions()['S2']
+    expected = content(sim, 'S2')
+    assert len(expected) == len(content(sim, 'S3')) + 1
+    sim.neoctl.ask(Check((CheckedRow(0, 'S2'),), 0, MAX_TID))
+    assert sim.run_for(60, lambda: sim.primary().tables.in_force.storages() == ('S1', 'S3'))
+    assert content(sim, 'S1') == content(sim, 'S3') == expected
 
 
 # -- a copy is no witness for who it comes from ---------------------------------------------------
@@ -109,7 +139,10 @@ def test_a_copy_of_a_copy() -> None:
     for other in 'S1', 'S2':
         sim.world.network.cut('S4', other)
         sim.world.network.cut(other, 'S4')
-    sim.neoctl.ask(Retire(('S3',), False))
+    sim.neoctl.ask(SetReplicas(3))
+    sim.neoctl.ask(Tweak((), False))
+    assert sim.run_for(60, lambda: sim.primary().tables.in_force.letters('S4') == 'U')
+    sim.neoctl.ask(DropStorage('S3'))
     assert sim.run_for(60, lambda: sim.primary().tables.in_force.storages() == ('S1', 'S2', 'S4'))
     sim.world.heal()
     nobody_can_tell(sim)

@@ -113,12 +113,12 @@ class Checking:
             self._begin()
 
     def read(self, partitions: list[int]) -> None:
-        """Scan these partitions: their corrupt records must be known before a copy is removed."""
+        """Compare these partitions: their damage must be known before a copy is removed."""
         if self._node.now >= self._rests_until:
             queued = {task.row for task in self._all_tasks() if task.is_whole}
             readable, storages = self._tables.in_force.readable, self._members.storages
             self._tasks.extend([
-                Task(partition, ordered=False, by_policy=partition in self._departures.by_policy)
+                Task(partition, ordered=False, before_removal=True)
                 for partition in partitions
                 if partition not in queued and not storages.keys().isdisjoint(readable[partition])])
             if self._tasks:
@@ -162,7 +162,7 @@ class Checking:
         """Return the task's comparison, or end the task if nothing can be compared."""
         if task.reference not in self._tables.in_force.rows[task.row]:
             task.reference = None
-        comparison = (RepairingComparison if task.by_policy else Comparison)(
+        comparison = (RepairingComparison if task.before_removal else Comparison)(
             self._node, self._members, self._tables, task, self._said.get(task.row, 0))
         if task.reference not in (None, *comparison.peers):
             self._put_off(task, 'the copy of %s is currently unreadable' % task.reference)
@@ -360,12 +360,12 @@ class Checking:
             self._tables.when_in_force(lambda: findings.condemn(partition, bad, good))
             if not task.is_whole:       # others may have copied from it what is wrong elsewhere
                 self._tasks.append(Task(partition, ordered=False))
-        has_findings = doubtful or bad or task.by_policy and comparison.broken
+        has_findings = doubtful or bad or task.before_removal and comparison.broken
         covers_all_copies = comparison.peers.keys() == self._tables.in_force.rows[partition].keys()
         if task.is_whole and covers_all_copies and not has_findings:
             findings.equal(comparison.peers.values(), partition, end)
         if not doubtful:
-            if not task.by_policy:
+            if not task.before_removal:
                 self._watch(task, ids - bad)
             for id in ids - bad - comparison.broken:
                 findings.forget_broken(comparison.peers[id], partition, task.start, task.last)

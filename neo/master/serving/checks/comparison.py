@@ -20,15 +20,15 @@ class Task:
     """A partition to compare, from tid `start` to `last` inclusive, or to the last acknowledged
     one.  `reference` is the storage with the correct copy, or None.  `ordered` is true for an
     operator's command, and false if, for example, a client found corruption there.
-    `by_policy` is true if `rebuild-after` is to remove a copy afterwards."""
+    `before_removal` is true if a copy is to be removed afterwards."""
 
-    __slots__ = 'row', 'reference', 'start', 'last', 'ordered', 'by_policy', 'attempts'
+    __slots__ = 'row', 'reference', 'start', 'last', 'ordered', 'before_removal', 'attempts'
 
     def __init__(self, partition: int, reference: str | None = None, start: int = 0,
-                 last: int = MAX_TID, ordered: bool = True, by_policy: bool = False) -> None:
+                 last: int = MAX_TID, ordered: bool = True, before_removal: bool = False) -> None:
         self.row, self.reference = partition, reference
         self.start, self.last, self.ordered = start, last, ordered
-        self.by_policy, self.attempts = by_policy, 0
+        self.before_removal, self.attempts = before_removal, 0
 
     @property
     def is_whole(self) -> bool:
@@ -184,7 +184,7 @@ class RepairingComparison(Comparison):
             # A pack leaves records near a corrupt one, so the copies are bound to differ.
             corrupt = {id for id, peer in self.peers.items() if self.task.row in peer.data.lacks}
             self.broken |= corrupt
-            self.unclear |= not corrupt or self.task.by_policy
+            self.unclear |= not corrupt or self.task.before_removal
             if self.unclear and entries is not None and not self._explained:
                 self._explained = True
                 self._node.log('partition %d: the first difference between its copies: %s',

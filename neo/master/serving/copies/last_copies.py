@@ -3,8 +3,9 @@
     corrupt     a storage with a readable cell reports corrupt records, and has not learned yet
                 that this cell lacks them too
     compared    the operator has named this cell as the one that is right
+    unverified  it was not compared with the remaining copies, which may have lost a record
 """
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 from ....cluster.balancing.balance import only_on
@@ -24,9 +25,10 @@ Lacking = dict[int, dict[str, frozenset[str]]]
 class LastCopies:
 
     def __init__(self, members: Members, tables: Tables, storages: Storages, checking: Checking,
-                 departures: Departures) -> None:
+                 departures: Departures, is_catching_up: Callable[[str], bool]) -> None:
         self._members, self._tables, self._storages = members, tables, storages
         self._checking, self._departures = checking, departures
+        self._is_catching_up = is_catching_up       # of a storage id
 
     def _lacking(self) -> Lacking:
         """Return {partition: {storage with corrupt records: storages that lack them too}}."""
@@ -61,16 +63,29 @@ class LastCopies:
                 needed = {id for id in stay
                           if id == right.get(partition)
                           or self._needed_by(partition, id, cells, lacks)}
+                uncompared = {id for id in stay if self._must_be_compared(partition, id)}
+                needed |= uncompared
                 if not self._departures.were_read(partition, cells):
                     # Where a record is corrupt, others may be.
                     fails = any(id in failing and cells[id] in READABLE for id in cells)
                     needed.update(id for id in stay if fails or not past.is_new(partition, id))
                     if needed:
                         unread.append(partition)
+                elif any(there[id] in READABLE for id in uncompared):
+                    unread.append(partition)
                 stay = {id: state for id, state in stay.items() if id in needed}
             if stay:
                 found[partition] = stay
         return found, unread
+
+    def _must_be_compared(self, partition: int, id: str) -> bool:
+        """Return whether this cell may have records of its own, and is or will be readable."""
+        if self._departures.was_compared(partition, id):
+            return False
+        state = self._tables.newest.rows[partition].get(id)
+        if state == CellState.OUT_OF_DATE and not self._tables.past.is_copied(partition, id):
+            return self._storages.has_room(id) and self._is_catching_up(id)
+        return state in READABLE
 
     # -- for the operator -----------------------------------------------------------------------
     def reason(self, id: str) -> str:

@@ -27,6 +27,7 @@ from ..commit.tids import Transactions
 from .kept_cells import KeptCells
 
 FILL = 'fill'                   # timer
+REVIEW = 'review kept cells'    # timer
 # A new cell starts replicating once all open transactions write to it, or after this many seconds.
 # What the others commit is replicated afterwards.
 ROUTING_GRACE = 2.0
@@ -208,8 +209,11 @@ class Replication:
         self._moved[peer] = self._node.now
 
     def is_advancing(self) -> bool:
-        now = self._node.now
-        return any(now - self._moved[peer] < limits.FILL_STUCK for peer in self.storages())
+        return any(self.is_catching_up(peer.id) for peer in self.storages())
+
+    def is_catching_up(self, id: str) -> bool:
+        return any(peer.id == id and self._node.now - self._moved[peer] < limits.FILL_STUCK
+                   for peer in self.storages())
 
     def progress(self) -> tuple[Progress, ...]:
         return tuple(Progress(peer.id, packet.bytes, left(packet.done, self._node.now - began))
@@ -243,6 +247,8 @@ class Replication:
             newest, departures = self._tables.newest, self._departures
             departures.filled(ready)
             going = departures.out_of_date(newest)
+            if going:                   # they stay only while their storages make progress
+                self._tables.term.set_timer(REVIEW, self._node.now + limits.FILL_STUCK, self.settle)
             filled = newest.filled(ready, going) if ready else newest
             kept_cells.begin()
             table = kept_cells.keep(filled, settled(filled, going))
