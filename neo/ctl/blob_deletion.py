@@ -29,7 +29,7 @@ def add_set(what: Any, add: Add, message: Message) -> None:
 def add_commands(what: Any, add: Add, message: Message) -> None:
     add(what, 'suspend', lambda options: message(SetDeletion(None, True, None)),
         'stop deleting unreferenced objects from buckets')
-    add(what, 'resume', lambda options: message(SetDeletion(None, False, None)),
+    add(what, 'resume', None,
         'delete unreferenced objects again, after `suspend`, a truncation, a forced start, a'
         ' takeover or a restore')
     sub = add(what, 'unpin', None, 'stop keeping objects for a backup, a standby or a previous'

@@ -250,6 +250,10 @@ def run(options, admins=Admins):
         from ..procedures.blobs.unpinning import unpin
         text = unpin(options, answers)
         return report(options, {'message': text}, [text], 0)
+    if options.command == 'blobs' and options.what == 'resume':
+        from ..procedures.blobs.resuming import resume
+        text = resume(options, answers)
+        return report(options, {'message': text}, [text], 0)
     if options.command == 'blobs' and options.what == 'forget':
         from ..procedures.blobs.forgetting import forget
         return report(options, *forget(options, answers, tls))

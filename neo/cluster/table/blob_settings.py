@@ -193,3 +193,8 @@ def suspension_text(settings: BlobSettings) -> str:
     if is_by_operator(settings):
         return 'deletion is suspended since %s, until `neoctl blobs resume`' % settings.suspended
     return 'deletion is suspended since %s, until `neoctl resume`' % settings.suspended
+
+
+def not_owned_text(url: str, owner: str) -> str:
+    return ('owned by %s, so this cluster deletes nothing. If it replaces that cluster for'
+            ' good, run `neoctl set blob-store %s --take-over`' % (owner, url))

@@ -106,11 +106,16 @@ def test_a_prefix_that_another_cluster_owns(site: Operator, store: BucketClient)
     owner = ownership.read(store)
     assert owner
     ownership.write(store, owner._replace(cluster='lost', cluster_id=bytes(len(owner.cluster_id))))
+    resume = advised(site.ctl('blobs', 'suspend'), 'from buckets until `neoctl blobs resume`')
+    assert resume == advised(site.ctl('resume'), 'since %s, until `neoctl blobs resume`')
+    assert 'named lost, so this cluster deletes nothing' in site.ctl(*resume, status=1)
+    assert not site.settings().suspended
     site.ctl('set', 'blob-grace', '1s')
     wait_for(lambda: 'deletes nothing' in site.ctl('print', 'summary'), 'a round finds the owner',
              interval=POLL)
     site.ctl(*advised(site.ctl('print', 'summary'),
                       'for good, run `neoctl set blob-store %s --take-over`'))
+    assert site.ctl(*resume).startswith('deletion resumes')
     wait_for(lambda: 'owned by this cluster' in site.ctl('print', 'summary'), 'rounds continue',
              interval=POLL)
     assert download(site) == CONTENT

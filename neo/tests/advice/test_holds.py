@@ -11,7 +11,7 @@ import pytest
 from neo.cluster.nodes.roles import FOLLOWER
 from neo.protocol.limits import MAX_STANDBYS
 from neo.protocol.packets import (AdoptPolicies, DescribeHolds, HoldHistory, KeepBackup,
-                                  ReportBackup, ReportBackupCheck, SetPolicy, Truncate)
+                                  ReportBackup, ReportBackupCheck, SetDeletion, SetPolicy, Truncate)
 from neo.protocol.types import HoldKind
 from neo.protocol.versions import NEO_2_2, FINALIZED
 from neo.simulation.switchovers import SWITCHOVER, table_of
@@ -248,8 +248,8 @@ def test_resume_leaves_what_an_operator_suspended_around_a_truncation(scene, ord
     neoctl = Simulated(scene.a.sim)
     for step in [lambda: neoctl('blobs', 'suspend'), lambda: commit_and_truncate(scene)][::order]:
         step()
-    command = advised(neoctl('resume'), 'since %s, until `neoctl blobs resume`')
-    assert 'since a truncation' in neoctl(*command)
+    assert 'until `neoctl blobs resume`' in neoctl('resume')
+    assert 'since a truncation' in scene.a.order(SetDeletion(None, False, None))
     assert not table_of(scene.a).policies.blobs.suspended
 
 

@@ -359,10 +359,10 @@ def test_a_restore_suspends_deletion(scene: Scene):
 
 def test_resume_leaves_the_suspension_of_an_operator(scene: Scene):
     neoctl, left = Simulated(scene.a.sim), scene.leftover()
-    command = advised(neoctl('blobs', 'suspend'), 'from buckets until `neoctl blobs resume`')
-    assert command == advised(neoctl('resume'), 'since %s, until `neoctl blobs resume`')
+    neoctl('blobs', 'suspend')
+    neoctl('resume')
     assert not scene.goes(left, 2 * GRACE)
-    neoctl(*command)
+    scene.a.order(SetDeletion(None, False, None))
     assert scene.goes(left)
 
 

@@ -65,12 +65,17 @@ def establish(client: BucketClient, me: Owner, table: PartitionTable) -> Owner:
     if owner.bucket != me.bucket:
         raise RequestRefused(wrong_owner_text(client))
     pin(client, me.cluster, me.cluster_id)
+    if inherits(me, owner, table):
+        return take_over(client, me)
+    return owner
+
+
+def inherits(me: Owner, owner: Owner, table: PartitionTable) -> bool:
+    """Return whether the next round of this cluster takes the prefix from `owner`."""
     standbys = table.policies.blobs.standbys
     sites = [site.cluster_id for site in (me, table.upstream, *standbys) if site]
     is_successor = role_of(table) is SiteRole.ACTIVE and owner.epoch < me.epoch
-    if is_successor and owner.cluster_id in sites:
-        return take_over(client, me)
-    return owner
+    return is_successor and owner.cluster_id in sites
 
 
 def claim(client: BucketClient, owner: Owner) -> Owner:

@@ -2,7 +2,8 @@
 from dataclasses import dataclass
 
 from ....cluster.formatting import count, duration, size_text
-from ....cluster.table.blob_settings import distinct_url, live_buckets, suspension_text
+from ....cluster.table.blob_settings import (distinct_url, live_buckets, not_owned_text,
+                                             suspension_text)
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.policies import BLOB_GRACE
 from ....protocol.types import MAX_ID, Figure, PolicyStatus, Swept, as_reason
@@ -60,8 +61,7 @@ def status(table: PartitionTable, prefixes: dict[bytes, Prefix], stalls: dict[by
 
 def _result_text(url: str, result: Swept) -> str:
     if result.owner:
-        return ('owned by %s, so this cluster deletes nothing. If it replaces that cluster for'
-                ' good, run `neoctl set blob-store %s --take-over`' % (result.owner, url))
+        return not_owned_text(url, result.owner)
     text = 'owned by this cluster, %s (%s), of which %d are condemned (%s)' % (
         count(result.objects, 'object'), size_text(result.bytes), result.condemned,
         size_text(result.condemned_bytes))
