@@ -1,10 +1,12 @@
 """What is told to whom: storages hear of clients, clients of storages, admins of all."""
+import logging
 from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..cluster.formatting import rows_text
 from ..cluster.ids import LETTERS, utc
 from ..cluster.nodes.node import Node, Peer
+from ..protocol.limits import STALE_NAME
 from ..protocol.packets import ClusterStateChanged, NodesChanged
 from ..protocol.types import NodeInfo, NodeKind, NodeState, Protection, Reach, as_reason
 from .members import KINDS, Members
@@ -16,6 +18,10 @@ from .tables import Tables
 # The price of choosing a reference copy.
 DISCARDS = ('That discards the records and transactions that only the other copies have. With three'
             ' copies or more, first let a pass of check-every repair what it can')
+RIVAL = ('another cluster of the same name lists this master. If this machine has lost its disk, it'
+         ' has created a second cluster: stop its nodes, move their files aside, and start them'
+         ' with all masters in `masters`')
+RIVAL_GONE = 'rival gone'       # timer
 
 
 class Announcements:
@@ -28,6 +34,7 @@ class Announcements:
         self._labels: dict[str, str] = {}   # of masters and absent daemons, as admins know them
         self._absent: list[str] = []        # admin nodes, likewise
         self._masters: list[str] = []       # ids of all, as admins know them
+        self._rival = ''                    # RIVAL, while that is so
         self.unreachable: dict[str, tuple[Reach, str]] = {}     # by node id; who cannot reach it
 
     def _is_served(self) -> bool:
@@ -76,8 +83,9 @@ class Announcements:
     def _master_info(self, id: str) -> NodeInfo:
         node = self._node
         if id == node.id:
+            condition = as_reason('; '.join(filter(None, (self._rival, node.condition))))
             return NodeInfo(id, NodeKind.MASTER, node.address, NodeState.RUNNING, node.name, '',
-                            node.condition, '', protection=node.protection)
+                            condition, '', protection=node.protection)
         fellow = self._members.masters()[id]
         state = NodeState.DOWN if fellow.peer is None else NodeState.RUNNING
         name = self._members.known[id].name if (
@@ -87,6 +95,17 @@ class Announcements:
                         protection=fellow.protection)
 
     # -- what has changed -----------------------------------------------------------------------
+    def listed_elsewhere(self) -> None:
+        """Warn, for as long as its masters keep calling, that another cluster lists this master."""
+        def end(node: Node) -> None:
+            self._rival = ''
+            self.masters_changed()
+        self._node.set_timer(RIVAL_GONE, self._node.now + STALE_NAME, end)
+        if not self._rival:
+            self._rival = RIVAL
+            self._node.log('%s', RIVAL, level=logging.ERROR)
+            self.masters_changed()
+
     def changed(self, id: str) -> None:
         """This node has come, gone or changed.  Who is gone for good is removed; a storage of the
         table is down."""

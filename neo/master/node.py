@@ -99,6 +99,7 @@ class Master(MasterWithServing):
 
     kind = NodeKind.MASTER
     verifies_addresses = False          # of storages (address_checks.py); a daemon does
+    delays_autostart = False            # its cluster may have grown beyond this machine
 
     def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',
                  amounts=limits.AMOUNTS, masters=(), store=None,
@@ -189,6 +190,8 @@ class Master(MasterWithServing):
             self.durable()
         elif self.state.is_converted:
             self.durable()
+        if self.delays_autostart:
+            self.creation.delay(self.consider)
         if self.fellows:
             self.links.call(self.fellows)
             self.wait_to_be_added()

@@ -213,6 +213,7 @@ READER_PING, READER_PINGS = 1.0, 8
 # It waits before it replaces a reader, twice as long each time, until one has run for the longest
 # delay.
 READER_DELAY, READER_DELAY_MAX = 0.1, 60.0
+READER_FAILURES = 3             # in such a series, after which monitoring warns
 # Oids in one trail.
 TRAIL = 128
 # Objects that are asked for ahead and have not come.
@@ -258,6 +259,8 @@ IDENTIFY_TIMEOUT = 10.0         # between a connection and the first accepted pa
 MAX_UNIDENTIFIED = 1000
 RECONNECT_DELAY = 0.1           # first pause before a lost peer is tried again …
 RECONNECT_DELAY_MAX = 2.0       # … doubled up to this
+# A sole master gives the nodes of an existing cluster this long to reconnect before it autostarts.
+AUTOSTART_DELAY = RECONNECT_DELAY_MAX + 1
 # A peer that said nothing for PING_INTERVAL is asked for a sign of life, which is looked at every
 # WATCH_INTERVAL: one small message each way per connection and interval, when nothing else is
 # said.  After SILENCE_TOLD it is named, in the log and to who asks; nothing is done about it yet,

@@ -3,7 +3,7 @@ import os
 import random
 import sys
 
-from ..cluster.addresses import is_wildcard
+from ..cluster.addresses import is_loopback, is_wildcard
 from ..cluster.placement import MODULO, RUN, RUNS
 from ..cluster.table.cluster_version import PREVIOUS
 from ..cluster.table.policies import NEW_CLUSTER
@@ -55,6 +55,8 @@ def make(options, address):
         policies=NEW_CLUSTER,
         cluster_version=OLDEST if options.cluster_version == PREVIOUS else FINALIZED))
     master.verifies_addresses = True
+    is_trial = is_loopback(address[0]) and store is None
+    master.delays_autostart = len(options.masters) == 1 and not is_trial
     master.topology = options.topology or ''
     return master
 

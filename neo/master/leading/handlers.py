@@ -1,6 +1,7 @@
 """Packet handlers for elections, votes, hand-overs and changes to the list of masters."""
 import logging
 
+from ...cluster.nodes.master_list import addresses_in
 from ...cluster.nodes.node import Peer, Refused, handles, refused
 from ...cluster.nodes.quorum import grants_term
 from ...cluster.table.cluster_version import TOO_OLD, is_too_old
@@ -86,6 +87,9 @@ def list_known(master: MasterWithServing, peer: Peer, packet: MasterListKnown,
     leader = master.voter.primary
     master.membership.hear(packet.cluster_id, packet.agreed, is_led=not (
         leader is None or leader.silent or peer.data is leader.data))
+    is_foreign = master.cluster.certain and packet.cluster_id != master.cluster.id
+    if is_foreign and master.fellows.own in addresses_in(packet.agreed):
+        master.announcements.listed_elsewhere()
 
 
 @handles(DescribeMaster, sender=NodeKind.MASTER)

@@ -1,5 +1,6 @@
 """The creation of a new cluster (docs/design/masters.md)."""
 import logging
+from collections.abc import Callable
 from typing import Any
 
 from ...cluster.balancing import balance
@@ -7,12 +8,15 @@ from ...cluster.nodes.node import Node
 from ...cluster.placement import Placement
 from ...cluster.table.cluster_version import PREVIOUS
 from ...cluster.table.partition_table import PartitionTable
+from ...protocol import limits
 from ...protocol.types import Policies
 from ..cluster import Cluster
 from ..members import Members
 from ..status import Status
 from .obstacles import unsound
 from .start_requests import StartRequests
+
+AUTOSTART = 'autostart'         # timer
 
 
 class Creation:
@@ -27,6 +31,17 @@ class Creation:
         self._members, self._orders = members, orders
         self._placement, self._needs_run, self._version = placement, needs_run, version
         self._replicas, self._autostart, self._policies = replicas, autostart, policies
+        self._is_delayed = False
+
+    def delay(self, then: Callable[[], None]) -> None:
+        """Hold `autostart` back until the nodes of an existing cluster have had time to connect:
+        this machine may have lost its disk.  Call `then()` if none has."""
+        def end(node: Node) -> None:
+            self._is_delayed = False
+            if self._cluster.id is None:
+                then()
+        self._is_delayed = True
+        self._node.set_timer(AUTOSTART, self._node.now + limits.AUTOSTART_DELAY, end)
 
     # -- rules ----------------------------------------------------------------------------------
     def first_table(self, term: int) -> PartitionTable | None:
@@ -60,7 +75,7 @@ class Creation:
         # A cluster whose nodes have connected here is never replaced automatically.
         return bool(self._autostart and self._cluster.id is None and (
             len(self._members.storages) >= self._autostart)
-            and not self._members.fellows.missing())
+            and not self._members.fellows.missing() and not self._is_delayed)
 
     def _wait(self) -> None:
         count, missing = len(self._members.storages), self._members.fellows.missing()
@@ -72,6 +87,8 @@ class Creation:
             what = ['%d more' % (alone - count)]
         if alone and missing:
             what.append(missing)
+        if not what:
+            what = ['any nodes of an existing cluster, %g s at most' % limits.AUTOSTART_DELAY]
         self._status.wait_for('a new cluster, with %d storage%s: waiting for %s' % (
             count, 's' * (count != 1), ', and for '.join(what)), awaits_start=not alone)
 
