@@ -1,5 +1,4 @@
 """The command neostorage."""
-import logging
 import os
 import random
 import sys
@@ -7,7 +6,7 @@ import sys
 from ..configuration import advertising
 from ..configuration.conf_syntax import read_password
 from ..configuration.options import STORAGE, UsageError, ask, default_database
-from ..runtime.readers.supervisor import Supervisor
+from ..runtime.readers.supervisor import NoSupervisor, Supervisor
 from ..storage import engine
 from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
@@ -90,9 +89,8 @@ def readers(options, secured):
     try:
         return Supervisor(options.readers, secured) if options.readers else None
     except OSError as error:            # such as a limit on the number of processes
-        logging.warning('cannot start readers: %s; the storage serves all reads itself',
-                        error.strerror)
         options.readers = 0
+        return NoSupervisor(error)
 
 
 def main(arguments=None):

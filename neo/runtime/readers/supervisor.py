@@ -23,6 +23,8 @@ from . import channel
 from .launcher import Launcher
 from .process import serve
 
+CONDITION = 'readers'
+
 
 class Slot:
     """The place of one reader, which its successors take."""
@@ -36,9 +38,28 @@ class Slot:
         self.unanswered = 0             # pings
         self.started = 0.0
         self.delay = limits.READER_DELAY
+        self.failures = 0               # since one has run for the longest delay
 
     def __str__(self) -> str:
         return 'reader %d' % (self.number + 1)
+
+
+def _warn_of_no_readers(node: Storage, reason: str) -> None:
+    node.conditions.change(
+        CONDITION, '%s: the storage serves all reads itself until it is restarted' % reason)
+
+
+class NoSupervisor:
+    """Takes the place of a Supervisor that could not be created, and reports why."""
+
+    def __init__(self, error: OSError) -> None:
+        self._reason = 'cannot start readers: %s' % error.strerror
+
+    def attach(self, loop: Loop, node: Storage) -> None:
+        _warn_of_no_readers(node, self._reason)
+
+    def close(self) -> None:
+        pass
 
 
 class Supervisor:
@@ -149,6 +170,10 @@ class Supervisor:
             if not slot.pid:
                 self._node.log('%s has started as process %d', slot, message[1])
             slot.unanswered, slot.pid, slot.processor = 0, message[1], message[2]
+            if slot.failures and clock.now() - slot.started >= limits.READER_DELAY_MAX:
+                slot.failures = 0
+                slot.delay = limits.READER_DELAY
+                self._report_failures()
         return ()
 
     # -- supervision --------------------------------------------------------------------------
@@ -189,12 +214,21 @@ class Supervisor:
     def _replace(self, slot: Slot, reason: str) -> None:
         self._stop(slot)
         now = clock.now()
-        if now - slot.started >= limits.READER_DELAY_MAX:
-            slot.delay = limits.READER_DELAY
         self._node.log('%s %s: it will be replaced in %g s', slot, reason, slot.delay,
                        level=logging.WARNING)
         self._loop.deadlines.set(partial(self._start, slot), now + slot.delay)
         slot.delay = min(2 * slot.delay, limits.READER_DELAY_MAX)
+        slot.failures += 1
+        if slot.failures == limits.READER_FAILURES:
+            self._loop.deadlines.set(self._report_failures, now)        # not during a commit
+
+    def _report_failures(self) -> None:
+        if self._source is None:
+            return
+        text = ''
+        if any(slot.failures >= limits.READER_FAILURES for slot in self._slots):
+            text = "reader processes keep failing, so reads may be slow: see the storage's log"
+        self._node.conditions.change(CONDITION, text)
 
     def _stop(self, slot: Slot) -> None:
         if slot.channel is not None:
@@ -206,9 +240,7 @@ class Supervisor:
         slot.queue.clear()
 
     def _launcher_lost(self, mask: int, now: float) -> tuple[()]:
-        self._node.conditions.change('readers', (
-            'the launcher of the reader processes has exited: the storage serves all reads itself'
-            ' until it is restarted'))
+        _warn_of_no_readers(self._node, 'the launcher of the reader processes has exited')
         self._source = None
         self._node.readers.end()
         self._loop.unwatch(self._launcher.channel)

@@ -9,7 +9,7 @@ import pytest
 from ZODB.utils import z64
 
 from ...scripts import neostorage
-from ..daemons import Cluster
+from ..daemons import Cluster, wait_for
 from ..zodb.calls import commit
 
 
@@ -35,7 +35,7 @@ def main() -> int:
     ('launcher', 'cannot start readers: Resource temporarily unavailable'),
     ('reader', 'reader 1 has exited: it will be replaced in 0.2 s')])
 def test_the_storage_serves_all_reads_itself(refused: str, logged: str) -> None:
-    with Cluster(start=False, mysql=()) as cluster:
+    with Cluster(start=False, mysql=(), admin=True) as cluster:
         daemon, = cluster.storages
         daemon.module = __name__
         daemon.arguments += [refused]
@@ -43,4 +43,7 @@ def test_the_storage_serves_all_reads_itself(refused: str, logged: str) -> None:
         commit(cluster.client(), (z64, z64, b'data'))
         assert cluster.client().load(z64)[0] == b'data'
         cluster.wait_log(daemon, logged)
+        if refused in ('launcher', 'reader'):
+            wait_for(lambda: any('reader' in node.condition for node in cluster.describe().nodes),
+                     'monitoring to warn')
         assert daemon.stop() == 0 and not os.path.exists('%s-wal' % cluster.databases[0])

@@ -210,7 +210,8 @@ def test_a_killed_reader_is_replaced() -> None:
 
 def main() -> int:
     """Run a storage that has little patience with its readers."""
-    limits.READER_PING = .3
+    limits.READER_PING = limits.READER_DELAY_MAX = .3
+    limits.READER_FAILURES = 1
     return neostorage.main()
 
 
@@ -224,6 +225,7 @@ def test_a_stopped_reader_is_replaced() -> None:
         cluster.wait_log(site.daemon, 'reader 1 has not answered')
         wait_gone(pid)
         site.readers(2)
+        cluster.wait_log(site.daemon, 'resolved: readers')
         with closing(site.connect()) as connection:
             assert site.read(connection) == ALL
 
