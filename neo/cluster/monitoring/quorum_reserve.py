@@ -18,7 +18,7 @@ def quorum_reserve(description: DescribeCluster.Answer, table: PartitionTable,
     votes = Counter(domains[id] for id in present if id in domains)
     _, to_continue = half(voters)
     reserve = _within(votes, len(present) - to_continue)
-    if description.primary not in domains:
+    if description.primary is None or description.primary not in domains:
         return reserve
     # If the primary's domain is among them, another master must remain, and win an election.
     _, to_elect = majority(voters)
