@@ -158,12 +158,13 @@ class BlobDir:
         """Is there a file which is known to be whole?"""
         return place in self._known and _touch(place)
 
-    def is_whole(self, place, size):
-        """Is there one of so many bytes, all of which were written?"""
+    def is_whole(self, place, size, has_hole):
+        """Is there one of so many bytes, all of which were written?  `has_hole` gets it open."""
         try:
-            if os.stat(place).st_size != size or _has_hole(place, size):
-                return False
-        except FileNotFoundError:
+            with open(place, 'rb') as file:
+                if os.fstat(file.fileno()).st_size != size or has_hole(file):
+                    return False
+        except OSError:
             return False
         self._remember(place)
         return _touch(place)
@@ -261,15 +262,6 @@ def _move(source, target):
         shutil.copyfileobj(old, new)
     copied('Copied blob file %r to %r.', source, target)        # as ZODB's storages log it
     os.unlink(source)
-
-
-def _has_hole(place, size):
-    """Return whether a part was never written: the size can reach the disk before the data."""
-    try:
-        with open(place, 'rb', 0) as file:
-            return file.seek(0, os.SEEK_HOLE) < size
-    except OSError:                     # it is empty, or the file system does not tell
-        return False
 
 
 def _touch(place):

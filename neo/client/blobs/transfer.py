@@ -22,6 +22,7 @@ from . import record as blob_record
 from .bucket.buckets import Buckets, target_of
 from .bucket.downloads import Downloads
 from .directory import discard
+from .holes import has_hole
 from .uploads import TransactionUploads, pinned_table
 
 ATTEMPTS = 10           # to open a file that others remove
@@ -150,12 +151,17 @@ class Blobs:
             if self.folder.is_known(place):
                 return
             blob = self._reads.blob(oid, tid)
-            if self.folder.is_whole(place, blob.size):
+            if self.folder.is_whole(place, blob.size, partial(self._has_hole, blob, tid)):
                 return                  # another process has fetched it
             fetch = partial(self._fetch, era, oid, tid, place, blob.size)
             if blob.reference is None:
                 return fetch(partial(self._access.repeat, self._write, blob, tid))
         self._downloads.fetch(era, place, blob.reference, blob.size, fetch)
+
+    def _has_hole(self, blob, tid, file):
+        def attempt(session):
+            return has_hole(file, blob, partial(self._reads.chunks, session, tid=tid))
+        return self._access.repeat(attempt)
 
     def _fetch(self, era, oid, tid, place, size, write):
         if self.folder.is_known(place):

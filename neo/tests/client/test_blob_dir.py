@@ -214,31 +214,17 @@ def test_the_target_of_a_link_is_copied(tmp_path: Path) -> None:
 
 # -- files that are known to be whole -------------------------------------------------------------
 def test_a_file_is_trusted_once_its_size_was_checked(tmp_path: Path) -> None:
+    def no_hole(file: object) -> bool:
+        return False
     with opened(tmp_path) as folder:
         one, two = str(old(folder, 1, 100)), str(put(folder, 2, 100))
-        assert not folder.is_whole(one, 101) and not folder.is_known(one)
-        assert folder.is_whole(one, 100) and folder.is_known(one) and folder.is_known(two)
+        assert not folder.is_whole(one, 101, no_hole) and not folder.is_known(one)
+        assert folder.is_whole(one, 100, no_hole) and folder.is_known(one) and folder.is_known(two)
         os.unlink(two)
-        assert not folder.is_known(two) and not folder.is_whole(two, 100)
+        assert not folder.is_known(two) and not folder.is_whole(two, 100, no_hole)
         for number in range(KNOWN):
             folder._remember(number)
         assert not folder.is_known(one)         # the memory for that is limited
-
-
-@pytest.mark.parametrize('is_allocated', [False, True])
-def test_a_file_with_a_part_that_never_reached_the_disk_is_not_trusted(
-        tmp_path: Path, is_allocated: bool) -> None:
-    part = os.urandom(4096 * KiB)
-    with opened(tmp_path) as folder:
-        path = old(folder, 1, 0)
-        assert folder.is_whole(str(path), 0)
-        with path.open('r+b') as file:
-            if is_allocated:
-                os.posix_fallocate(file.fileno(), 0, 2 * len(part))
-            os.pwrite(file.fileno(), part, len(part))
-            assert not folder.is_whole(str(path), 2 * len(part))
-            file.write(part)
-        assert folder.is_whole(str(path), 2 * len(part))
 
 
 # -- whose directory it is ------------------------------------------------------------------------

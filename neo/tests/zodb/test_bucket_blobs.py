@@ -163,6 +163,22 @@ def test_an_outage_fails_only_what_needs_the_store(cluster: Cluster, store: Faul
     assert read(storage, commit(storage, small=b'small')['small']) == b'small'
 
 
+@pytest.mark.parametrize('above', [ABOVE, 1 << 30], ids=['bucket', 'cluster'])
+def test_a_hole_in_a_cached_file_differs_from_zeros_in_the_blob(
+        cluster: Cluster, bucket: Bucket, tmp_path: Path, above: int) -> None:
+    def cached() -> Path:
+        return Path(cluster.client(blob_dir=str(tmp_path)).loadBlob(*place))
+    use_bucket(cluster, bucket, above)
+    data = bytes(4096) + os.urandom(1 << 19) + b'end'
+    place = commit(cluster.client(), blob=data)['blob']
+    path = cached()
+    assert path.stat().st_ino == cached().stat().st_ino
+    for offset, size in (1 << 18, 512), (len(data) - 3, 3):
+        path.chmod(0o600)
+        path.write_bytes(data[:offset] + bytes(size) + data[offset + size:])
+        assert cached().read_bytes() == data
+
+
 def test_a_stalled_request_is_repeated(cluster: Cluster, store: FaultyStore) -> None:
     storage, data = cluster.client(wait_timeout=6), content()
     store.inject(Hold(), 'PUT', times=1)
