@@ -9,6 +9,7 @@ import http.client
 import re
 import socket
 import threading
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -28,6 +29,7 @@ class Exchange:
         self.answer_headers: dict[str, str] = {}        # names are in lower case
         self.sent: int | None = None    # bytes of the answer before a cut; -1: not even headers
         self.after_headers: Callable[[], object] = int
+        self.rate = 0                   # bytes per second for the answer's body, if limited
 
     def forward(self) -> None:
         if self.status or self.sent == -1:
@@ -73,6 +75,10 @@ def cut(exchange: Exchange) -> None:
     """Close the connection in the middle of the answer's body."""
     exchange.forward()
     exchange.sent = len(exchange.answer) // 2
+
+
+def limited_to(rate: int) -> Fault:
+    return lambda exchange: setattr(exchange, 'rate', rate)
 
 
 def corrupt_answer(exchange: Exchange) -> None:
@@ -214,9 +220,17 @@ class Handler(BaseHTTPRequestHandler):
             self.end_headers()
             exchange.after_headers()
             if self.command != 'HEAD':
-                self.wfile.write(exchange.answer[:exchange.sent])
+                self.send_body(exchange.answer[:exchange.sent], exchange.rate)
         if exchange.sent is not None:
             self.close_connection = True
             self.connection.shutdown(socket.SHUT_RDWR)
+
+    def send_body(self, body: bytes, rate: int) -> None:
+        step = rate // 20
+        while rate and len(body) > step:
+            self.wfile.write(body[:step])
+            body = body[step:]
+            time.sleep(step / rate)
+        self.wfile.write(body)
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = relay

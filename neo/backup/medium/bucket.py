@@ -35,6 +35,7 @@ class BucketMedium(Medium):
         self.client = BucketClient(bucket, TIMEOUT, profile=PROFILE)
         self.path = self.location = url_of(bucket)
         self.coordination = Leases(self.client, self._begin_writing)
+        self.client.wait_for_outages(lambda: self.coordination.stop())
 
     def close(self) -> None:
         self.client.close()

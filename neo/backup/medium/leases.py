@@ -280,9 +280,10 @@ class Leases(Coordination):
     def _keep_renewing(self, ended: threading.Event) -> None:
         pause = interval = RENEWAL * self._term
         while not ended.wait(pause):
+            due = time.monotonic() + interval   # retries use up the lease too
             try:
                 self._renew()
-                pause = interval
+                pause = max(0, due - time.monotonic())
             except NEOStorageError:
                 pause = POLL
 

@@ -9,6 +9,7 @@ import pytest
 
 from neo.backup.medium import bucket, transfers
 from neo.backup.medium.bucket import BucketMedium
+from neo.client.blobs.bucket import s3
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.exception import BucketRefused, BucketUnavailable
 from neo.migrate.sides import MigrationError
@@ -130,6 +131,36 @@ def test_only_what_the_store_lacks_is_missing(medium: BucketMedium) -> None:
         for read in absent.get, absent.stat:
             with pytest.raises(BucketRefused):
                 read('file')
+
+
+@pytest.mark.parametrize('fault', [faults.away, faults.error(500, 'InternalError')])
+def test_an_outage_is_retried_unless_the_backup_is_stopped(
+        medium: BucketMedium, store: FaultyStore, fault: Fault,
+        monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
+    store.inject(fault, times=2 * s3.ATTEMPTS)
+    medium.put('file')
+    store.inject(fault, times=2 * s3.ATTEMPTS)
+    medium.coordination.stop = lambda: True
+    with pytest.raises(BucketUnavailable):
+        medium.put('file')
+
+
+def test_fenced_requests_find_the_region(medium: BucketMedium, store: FaultyStore) -> None:
+    def like_amazon(exchange: Exchange) -> None:
+        header = exchange.headers.get('Authorization', '')
+        if 'eu-west-3' not in header + exchange.path:
+            code = b'HeaderMalformed' if header else b'QueryParametersError'
+            exchange.status = 400
+            exchange.answer = (b'<Error><Code>Authorization%s</Code><Region>eu-west-3</Region>'
+                               b'</Error>' % code)
+    store.inject(like_amazon)
+    with medium.coordination.writing():
+        medium.close()                  # new connections know no region
+        medium.put('file', b'data')
+        assert medium.get('file') == b'data'
+        medium.close()
+        medium.remove('file')
 
 
 def page_of_a_gateway(exchange: Exchange) -> None:

@@ -150,8 +150,8 @@ def test_a_prefix_that_the_cluster_has_dropped_may_vanish(site: Operator, store:
     store.inject(GONE)
     assert 'no longer used by the cluster' in site.back_up()
     assert 'run a backup with --lost-blobs' in fails('--check', site.folder)
-    store.inject(error(503, 'SlowDown'))
-    assert 'SlowDown' in fails(site.folder, *address(site.cluster), '--lost-blobs')
+    store.inject(error(500, 'InternalError'))
+    assert 'InternalError' in fails(site.folder, *address(site.cluster), '--lost-blobs')
     assert 'only referenced' in succeeds('--list', site.folder)
     store.inject(GONE)
     assert 'count as lost' in site.back_up('--lost-blobs')
@@ -204,7 +204,7 @@ def test_what_counts_as_gone(site: Operator, store: Store) -> None:
 
 
 @pytest.mark.parametrize('status, code, path', [
-    (400, 'ExpiredToken', ''), pytest.param(503, 'SlowDown', '', marks=pytest.mark.long),
+    (400, 'ExpiredToken', ''), pytest.param(500, 'InternalError', '', marks=pytest.mark.long),
     (400, 'KMS.NotFoundException', '/blobs/')])
 def test_a_store_that_answers_is_gone_only_by_force(site: Operator, store: Store, status: int,
                                                     code: str, path: str) -> None:

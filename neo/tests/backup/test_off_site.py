@@ -21,7 +21,7 @@ from neo.scripts.neobackup import GRACE
 from neo.scripts.neomigrate import INTERRUPTED
 
 from .. import former
-from ..bucket_faults import Exchange, FaultyStore, away, denied, lose_answer, slow_down
+from ..bucket_faults import Exchange, FaultyStore, away, denied, full, lose_answer, slow_down
 from ..buckets import new_prefix, running, server, use_bucket
 from ..daemons import Cluster, wait_for
 from ..servers.minio import MinIO
@@ -255,8 +255,8 @@ def test_follow_collects_commits_and_saves_them_when_it_is_stopped(
 def test_follow_outlasts_outages_and_reports_only_what_is_saved(
         single: Site, proxy: FaultyStore) -> None:
     site, saved, follower = single, 0, None
-    for outage in [(away, '', ''), (slow_down, 'PUT', '/blobs/'), (away, 'GET', '/0001-')]:
-        proxy.inject(*outage)
+    for requests in [('', ''), ('PUT', '/blobs/'), ('GET', '/0001-')]:
+        proxy.inject(full, *requests)   # other failures are retried for 30 s
         follower = follower or follow(site, '--interval', 1)
         failures = follower.log().count('trying again')
         tid = site.commit({0: b'root'}, {1: b'after %d' % saved})
@@ -305,13 +305,14 @@ def test_a_check_that_cannot_reach_the_store_raises_the_alert(
         single: Site, proxy: FaultyStore, monkeypatch: pytest.MonkeyPatch) -> None:
     single.commit({0: b'root'})
     monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
+    monkeypatch.setattr('neo.backup.medium.bucket.TIMEOUT', .1)
     proxy.inject(away)
     assert 'is unavailable' in fails('--check', single.folder, *address(single.cluster))
     assert str(single.folder) in single.cluster.ctl('print', 'summary')[0]
 
 
 @pytest.mark.long
-@pytest.mark.parametrize('fault', [away, denied])
+@pytest.mark.parametrize('fault', [full, denied])
 def test_an_unreadable_store_is_neither_damage_nor_loss(
         single: Site, proxy: FaultyStore, fault: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     site = single
@@ -338,7 +339,7 @@ def test_a_restore_continues_after_an_outage(single: Site, proxy: FaultyStore, o
     site.commit({}, {1: b'blob'})
     site.back_up()
     monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
-    proxy.inject(away, 'GET', '/blobs/', 5 * s3.ATTEMPTS)
+    proxy.inject(full, 'GET', '/blobs/', 5 * s3.ATTEMPTS)
     with Cluster() as new:
         command = '--restore', site.folder, *address(new), '--lost-blobs', *options
         if options:
@@ -359,7 +360,7 @@ def test_a_file_that_could_not_be_read_is_read_again(
     directory = single.open()
     for path in single.folder.glob('catalog/*'):
         directory.medium.remove(str(path))
-    proxy.inject(away, 'GET', '/0001-')
+    proxy.inject(full, 'GET', '/0001-')
     with pytest.raises(BucketUnavailable):
         directory.refresh()
     proxy.heal()

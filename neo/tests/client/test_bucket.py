@@ -3,13 +3,14 @@ import os
 import re
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from hashlib import sha256
 from pathlib import Path
 from traceback import format_exception
 
 import pytest
 
-from ...client.blobs.bucket import content
+from ...client.blobs.bucket import content, s3
 from ...client.blobs.bucket.content import PART, FileChanged, measure, ranges
 from ...client.blobs.bucket.names import CONDEMNED, Reference
 from ...client.blobs.bucket.prefix import BucketClient
@@ -200,6 +201,37 @@ def test_an_outage_ends_in_a_retryable_error(store: FaultyStore,
         client.put('key', b'data')
     assert 1 <= store.count('PUT') <= 3
     client.close()
+
+
+@pytest.mark.parametrize('proxy', [SeaweedFS], indirect=True)
+def test_a_busy_store_is_retried_until_the_timeout(client: Client, store: FaultyStore,
+                                                   monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
+    store.inject(faults.slow_down, times=3 * s3.ATTEMPTS)
+    client.put('key', b'data')
+
+
+@pytest.mark.parametrize('proxy', [SeaweedFS], indirect=True)
+def test_an_answer_that_trickles_times_out(client: Client, store: FaultyStore) -> None:
+    reference = client.write(SMALL[:300])
+    store.inject(faults.limited_to(40), 'GET')
+    with closing(BucketClient(client.bucket, timeout=.6)) as impatient:
+        for answer in impatient.read(reference), impatient.list():
+            with pytest.raises(BucketUnavailable):
+                list(answer)
+
+
+@pytest.mark.parametrize('proxy', [SeaweedFS], indirect=True)
+def test_a_slow_transfer_may_outlast_the_timeout(client: Client, store: FaultyStore) -> None:
+    def join_slowly(exchange: Exchange) -> None:
+        exchange.forward()
+        exchange.rate = len(exchange.answer) // 3
+    client.put('piece', SMALL * 3)
+    store.inject(faults.limited_to(len(SMALL)), 'GET')
+    store.inject(join_slowly, 'POST', 'uploadId')
+    with closing(BucketClient(client.bucket, timeout=2)) as slow, open(client.path, 'wb') as file:
+        slow.put_file('file', file, ['piece'])
+        assert slow.get('file') == SMALL * 3
 
 
 def test_an_upload_that_is_aborted_in_the_store_can_be_retried(client: Client,

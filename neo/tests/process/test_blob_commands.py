@@ -160,7 +160,7 @@ def test_a_move_outlasts_a_failed_request(site: Operator, store: faults.FaultySt
     site.use(new_prefix()._replace(endpoint=store.endpoint), '--above', '0')
     site.commit({0: b'root'}, {1: b'blob'})
     site.ctl('set', 'blob-store', 'cluster')
-    store.inject(faults.slow_down, 'GET', '/blobs/', times=2 * ATTEMPTS - 1)
+    store.inject(faults.away, 'GET', '/blobs/', times=2 * ATTEMPTS - 1)
     assert 'moved 1 blob' in site.ctl('blobs', 'move')
 
 

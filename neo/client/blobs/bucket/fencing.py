@@ -43,6 +43,7 @@ class Fence:
             events.register_first('choose-signer.s3.' + operation, _choose_signer)
             events.register('before-sign.s3.' + operation, self._note_request)
             events.register('response-received.s3.' + operation, self._note_outcome)
+            events.register('response-received.s3.' + operation, _follow_region)
 
     def limits_upload(self, key: str) -> bool:
         return self._window_of(key, False) is not None
@@ -86,6 +87,13 @@ class Fence:
 
 def without_signature(message: str) -> str:
     return SIGNATURE.sub('', message)
+
+
+def _follow_region(parsed_response: dict[str, Any] | None, **_: Any) -> None:
+    """Make botocore sign again for the bucket's region.  It knows only the error for a header."""
+    error = (parsed_response or {}).get('Error', {})
+    if error.get('Code') == 'AuthorizationQueryParametersError' and error.get('Region'):
+        error['Code'] = 'AuthorizationHeaderMalformed'
 
 
 def _choose_signer(context: dict[str, Any], **_: Any) -> str | None:

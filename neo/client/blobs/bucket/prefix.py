@@ -14,11 +14,12 @@ from ....protocol.limits import WAIT_TIMEOUT
 from ....protocol.types import MAX_ID, Bucket
 from ...exception import (BrokenData, BucketRefused, BucketUnavailable, MissingObject,
                           NEOStorageError)
-from .content import BLOCK, Body, Content, Part, SharedFile, ranges
+from .content import BLOCK, LARGEST_PART, Body, Content, Part, SharedFile, ranges
 from .fencing import Fence
 from .names import CONDEMNED, Reference, keys_of, reference_of
 from .s3 import S3, WRONG_MD5, Refused, code_of, content_md5
 from .tasks import Scope, Task, in_order
+from .trickling import joining
 
 PARTS_AT_ONCE = 8               # of one object
 PAGE = 1000                     # keys in a listing or a batch deletion: the limit of S3
@@ -75,6 +76,11 @@ class BucketClient:
     def fence_with(self, fence: Fence) -> None:
         self._s3.fence = fence
         self._s3.close()
+
+    def wait_for_outages(self, stop: Callable[[], object] = bool) -> None:
+        """Retry until the timeout even if the store fails at once, unless `stop()` is true."""
+        self._s3.waits_for_outages = True
+        self._s3.stop = stop
 
     def at(self, prefix: str) -> 'BucketClient':
         """Return a client for another prefix of the bucket, which shares the connections."""
@@ -315,11 +321,14 @@ class BucketClient:
                         'ETag': _acknowledged(answer.get('CopyPartResult', {}))}
             return {'PartNumber': number, 'ETag': self._send(
                 'upload_part', key, file, part, scope, UploadId=id, PartNumber=number)}
+
+        def complete(s3: Any) -> None:
+            with joining(sum(map(_max_size, sources))):
+                _acknowledged(s3.complete_multipart_upload(
+                    **self._address(key), UploadId=id, MultipartUpload={'Parts': parts}))
         try:
             parts = [*in_order(send, enumerate(sources, 1), PARTS_AT_ONCE, scope)]
-            self._s3.retry(self.url(key), lambda s3: _acknowledged(s3.complete_multipart_upload(
-                **self._address(key), UploadId=id, MultipartUpload={'Parts': parts})), scope,
-                is_patient=True)
+            self._s3.retry(self.url(key), complete, scope, is_patient=True)
         except BaseException as error:
             if isinstance(error, Refused) and error.code == 'NoSuchUpload':
                 if self.size(key) == sum(map(self._size_of, sources)):
@@ -442,6 +451,10 @@ class BucketClient:
             self._corrupt.add(reference)
         return BrokenData('%s is corrupt: %s. To repair it, %s'
                           % (self.url(reference.key), reason, REPAIR))
+
+
+def _max_size(part: Part | str) -> int:
+    return len(part.span) if isinstance(part, Part) else LARGEST_PART
 
 
 def _object_size(answer: dict[str, Any]) -> int | None:

@@ -22,21 +22,25 @@ from .content import SENT_AT_ONCE
 from .fencing import Fence, without_signature
 from .outages import Outages
 from .tasks import Scope
+from .trickling import require_progress
 
 Result = TypeVar('Result')
 
-ATTEMPTS = 6
-FIRST_DELAY = .1                # seconds before the first retry; it doubles each time
+ATTEMPTS = 6                    # unless it is worth waiting until the timeout
+FIRST_DELAY = .1                # seconds before the first retry; it doubles each time,
+DOUBLINGS = 4                   # … but only so often
 STALLED_SHARE = 1 / 6           # of the timeout: a request that is silent for so long is repeated
 COPY_SHARE = 10                 # … but a store may be silent while it copies a whole part
 CONNECTIONS = 64
 WRONG_MD5 = {'BadDigest', 'InvalidDigest'}      # the second is Garage's
 TRANSIENT_STATUS = {408, 409, 429}      # besides 5xx
+BUSY_STATUS = {429, 503}
+BUSY_CODES = {'SlowDown', 'Throttling', 'ThrottlingException'}
+FULL_CODES = {'QuotaExceeded', 'XMinioAdminBucketQuotaExceeded', 'XMinioStorageFull'}
 TRANSIENT_CODES = {
-    'RequestTimeout', 'SlowDown', 'Throttling', 'ThrottlingException', 'InternalError',
+    *BUSY_CODES, *FULL_CODES, 'RequestTimeout', 'InternalError',
     'ExpiredToken',                                                     # a new one may be there
-    *WRONG_MD5, 'IncompleteBody', 'XAmzContentSHA256Mismatch',          # damaged on the way
-    'QuotaExceeded', 'XMinioAdminBucketQuotaExceeded'}                  # full: Ceph, MinIO
+    *WRONG_MD5, 'IncompleteBody', 'XAmzContentSHA256Mismatch'}          # damaged on the way
 OF_CREDENTIALS = {'ExpiredToken', 'InvalidToken', 'InvalidAccessKeyId', 'SignatureDoesNotMatch',
                   'Unauthorized', '401'}
 REJECTED_STATUS = {401, 403}    # Garage answers an unknown key like a missing permission
@@ -84,6 +88,9 @@ class S3:
         self._credentials = WeakKeyDictionary[Any, Any]()       # of each client
         self.outages = Outages(timeout)
         self.fence: Fence | None = None
+        self.waits_for_outages = False          # as it does for a busy store
+        self.stop: Callable[[], object] = bool  # true once the process is asked to exit
+        self._has_given_up = False              # since the last success
         self.if_gone = ''                       # ends the errors that a lost store would cause
         self._profile_note = ''                 # ends those that the credentials may cause
         self._used_endpoint = endpoint          # it may come from the AWS settings
@@ -129,6 +136,7 @@ class S3:
                     s3={'payload_signing_enabled': False}))
         except ValueError as error:
             raise BucketRefused('the S3 settings are invalid: %s' % error) from error
+        require_progress(client)
         self._used_endpoint = client.meta.endpoint_url
         client.meta.events.register('before-call.s3.DeleteObjects', _add_md5)
         client.meta.events.register('before-sign.s3', _send_at_once)
@@ -175,7 +183,9 @@ class S3:
             scope.check()
             began, number = clock.now(), number + 1
             try:
-                return self._attempt(attempt, timeout)
+                result = self._attempt(attempt, timeout)
+                self._has_given_up = False
+                return result
             except Exception as error:
                 if 'Invalid header value' in str(error):        # it quotes the credentials
                     self.close()
@@ -198,10 +208,12 @@ class S3:
                     for client in list(self._clients.values()):
                         client.close()          # its idle connections may be dead too
                 deadline = deadline or (clock.now() if is_long else began) + self.timeout
-                delay = FIRST_DELAY * 2 ** (number - 1) * random.uniform(.5, 1.5)
-                is_final = number == ATTEMPTS or clock.now() + delay > deadline
+                delay = FIRST_DELAY * 2 ** min(number - 1, DOUBLINGS) * random.uniform(.5, 1.5)
+                may_repeat = number < ATTEMPTS or self._is_worth_waiting(error)
+                is_final = not may_repeat or clock.now() + delay > deadline
                 self.outages.failed(began, url, _text(error), is_final)
                 if is_final:
+                    self._has_given_up = True
                     self._counters['failures'] += 1
                     is_expired = _is_from_refresh(error) or code_of(error) == 'ExpiredToken'
                     advice = RENEW if is_expired else CHECK + self.if_gone
@@ -210,6 +222,15 @@ class S3:
                                % (url, number, _text(error), advice)) from error
             self._counters['retries'] += 1
             time.sleep(delay)
+
+    def _is_worth_waiting(self, error: Exception) -> bool:
+        """Return whether to retry until the timeout.  The cleanup after a failure does not."""
+        if self._has_given_up or self.stop():
+            return False
+        if _status_of(error) in BUSY_STATUS or code_of(error) in BUSY_CODES:
+            return True
+        is_outage = not isinstance(error, NEOStorageError) and code_of(error) not in FULL_CODES
+        return is_outage and self.waits_for_outages
 
     def _translated(self, url: str, error: Exception) -> Exception:
         from botocore import exceptions, parsers
@@ -249,6 +270,14 @@ def code_of(error: Exception) -> str:
     return error.response.get('Error', {}).get('Code', '') if isinstance(error, ClientError) else ''
 
 
+def _status_of(error: Exception) -> int:
+    """Return the HTTP status of the store's answer, or 0 if this is another kind of error."""
+    from botocore.exceptions import ClientError
+    if not isinstance(error, ClientError):
+        return 0
+    return int(error.response.get('ResponseMetadata', {}).get('HTTPStatusCode', 0))
+
+
 def is_unreachable(error: BucketUnavailable) -> bool:
     """Return whether a request was sent, and at most a gateway has answered it."""
     cause = error.__cause__
@@ -261,8 +290,7 @@ def _may_need_other_credentials(error: Any) -> bool:
     """HEAD is also refused for a missing key, so the listing that follows it decides."""
     if not code_of(error) or error.operation_name == 'HeadObject':
         return False
-    status = error.response.get('ResponseMetadata', {}).get('HTTPStatusCode')
-    return status in REJECTED_STATUS or code_of(error) in OF_CREDENTIALS
+    return _status_of(error) in REJECTED_STATUS or code_of(error) in OF_CREDENTIALS
 
 
 def _endpoint_note(endpoint: str, url: str) -> str:
