@@ -8,15 +8,21 @@ The key is beside FILE.
 """
 import sys
 from argparse import ArgumentParser, Namespace
-from contextlib import suppress
+from contextlib import closing, suppress
+from functools import cached_property
 from pathlib import Path
 
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
+from ...backup.medium.bucket import BucketMedium
 from ...backup.restoring.restore import facts_at
 from ...backup.store.branches import choose
+from ...backup.store.directory import Directory
 from ...backup.store.errors import BackupError
+from ...client.blobs.bucket.prefix import BucketClient
+from ...client.blobs.deletion import ownership
+from ...client.exception import ClusterUnavailable, NEOStorageError
 from ...cluster.formatting import printable
 from ...cluster.ids import tid_text
 from ...cluster.monitoring.summary import Nothing
@@ -24,6 +30,8 @@ from ...cluster.table.blob_settings import bucket_of, location_of, url_of
 from ...configuration import options as node_options
 from ...configuration.conf_syntax import UsageError
 from ...migrate.sides import MigrationError, reason
+from ...procedures.admin_connection import Admins, admin_addresses, admin_protection
+from ...protocol.packets import DescribeHolds
 from ...protocol.types import NO_POLICIES, BlobSettings
 from ...runtime.ask import NoAnswer
 from ...runtime.security.protection import ProtectionError
@@ -49,7 +57,10 @@ class Job:
         self._options, self._arguments = options, arguments
         self._key = str(Path(options.file).with_name(KEY))
         self._common = ['-f', options.file, '--encryption-key', self._key]
-        self._generations = Generations(options.url)
+
+    @cached_property
+    def _generations(self) -> Generations:
+        return Generations(self._options.url)
 
     def _recovery(self) -> Recovery:
         return Recovery(neoctl.parser().parse_args(['-f', self._options.file]), self._generations)
@@ -62,26 +73,51 @@ class Job:
         for generation in self._generations.written[-1:]:
             generation.check_key(self._key)
 
-    def back_up(self) -> int:
+    def _own_url(self) -> str:
         recovery = self._recovery()
         if not recovery.own.last:
             if awaited := recovery.awaited():
                 raise UsageError(restore_advice(awaited))
             self._check_key()
+        return recovery.own.url
+
+    def back_up(self) -> int:
         preview = ['--dry-run'] if self._options.dry_run else []
-        return neobackup.main([recovery.own.url, *self._common, *self._arguments, *preview])
+        return neobackup.main([self._own_url(), *self._common, *self._arguments, *preview])
+
+    def check(self) -> int:
+        try:
+            url = self._own_url()
+        except (*NO_CLUSTER, ClusterUnavailable):
+            raise                       # that says nothing about the backup
+        except Exception:
+            with suppress(*NO_CLUSTER):
+                self._report_failed_check()
+            raise
+        return neobackup.main([url, *self._common, *self._arguments])
+
+    def _report_failed_check(self) -> None:
+        """Raise the alert that the next good check ends.  The cluster knows its generation, unless
+        it has never been backed up there."""
+        ctl = neoctl.parser().parse_args(['-f', self._options.file])
+        ask = Admins(admin_addresses(ctl), None, admin_protection(ctl))
+        for holder in ask(DescribeHolds()).holders:
+            if holder.name.rpartition('/')[0] == self._options.url:
+                _, options = neobackup.parse([holder.name, *self._common, '--check'])
+                with closing(BucketMedium(options.bucket)) as medium:
+                    neobackup.Command(options).report_check(Directory(medium), passed=False)
 
     def probe(self) -> int:
         url = self._options.url
-        if not generations.probe(url):
-            print('note: the credentials cannot delete in %s, so another machine has to expire old'
-                  ' backups: see "Protect backups from deletion" in docs/backups.md' % url)
+        for note in generations.probe(url):
+            print('note: ' + note)
         self._check_key()
         with suppress(*NO_CLUSTER):             # other machines may not be installed yet
             recovery = self._recovery()
             if awaited := recovery.awaited():
                 raise NeedsOperator(awaited)
             url = recovery.own.url
+            _probe_blob_store(recovery.table.policies.blobs)
         print('the bucket is writable: encrypted backups go to ' + url)
         return 0
 
@@ -160,6 +196,19 @@ class Job:
                              % (location_of(bucket), error))
 
 
+def _probe_blob_store(blobs: BlobSettings) -> None:
+    """Warn unless the job can read the cluster's blobs, for which it has other credentials."""
+    bucket = bucket_of(blobs, blobs.current)
+    if bucket is None:
+        return
+    try:
+        with closing(BucketClient(bucket)) as client:
+            ownership.read(client)
+    except NEOStorageError as error:
+        print('warning: backups will fail until this machine can read the blobs: '
+              + printable(reason(error)))
+
+
 def main(arguments: list[str] | None = None) -> int:
     parser = ArgumentParser(description=__doc__, allow_abbrev=False)
     parser.add_argument('url')
@@ -173,7 +222,11 @@ def main(arguments: list[str] | None = None) -> int:
         job = Job(options, others)
         if options.probe:
             return job.probe()
-        return job.restore() if options.restore else job.back_up()
+        if options.restore:
+            return job.restore()
+        if '--check' in others and not options.dry_run:
+            return job.check()
+        return job.back_up()
     except (NeedsOperator, *NO_CLUSTER, *ProtectionError, MigrationError, POSError, TransientError,
             OSError) as error:
         text = reason(error) if isinstance(error, (POSError, OSError)) else str(error)

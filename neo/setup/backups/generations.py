@@ -3,23 +3,26 @@
 Each cluster writes to a prefix of its own, such as `main/2-5f0c91ab`: a number, and its id."""
 import os
 import re
+import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import NamedTuple
 
-from ...backup.medium.bucket import PROFILE, BucketMedium
+from ...backup.medium.bucket import BucketMedium
 from ...backup.store.directory import Directory
 from ...backup.store.file_format import Extent, Name
 from ...backup.store.keys import key_for
 from ...backup.store.overlap import refuse_any_blobs
+from ...client.blobs.bucket.content import Part
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.exception import BucketRefused
+from ...client.exception import BucketRefused, BucketUnavailable
 from ...cluster.ids import tid_text
 from ...cluster.table.blob_settings import parse_url
 from ...configuration.conf_syntax import UsageError
 from ...protocol.types import Bucket
 
 NAME = re.compile(r'([1-9][0-9]*)-([0-9a-f]{8})')
+PROBE_SIZE = 4096               # bytes; Garage cannot copy a much smaller object as a part
 
 
 class Generation(NamedTuple):
@@ -48,16 +51,13 @@ def _bucket(url: str) -> Bucket:
     return Bucket(bytes(8), *parse_url(url), '')        # the endpoint is in the profile
 
 
-def _client(url: str) -> closing[BucketClient]:
-    return closing(BucketClient(_bucket(url), profile=PROFILE))
-
-
 class Generations:
     """The generations below a URL.  `written` are those with transactions, oldest first."""
 
     def __init__(self, url: str) -> None:
         self._url = url
-        with _client(url) as client:
+        with closing(BucketMedium(_bucket(url))) as medium:
+            client = medium.client
             self._all = sorted(
                 Generation(int(found[1]), found[2], client.url(name), _last_tid(client, name))
                 for name in client.subdirectories() if (found := NAME.fullmatch(name)))
@@ -78,25 +78,51 @@ def _last_tid(client: BucketClient, directory: str) -> int:
                 if (parsed := Name.parse(name) or Extent.parse(name))], default=0)
 
 
-def probe(url: str) -> bool:
-    """Write, read and list an object beside the generations.  Return whether it was deleted."""
-    data = os.urandom(8)
-    key = '.probe-' + data.hex()
-    with closing(BucketMedium(_bucket(url + '/1'))) as like_a_generation:
-        refuse_any_blobs(like_a_generation)
-    with _client(url) as client:
-        client.put(key, data)
-        try:
-            if client.get(key) != data or not any(client.list(key)):
-                raise UsageError('%s does not show an object that was just written' % url)
-        finally:
-            is_deleted = _delete(client, key)
-    return is_deleted
+def probe(url: str) -> list[str]:
+    """Make the requests of a backup, beside the generations.  Return notes on the refused ones
+    that a backup can do without."""
+    with closing(BucketMedium(_bucket('%s/.probe-%s' % (url, os.urandom(8).hex())))) as medium:
+        refuse_any_blobs(medium)
+        notes = []
+        with medium.coordination.alone():       # under a lease, changes are signed differently
+            try:
+                _write_and_read(medium)
+                if not _can_join(medium.client):
+                    notes.append('the store refuses UploadPartCopy, so backups will fail if a blob'
+                                 ' or a transaction exceeds 256 MiB')
+            finally:
+                is_deleted = _delete_files(medium)
+    if not is_deleted:
+        notes.append('the credentials cannot delete in %s, so another machine has to expire old'
+                     ' backups: see "Protect backups from deletion" in docs/backups.md' % url)
+    return notes
 
 
-def _delete(client: BucketClient, key: str) -> bool:
+def _write_and_read(medium: BucketMedium) -> None:
+    data = os.urandom(PROBE_SIZE)
+    medium.client.put('plain', data)
+    with tempfile.TemporaryFile(buffering=0) as file:
+        file.write(data)
+        medium.client.put_file('multipart', file, [Part(range(PROBE_SIZE))], in_parts=True)
+    for name in 'plain', 'multipart':
+        with medium.open(name, start=1) as stream:
+            if stream.read(PROBE_SIZE) != data[1:] or not medium.exists(name):
+                raise UsageError('%s does not show an object that was just written' % medium.path)
+
+
+def _can_join(client: BucketClient) -> bool:
     try:
-        client.delete([key])
+        with tempfile.TemporaryFile() as empty:
+            client.put_file('joined', empty, ['multipart'])
+    except (BucketRefused, BucketUnavailable):  # a store may also ignore the source
+        return False
+    return True
+
+
+def _delete_files(medium: BucketMedium) -> bool:
+    try:
+        for name in list(medium.names()):
+            medium.remove(name)
     except BucketRefused:
         return False
     return True

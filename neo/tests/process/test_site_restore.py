@@ -113,6 +113,45 @@ def machines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machin
         yield Machines(tmp_path, stack)
 
 
+@pytest.fixture
+def proxy(machines: Machines) -> Iterator[FaultyStore]:
+    """The backup's bucket is behind it."""
+    with FaultyStore(server().endpoint) as proxy:
+        aws = machines.directory / 'aws.conf'
+        aws.write_text(aws.read_text().replace(server().endpoint, proxy.endpoint))
+        yield proxy
+
+
+def test_the_probe_makes_the_requests_of_a_backup(machines: Machines, proxy: FaultyStore) -> None:
+    for request in ('PUT', '/leases/'), ('PUT', 'X-Amz-Signature'), ('POST', 'X-Amz-Signature'):
+        proxy.inject(denied, *request)
+        assert 'AccessDenied' in machines.job('--probe', status=1)
+        proxy.heal()
+    machines.keep_blobs_in(machines.url + '-blobs', proxy.endpoint)
+    assert machines.job('--probe').startswith('the bucket is writable')
+    proxy.inject(denied, path='-blobs')
+    proxy.inject(denied, 'PUT', '/joined')
+    said = machines.job('--probe')
+    assert 'can read the blobs' in said and 'UploadPartCopy' in said
+    with closing(BucketClient(machines.prefix)) as client:
+        assert not list(client.list())
+
+
+def test_a_check_that_cannot_list_the_bucket_raises_the_alert(machines: Machines,
+                                                              proxy: FaultyStore) -> None:
+    def has_alert() -> bool:
+        summary = machines.cluster.ctl('print', 'summary')[0]
+        return 'check of the backup in %s/1-' % machines.url in summary
+    machines.application().commit({0: b'root'})
+    machines.job()
+    proxy.inject(denied)
+    assert 'AccessDenied' in machines.job('--check', status=1)
+    wait_for(has_alert, 'the alert', 10)
+    proxy.heal()
+    machines.job('--check')
+    wait_for(lambda: not has_alert(), 'the end of the alert')
+
+
 def test_an_application_commits_before_the_restore(machines: Machines) -> None:
     assert 'is writable' in machines.job('--probe')
     last = machines.application().commit({0: b'root 1'}, {1: b'a blob'})
