@@ -16,6 +16,7 @@ metadata:
   name: neo-backup
 spec:
   schedule: "0 1 * * *"
+  timeZone: Etc/UTC             # summer time would skip a night
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -59,6 +60,7 @@ metadata:
   name: neo-backup-check
 spec:
   schedule: "0 5 * * 0"
+  timeZone: Etc/UTC
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:

@@ -20,7 +20,7 @@ from ...configuration.conf_syntax import UsageError
 from ...scripts import neoctl
 from ...scripts.setup import nightly
 from ...setup.bundles.bundle import Bundle, read_bundle
-from ...setup.bundles.config_files import NEO_CONF, PROGRAMS, SECTIONS, SYSTEMD
+from ...setup.bundles.config_files import NEO_CONF, PROGRAMS, SECTIONS, SYSTEMD, template
 from ...setup.bundles.layout import file_name
 from ...setup.changes import Changes
 from ...setup.install import checks
@@ -328,6 +328,16 @@ def test_zope_conf(tmp_path: Path, around: str, storage: str, database: str | No
     assert (tmp_path / 'zope.conf.before-neo').read_text() == before
     with pytest.raises(UsageError, match='has no <zodb_db> with a storage'):
         ZopeConf(str(path), '/another.conf')
+
+
+@pytest.mark.parametrize('zone', ['Europe/London', 'Europe/Berlin', 'Atlantic/Azores'])
+def test_the_timer_runs_in_the_night_when_summer_time_begins(zone: str) -> None:
+    need_program('systemd-analyze')
+    times = re.findall('^OnCalendar=(.*)', template('backup/neobackup.timer'), re.MULTILINE)
+    said = subprocess.check_output(
+        ['systemd-analyze', 'calendar', '--base-time=2027-03-27 12:00', *times],
+        env={**os.environ, 'TZ': zone}, text=True)
+    assert 'Next elapse: Sun 2027-03-28' in said
 
 
 def test_next_night() -> None:
