@@ -10,13 +10,13 @@ from .medium.interface import FULL_DISK
 from .retention.clock import ClockGuard
 from .retention.consolidation import consolidate
 from .retention.merging import remove_merged, remove_old_extents, remove_spare, try_to_merge
-from .retention.old_full_backups import remove_expired
+from .retention.old_full_backups import remove_expired, unfinished_copy
 from .retention.unused_contents import sweep
 from .saving.appending import Copying
 from .store.branches import Branch
 from .store.directory import Directory
 from .store.errors import BackupError, Damaged, LostObjects
-from .verifying.losses import check_no_loss, predecessors, set_uncompared, uncompared
+from .verifying.losses import check_no_loss, lost_objects, predecessors, set_uncompared, uncompared
 
 AFTER_FAILURE = 6 * 3600.0      # seconds until a failed full backup or expiry is tried again
 
@@ -119,26 +119,39 @@ class Chores:
 
     def _compare_with(self, old: Branch) -> Iterator[None]:
         """Check that a new full backup has every live object of its predecessor.  If not, and the
-        old one can be continued, discard the new one."""
+        old one is intact and can be continued, discard the new one."""
         new = self._directory.current
         if new is None or new.copy <= old.copy:
             return
         failure = None
         try:
-            yield from check_no_loss(self._directory, old, new, self._copying.read_state())
+            yield from check_no_loss(self._directory, old, new, self._copying.read_state(),
+                                     self._notify)
         except Damaged as error:
             failure = str(error)
+            yield from self._read_back(new)
         except LostObjects as error:
+            old = yield from self._read_back(old)
             outcome = 'is incomplete'
             takes_over = [it.number for it in predecessors(self._directory)[:1]] == [old.number]
             if takes_over and self._copying.can_continue(old):
                 self._directory.discard(new.copy)
                 outcome = 'was discarded, and the old one continues'
-            failure = '%s. The new full backup %s' % (error, outcome)
+            failure = '%s. The new full backup %s' % (lost_objects(error.objects, old), outcome)
         self._directory.sync()          # the flag must not end before a discarded backup does
         set_uncompared(self._directory, old, False)
         if failure:
             raise ChoreFailed(failure)
+
+    def _read_back(self, branch: Branch) -> Generator[None, None, Branch]:
+        """Mark the corrupt files of a branch as --check does, and return what is left of it."""
+        for file, _ in branch.chain:
+            try:
+                for _frame in self._directory.frames(file.name):
+                    yield
+            except Damaged:
+                self._directory.contents.mark(str(file.name))
+        return next((it for it in self._directory.branches if it.number == branch.number), branch)
 
     def _current_copy(self) -> int | None:
         current = self._directory.current
@@ -152,7 +165,10 @@ class Chores:
         if current is None or current.copy == self._outdated:
             return True
         is_damaged = current.problem or self._directory.branches[-1].problem
-        return bool(is_damaged or self._copying.unfinished(state))
+        # One that a pack or a truncation has overtaken starts again: until it has a successor, it
+        # keeps the current backup from expiring.
+        was_begun = unfinished_copy(self._directory) is not None
+        return bool(is_damaged or was_begun or self._copying.unfinished(state))
 
     def make_room(self) -> None:
         self._remove_spare_copies()

@@ -11,7 +11,7 @@ from ..store.errors import BackupError, Damaged, LostObjects
 from .clock import ClockGuard
 from .consolidation import consolidate
 from .merging import remove_merged, remove_old_extents, remove_spare, try_to_merge
-from .old_full_backups import expired_copies, remove_expired
+from .old_full_backups import expired_copies, remove_expired, unfinished_copy
 from .unused_contents import is_in_doubt, sweep
 
 
@@ -70,5 +70,8 @@ def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
     if may_expire:
         yield from remove_expired(directory, state, keep, notify)
     yield from sweep(directory, notify)
+    if unfinished := unfinished_copy(directory):
+        warn('full backup %d is unfinished, so nothing expires in the one before it. The next'
+             ' backup finishes it' % unfinished)
     if may_expire:
         yield from consolidate(directory, state, keep, notify)

@@ -21,6 +21,14 @@ def replaced_for(directory: Directory, copy: int, state: State) -> float | None:
     return since and min(since, *[age(state, 0, branch.last) for branch in own])
 
 
+def unfinished_copy(directory: Directory) -> int | None:
+    """Return the number of the newest full backup, unless that was completed."""
+    newest = max([branch.copy for branch in directory.branches], default=None)
+    if any(branch.complete for branch in directory.branches if branch.copy == newest):
+        return None
+    return newest
+
+
 def expired_copies(directory: Directory, state: State, keep: float) -> list[Branch]:
     """Return the branches of the full backups that were replaced at least `keep` seconds ago."""
     copies = {copy for copy in {branch.copy for branch in directory.branches}

@@ -41,4 +41,8 @@ class DamagedContent(Damaged):
 
 
 class LostObjects(BackupError):
-    """An older backup has live objects that the cluster has lost."""
+    """An older backup has live objects that the cluster has lost.  `objects` names them."""
+
+    def __init__(self, message: str, objects: str) -> None:
+        super().__init__(message)
+        self.objects = objects

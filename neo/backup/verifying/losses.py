@@ -3,8 +3,7 @@
 If every copy has lost a record in the packed range, the cluster cannot tell that from a deletion.
 An older backup can: a pack never removes the last revision of an object unless it is a deletion.
 """
-from collections.abc import Generator, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import islice
 
 from ...cluster.table.timelines import since
@@ -42,17 +41,27 @@ def warnings(directory: Directory) -> list[str]:
             for old in uncompared(directory)]
 
 
-def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State) -> Iterator[None]:
+def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State,
+                  notify: Callable[[str], None] = lambda _: None) -> Iterator[None]:
     """Raise LostObjects if `new` lacks the last revision of an object, and `old` has its data.
 
-    This is a chore: it yields after each entry.  Raises Damaged if `new` is corrupt.
+    This is a chore: it yields after each entry.  Raises Damaged if `new` is corrupt, and reports
+    the corrupt files of `old` to `notify`.
     """
     if not new.packed_holes() or old.origin is None or state.lacks_deletions(old.origin.history):
         return
     if new.absent and shared_with(old, state) < new.absent:
         return                          # what has deleted the objects may be in neither backup
     lost, point = Oids(), new.latest()
-    older = _stored(directory, old, point)
+
+    def skipped(start: int, error: Damaged) -> None:
+        nonlocal lost
+        notify('%s, so only a part of full backup %d was compared with its successor'
+               % (error, old.copy))
+        if start <= new.absent:
+            lost = Oids()               # only that file may have had their deletions
+
+    older = _stored(directory, old, point, skipped)
     tid = old_tid = 0
     had: dict[int, bool] = {}
     for entry in directory.entries(new.chain, point, False):
@@ -72,7 +81,8 @@ def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State) 
             lost.set(entry[1], old_tid == tid and had.get(entry[1], False))
     older.close()
     if named := list(islice(lost, NAMED)):
-        raise LostObjects(_message(named, sum(1 for _ in lost), old))
+        objects = _names(named, sum(1 for _ in lost))
+        raise LostObjects(lost_objects(objects, old), objects)
 
 
 def shared_with(branch: Branch, state: State) -> int:
@@ -83,13 +93,13 @@ def shared_with(branch: Branch, state: State) -> int:
                                 default=0))
 
 
-def _stored(directory: Directory, branch: Branch, point: int) -> Generator[
-        Stored | None, None, None]:
+def _stored(directory: Directory, branch: Branch, point: int,
+            skipped: Callable[[int, Damaged], None]) -> Generator[Stored | None, None, None]:
     """Yield each tid of a branch with its oids, and whether it has their data; and None after each
-    entry.  Corrupt files are skipped."""
+    entry.  The rest of a corrupt file is `skipped`, from some tid on."""
     for link in branch.chain:
         tid, oids = 0, dict[int, bool]()
-        with suppress(Damaged):
+        try:
             for entry in directory.entries([link], point, False):
                 yield None
                 if entry[0] == TRANSACTION:
@@ -98,6 +108,8 @@ def _stored(directory: Directory, branch: Branch, point: int) -> Generator[
                 elif entry[0] in (RECORD, BLOB, REMOVED):
                     oids[entry[1]] = entry[0] != REMOVED and entry[2] is not None
             yield tid, oids
+        except Damaged as error:
+            skipped(max(tid, link[0].name.after + 1), error)
 
 
 def _next(older: Iterator[Stored | None], point: int) -> Generator[None, None, Stored]:
@@ -108,8 +120,13 @@ def _next(older: Iterator[Stored | None], point: int) -> Generator[None, None, S
     return point + 1, {}
 
 
-def _message(named: Iterable[int], count: int, old: Branch) -> str:
+def _names(named: Iterable[int], count: int) -> str:
     oids = ', '.join(map(hex, named)) + ' and %d more' % (count - NAMED) * (count > NAMED)
-    return ('the cluster has lost %s %s, which no transaction has deleted. Run `neoctl check`, and'
+    return '%s %s' % ('object' if count == 1 else 'objects', oids)
+
+
+def lost_objects(objects: str, old: Branch) -> str:
+    """Return the advice for the objects that only `old` has."""
+    return ('the cluster has lost %s, which no transaction has deleted. Run `neoctl check`, and'
             ' restore what is still missing with --restore --object OID --at %#018x --branch %d'
-            % ('object' if count == 1 else 'objects', oids, old.latest(), old.number))
+            % (objects, old.latest(), old.number))

@@ -277,6 +277,58 @@ def test_a_damaged_old_backup_does_not_prevent_the_comparison(single: Site) -> N
         assert result in fails('--check', single.folder, *address(single.cluster))
 
 
+def test_a_rotten_old_file_with_deletions_does_not_blame_the_cluster(single: Site) -> None:
+    site = single
+    site.commit({0: b'root 1', 1: b'deleted'})
+    site.back_up()
+    site.commit({1: None})
+    site.commit({0: b'root'})
+    site.back_up()
+    site.pack()
+    rotten = site.files()[-1]
+    flip(rotten, 90)
+    assert rotten.name + ' is damaged' in site.back_up('--full')
+    assert site.restored() == site.contents()
+    assert copies_after_expiry(site, 91) == {2}
+
+
+def test_a_full_backup_is_not_discarded_for_a_rotten_one(single: Site) -> None:
+    site = single
+    site.commit({0: b'root 1', 1: PICKLE})
+    site.back_up()
+    site.pack()
+    for _ in range(2):
+        site.commit({2: b'later'})
+        site.back_up()
+    lose(site, 'oid = 1')
+    flip(site.files()[-1], 90)
+    said = fails(site.folder, *address(site.cluster), '--full')
+    assert site.restored() == site.contents()
+    advice = said[said.index('--restore'):said.index('. The new')].replace('OID', '0x1')
+    succeeds(site.folder, *address(site.cluster), *advice.split())
+
+
+@pytest.mark.parametrize('event', ['pack', 'truncation'])
+def test_an_interrupted_full_backup_that_cannot_resume_starts_again(single: Site,
+                                                                    event: str) -> None:
+    site = single
+    tids = [site.commit({0: b'%d' % number}) for number in range(5)]
+    site.back_up()
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(Interrupted):
+        patch.setattr('neo.backup.saving.appending.FILE_SIZE', 0)
+        site.back_up_with(lambda: '0002' in copies(site), full=True)
+    assert 'is unfinished' in succeeds('--expire', site.folder, '--keep', '90d')
+    if event == 'pack':
+        site.pack()
+        assert site.state_at(time.time()).pruned > tids[0]
+    else:
+        site.truncate(tids[3])
+    assert 'making a new full backup' in site.back_up('--keep', '90d')
+    assert 'full backup' not in site.back_up('--keep', '90d')
+    site.expire(time.time() + 1)
+    assert len(copies(site)) == 1 and site.restored() == site.contents()
+
+
 def test_the_last_backup_of_a_live_object_does_not_expire(single: Site) -> None:
     """The old backup cannot be continued here, so the new one stays."""
     site = single
