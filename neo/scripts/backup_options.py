@@ -118,8 +118,8 @@ def parser() -> Parser:
                ' there, and pin them; later backups into this directory do so too')
     choose_one('--include-blobs', action='store_true', help='end --reference-blobs: download new'
                ' blobs, and with --full all of them')
-    add('--lost-blobs', action='store_true', help='back up or restore objects whose blob file is'
-        ' missing or corrupt, and list them (default: fail)')
+    add('--lost-blobs', action='store_true', help='back up or restore all the rest if blobs,'
+        ' records or transactions are missing or corrupt, and list them (default: fail)')
     add('--lost-store', metavar='URL', type=typed(parse_url), action='append', help='with'
         ' --lost-blobs: restore without this `s3://BUCKET/PREFIX` if it refuses access, as a closed'
         ' account does; can be repeated')

@@ -206,6 +206,8 @@ class Command:
             except Interrupted:
                 raise BackupError('interrupted. To resume, run the same command')
         self.progress.clear()
+        for line in report.accepted_losses(directory):
+            self.inform(line)
         subject = 'the incomplete data of cluster' if state.incomplete else 'cluster'
         print('%s has %s %s up to %s: %s added, %.1f MB' % (
             printable(directory.path), subject, printable(options.cluster), tid_text(state.last),

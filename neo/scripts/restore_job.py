@@ -20,6 +20,7 @@ from ..backup.source.source import Source
 from ..backup.store.branches import Branch, choose
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError, Damaged, DamagedContent
+from ..backup.store.file_format import LOST_BLOB, LOST_METADATA, LOST_RECORD, Loss
 from ..backup.store.overlap import refuse_blobs_of_cluster
 from ..backup.verifying import report
 from ..backup.verifying.referenced import ReferencedBlobs
@@ -50,6 +51,7 @@ class RestoreJob:
         self.options, self.connect, self.progress, self.stop = options, connect, progress, stop
         self.notify, self.inform = notify, inform
         self._reached = 0               # the last tid that a restore has written before a failure
+        self._losses: list[Loss] = []   # except for those of `blobs`
 
     def run(self, directory: Directory, referenced: ReferencedBlobs) -> int:
         options = self.options
@@ -94,7 +96,30 @@ class RestoreJob:
                        '. First empty the cluster with `neoctl truncate 0x0`')
         return advice
 
+    def accept_losses(self, losses: list[Loss]) -> None:
+        """Refuse to restore without what the backup has left out, unless the operator agrees."""
+        self._losses = [loss for loss in losses if loss.kind != LOST_BLOB]
+        if self.options.standby:
+            for loss in losses:
+                if loss.kind != LOST_METADATA:
+                    raise BackupError(
+                        'the backup lacks %s, and a standby must be an exact copy. Replace or'
+                        ' delete the object, pack, and make a backup with --full' % (loss,))
+        elif self._losses and not self.options.lost_blobs:
+            raise BackupError('the backup lacks %s, which the cluster had lost; --list shows all'
+                              ' losses. Use --lost-blobs to restore all the rest'
+                              % (self._losses[0],))
+
     def report_losses(self, name: str) -> str:
+        """List all losses, and return what the last line has to add."""
+        for loss in self._losses:
+            self.notify('lost: %s: the cluster had no intact copy' % (loss,))
+        of_blobs = self.report_lost_blobs(name)
+        if self._losses:
+            return ', except for the lost data that is listed above'
+        return of_blobs
+
+    def report_lost_blobs(self, name: str) -> str:
         """List the lost blobs, and return what the last line has to add."""
         for text in self.blobs.warnings():
             self.notify(text)
@@ -105,6 +130,7 @@ class RestoreJob:
         return ', except for the lost data of %s' % lost
 
     def restore(self, directory: Directory, branch: Branch, point: int, spool: str) -> int:
+        self.accept_losses(branch.losses(point))
         source = BackupSide(directory, branch, point, spool, self.blobs.available)
         again = '--at %#018x --branch %d' % (point, branch.number)
         with self.destination(directory, branch, source, spool) as destination:
@@ -225,6 +251,10 @@ class RestoreJob:
                                     lambda done: self.progress.update(done, done), self.blobs)
             restore.plan(self.options.object)
             self.progress.clear()
+            serials = dict.fromkeys(restore.lost, 0)
+            serials.update({oid: wanted.tid for oid, wanted in restore.wanted.items()})
+            self.accept_losses([loss for loss in branch.losses(point) if loss.kind == LOST_RECORD
+                                and loss.tid > serials.get(loss.oid, MAX_TID)])
             for number, wanted in restore.wanted.items():
                 print('%#x  %s  %s, as of %s' % (
                     number, printable(wanted.class_name or '?'),

@@ -135,14 +135,16 @@ class Portions:
     def _end(self, metadata: StoredMetadata, removed: list[int], highest: int) -> None:
         tid, _, status, user, description, extension, oids = metadata
         for_standby = self._rules.for_standby
+        lost = self._source.lost_records.get(tid, ())
+        removed += [oid for oid in lost if oid > highest]       # as in `BackupSide.transactions`
         for oid in self._removals.deletions(removed, MAX_OID if for_standby else highest):
             self._add(Record(oid, None, tid, REMOVED_BY_PACK if for_standby else Encoding.PLAIN,
                              NO_DATA, None, None))
         written = tuple(self._written)
         if not for_standby:
             # The cluster counts as packed only at the end: until then, nothing may seem lost.
-            if removed or not self._rules.keeps_chunks:
-                absent = set(removed).difference(written)
+            if removed or lost or not self._rules.keeps_chunks:
+                absent = {*removed, *lost}.difference(written)
                 oids = tuple([oid for oid in without_chunks(oids) if oid not in absent])
             if tid <= self._source.facts().packed:
                 status = PACKED         # an undo would go back to what may be missing

@@ -48,6 +48,7 @@ class BackupSide(Side):
         self._chain = [(file, last) for file, last in branch.chain if file.name.after < point]
         self.size = sum(file.transactions for file, _ in self._chain)
         self.has_blobs = any(file.blobs for file, _ in self._chain)
+        self.lost_records = branch.lost_records()
         self.read_bytes = 0             # an estimate, of `stored_transactions`
         holes = [hole for hole in branch.packed_holes() if hole.start <= point]
         self._starts = [hole.start for hole in holes]
@@ -85,6 +86,8 @@ class BackupSide(Side):
         for past, removed in transactions(entries, self.spool, keeps_blobs=True):
             blobs = {oid: in_files.pop(oid, spooled) for oid, spooled in past.blobs.items()}
             in_files.clear()
+            # References to a lost object must not lead to a new one that gets its oid.
+            removed += [it for it in self.lost_records.get(past.tid, ()) if it > removals.highest]
             revisions = [(oid, None, None) for oid in removals.deletions(removed, removals.highest)]
             for oid, data, data_tid in past.revisions:
                 if data_tid is not None and self.is_packed(data_tid):

@@ -80,6 +80,7 @@ class BackupHistory(History):
         self._available = available
         self._directory, self._spool = directory, spool
         self._chain, self._point = branch.chain, point
+        self._lost_records = branch.lost_records()
         self.compression = 'no'         # of the last compressed record that `changes` has seen
         self._facts = facts_at(directory, branch, point)
         self._collected = max([self._facts.collected, *[
@@ -96,7 +97,14 @@ class BackupHistory(History):
 
     def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
         entries = map(self._note_compression, self._entries(after, self._point))
-        return (change for change in _changes(entries, self._collected) if change[0].tid > after)
+        highest = -1
+        for past, oids in _changes(entries, self._collected):
+            if self._lost_records and not after:
+                # As in `BackupSide.transactions`, a deletion keeps a lost oid from being reused.
+                oids += [oid for oid in self._lost_records.get(past.tid, ()) if oid > highest]
+                highest = max([highest, *oids])
+            if past.tid > after:
+                yield past, oids
 
     def _note_compression(self, entry: Entry) -> Entry:
         if entry[0] == STORED:

@@ -76,7 +76,11 @@ def plan(survey: Survey, horizon: Horizon) -> list[Group]:
         size = sum(findings[file.name].left for file in files)
         return gain / (size or 1)
 
-    groups = [files for files in groups if reward(files) >= GAIN or len(files) >= SOME]
+    def ends_loss(files: Group) -> bool:
+        return any(loss in survey.expired_losses for file in files for loss in file.losses)
+
+    groups = [files for files in groups
+              if reward(files) >= GAIN or len(files) >= SOME or ends_loss(files)]
     final = horizon.chain[-1][0]
     last = groups.pop() if groups and groups[-1][-1] is final else [final]
     return [*sorted(groups, key=reward, reverse=True), last]
@@ -90,6 +94,8 @@ def _summary(files: Group, survey: Survey, horizon: Horizon, is_last: bool) -> S
     summary = last._replace(
         packed=first.packed, began=first.began,
         holes=tuple([hole for file in files for hole in file.holes]),
+        losses=tuple([loss for file in files for loss in file.losses
+                      if loss not in survey.expired_losses]),
         omitted=Omitted(
             _omitted(files, survey.number, records),
             survey.number, sum(by_survey(file for file, _ in earlier)),
@@ -147,7 +153,8 @@ def before(hole: Hole, entries: Iterable[Entry]) -> Iterator[Entry]:
 def _cut(directory: Directory, files: Group, hole: Hole) -> Generator[None, None, bool]:
     first = files[0]
     earlier = [other for other in first.holes if other.start < hole.start]
-    summary = first._replace(holes=(*earlier, hole),
+    losses = tuple([loss for loss in first.losses if loss.tid < hole.start])
+    summary = first._replace(holes=(*earlier, hole), losses=losses,
                              omitted=first.omitted._replace(records=_omitted(files)))
     return _write(directory, directory.branches[-1].number, summary, files,
                   before(hole, directory.file_entries(first.name)))

@@ -85,6 +85,7 @@ def _merge(directory: Directory, files: list[Summary]) -> Iterator[None]:
             transactions=sum(file.transactions for file in files),
             blobs=sum(file.blobs for file in files),
             holes=tuple([hole for file in files for hole in file.holes]),
+            losses=tuple([loss for file in files for loss in file.losses]),
             complete=any(file.complete for file in files),
             packed=first.packed, began=first.began, level=first.level + 1))
 

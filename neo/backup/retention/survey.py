@@ -13,7 +13,7 @@ from ...client.packing.deletions import METADATA as OF_PACK
 from ...protocol.types import CHUNKS, Encoding
 from ..store.directory import Directory
 from ..store.entries import BLOB, CHUNK, RECORD, REMOVED, STARTS, STORED, STORED_BLOB, Entry, Oids
-from ..store.file_format import Name, Summary
+from ..store.file_format import Loss, Name, Summary
 from .horizon import Horizon
 
 # What an entry is to a pack:
@@ -46,6 +46,12 @@ class Survey:
         self._stored = Oids()           # those of which any file has data
         self._anchor = 0                # the last transaction up to `pruned`, which always stays
         self.findings: dict[Name, Findings] = {}
+        self.expired_losses: set[Loss] = set()      # packs would have removed these revisions
+        self._losses: dict[int, list[Loss]] = {}    # by oid
+        for file, last in horizon.chain:
+            for loss in file.losses:
+                if loss.is_revision and loss.tid <= last:
+                    self._losses.setdefault(loss.oid, []).append(loss)
 
     def read(self) -> Iterator[None]:
         """Read the files, newest first.  This is a chore.  Raises Damaged."""
@@ -55,11 +61,16 @@ class Survey:
 
     def _read(self, name: Name) -> Iterator[None]:
         roles, ids, sizes, blobs = bytearray(), array('Q'), array('Q'), array('Q')
+        tid = 0
         for role, entry in self._entries(name):
             yield
             if entry[0] == CHUNK:
                 sizes[-1] += len(entry[1])
                 continue
+            if role <= PRUNABLE:
+                tid = entry[1]
+            elif entry[1] in self._losses and role in (PACKED, GONE, COLLECTED):
+                self.expired_losses.update(it for it in self._losses[entry[1]] if it.tid < tid)
             roles.append(role)
             ids.append(entry[1])
             sizes.append(_size(entry))

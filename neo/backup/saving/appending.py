@@ -9,7 +9,7 @@ from typing import NamedTuple
 from ZODB.POSException import POSError
 
 from ...client.blobs.bucket.names import Reference
-from ...client.exception import BucketForgotten
+from ...client.exception import BrokenData, BucketForgotten
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
 from ...cluster.table.timelines import since
@@ -19,12 +19,13 @@ from ...protocol.types import NO_POLICIES, StoredMetadata
 from ..source.downloads import Downloads, Vanished
 from ..source.holes import Holes
 from ..source.pauses import Pace, PaceBeside
+from ..source.salvage import Consent
 from ..source.source import Source, State
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import REMOVED, STORED, STORED_BLOB, Entry, Oids
-from ..store.errors import FIND_COPY, BackupError
-from ..store.file_format import FORMAT, FORMAT_OF_2_2, Name, Summary, Writer
+from ..store.entries import LOST, NO_DIGEST, REMOVED, STORED, STORED_BLOB, Entry, Oids
+from ..store.errors import ACCEPT_LOSS, FIND_COPY, BackupError
+from ..store.file_format import FORMAT, FORMAT_OF_2_2, LOST_METADATA, Loss, Name, Summary, Writer
 from ..store.overlap import refuse_blobs_of_cluster
 from ..store.tasks import in_thread
 from ..verifying.losses import set_uncompared
@@ -223,7 +224,11 @@ class Copying:
         it had when it was `pruned` so far."""
         if tid > state.last or tid < state.pruned != pruned:
             return False
-        return tid <= state.pruned or self.source.metadata(tid) is not None
+        return (tid <= state.pruned or self.source.metadata(tid) is not None
+                or Loss(tid, LOST_METADATA) in self._accepted())
+
+    def _accepted(self) -> set[Loss]:
+        return {loss for file in self._directory.intact.values() for loss in file.losses}
 
     def _new_copy(self, state: State) -> Tip:
         newest = next(reversed(self._directory.branches), None)
@@ -281,6 +286,7 @@ class Copying:
         holes = Holes(state, self._previous(tip),
                       [branch.last for branch in self._directory.branches])
         known = Reuse(self._directory, writer, tip.copy)
+        consent = Consent(self._accepted(), self.may_lack_blobs)
         self.completion.mark(state)
         if self.pinning.references:
             self.pinning.pin(self.source, state)
@@ -295,13 +301,15 @@ class Copying:
                 with closing(Downloads(writer.contents, self.source.buckets.client, pace.worked,
                                        waiting, self._failures, self.may_lack_blobs)) as downloads:
                     return self._write_file(writer, tip, state, time.monotonic() + seconds, holes,
-                                            pace, known, downloads)
+                                            pace, known, downloads, consent)
             except (Vanished, BucketForgotten):
                 return None
-            except (BackupError, POSError):
-                if _is_valid(tip, state, self.source.read_state()):
-                    raise
-                return None
+            except (BackupError, POSError) as error:
+                if not _is_valid(tip, state, self.source.read_state()):
+                    return None
+                if isinstance(error, BrokenData) and not consent.accepts_new:
+                    raise BrokenData('%s. %s' % (error, ACCEPT_LOSS)) from error
+                raise
         return write
 
     def _add(self, writer: Writer, summary: Summary | None) -> bool:
@@ -326,7 +334,8 @@ class Copying:
         return (saved.collects, saved.policies or NO_POLICIES) == (now.collects, now.policies)
 
     def _write_file(self, writer: Writer, tip: Tip, state: State, deadline: float, holes: Holes,
-                    pace: Pace, known: Reuse, downloads: Downloads) -> Summary | None:
+                    pace: Pace, known: Reuse, downloads: Downloads,
+                    consent: Consent) -> Summary | None:
         """Write transactions, and return their summary.  Return None unless it `_is_valid`.  This
         may run in another thread, so it must not use the state of the directory."""
         first, last, count, blobs = 0, tip.after, 0, 0
@@ -336,11 +345,13 @@ class Copying:
         is_own = self._stored[0] == tip.branch == tip.copy
         stored = self._stored[1] if is_own and not tip.complete else None
         for metadata, entries in self.source.stored_transactions(
-                tip.after + 1, state.last + 1, known.digest, known.is_likely):
+                tip.after + 1, state.last + 1, known.digest, known.is_likely, consent, state.last):
             holes.see(metadata)
             last = metadata.tid
             if _may_be_left_out(metadata, tip, state, stored):
                 entries, emptied = _peek(entries)
+                if consent.found and consent.found[-1].tid == last:
+                    emptied = False
             else:
                 emptied = False
             if emptied:
@@ -358,8 +369,8 @@ class Copying:
                 break
         else:
             if last != state.last:
-                raise BackupError('the cluster is missing its last transaction, %#018x: %s'
-                                  % (state.last, FIND_COPY))
+                raise BackupError('the cluster is missing its last transaction, %#018x: %s. %s'
+                                  % (state.last, FIND_COPY, ACCEPT_LOSS))
         try:
             downloads.finish()
         except Vanished:
@@ -371,6 +382,8 @@ class Copying:
         for tid, oid, reference in downloads.lost:
             self._notify('blob %#x of transaction %#018x is backed up without its file: %s is'
                          ' missing or corrupt in the bucket' % (oid, tid, reference.key))
+        for loss in consent.found:
+            self._notify('the backup continues without %s: no copy is intact' % (loss,))
         for warning in forgotten.warnings():
             self._notify(warning)
         at_end = last == state.last
@@ -381,6 +394,7 @@ class Copying:
             Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
+            losses=tuple(consent.found),
             upto=last, began=state.time, time=state.time, level=0, facts=facts, pruned=tip.pruned)
         return _marked(summary, tip, state)
 
@@ -403,6 +417,8 @@ class Copying:
                 writer.add(entry)
                 if kind == REMOVED:
                     holes.removed(entry[1])
+                elif kind == LOST and entry[7] == NO_DIGEST:
+                    pass                # it replaces the blob that was just counted
                 elif kind >= STORED_BLOB:
                     blobs += 1
                     if stored is not None:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from ...client.packing.deletions import is_packed_elsewhere
 from ...client.reading.all_copies import is_loss
 from ...protocol.types import StoredMetadata
-from ..store.errors import BackupError, lost_record_advice
+from ..store.errors import ACCEPT_LOSS, BackupError, lost_record_advice
 from ..store.file_format import Hole
 from .source import State
 
@@ -54,7 +54,8 @@ class Holes:
         tid, oid = self._last_removed
         if is_loss(tid, state.packed):
             raise BackupError('the cluster is missing object %#x of transaction %#018x, which no'
-                              ' pack has removed: %s' % (oid, tid, lost_record_advice(tid)))
+                              ' pack has removed: %s. %s'
+                              % (oid, tid, lost_record_advice(tid), ACCEPT_LOSS))
         if self._packed_elsewhere and not at_end:
             self._add(self._last, self._last + 1, True)
         if tid:

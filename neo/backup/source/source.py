@@ -11,14 +11,13 @@ from ...client.blobs import record as blob_record
 from ...client.copying.facts import ClusterFacts
 from ...client.core.client import Client
 from ...client.core.primary_requests import Question
-from ...client.core.reads.scans import RowsRead
+from ...client.core.reads.scans import RowsRead, TransactionsChunk
 from ...client.core.upkeep.digests import RecordsWithChunks
 from ...client.encoding.records import verify
 from ...client.exception import BrokenData, NoObject, NoRevision
 from ...client.packing.deletions import is_of_pack
-from ...client.reading.all_copies import (HistoryReader, by_storage, is_dangling, is_loss,
-                                          is_placeholder)
-from ...client.reading.iteration import chunks
+from ...client.reading.all_copies import by_storage, is_dangling, is_loss, is_placeholder
+from ...client.reading.iteration import Asked, chunks, merged
 from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import without_chunks
@@ -29,22 +28,25 @@ from ...cluster.table.sites import SiteRole, is_in_drill, role_of
 from ...cluster.table.timelines import since
 from ...protocol.checksum import matches
 from ...protocol.limits import MAX_NAME, MiB
-from ...protocol.packets import DescribeSite, IsPacking, Load, ObjectHistory, ReportBackupCheck
+from ...protocol.packets import (DescribeSite, IsPacking, ListTransactions, Load, ObjectHistory,
+                                 ReportBackupCheck)
 from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind, Incomplete,
                                StoredMetadata, StoredRecord)
 from ...protocol.versions import FINALIZED
-from ..store.entries import (CHUNK, METADATA, REFERENCED, REMOVED, STORED, STORED_BLOB, Entry,
-                             logical)
-from ..store.errors import REPLACE_RECORD
+from ..store.entries import (CHUNK, LOST, METADATA, NO_DIGEST, REFERENCED, REMOVED, STORED,
+                             STORED_BLOB, Entry, logical)
+from ..store.errors import FIND_COPY, REPLACE_RECORD
+from ..store.file_format import LOST_BLOB, LOST_CHUNKS, LOST_METADATA, LOST_RECORD, Loss
 from .chunks import ChunkReader
+from .salvage import (CORRUPT, Consent, SalvagedRevisions, SalvagedTransactions, SalvagingReader,
+                      blank)
 
 PICKLES = frozenset(map(int, blob_record.PICKLES))
 # Called with a blob's record and size.  Returns its digest if its bytes need not be read.
 Known = Callable[[StoredRecord, int], bytes | None]
 
-REPLACE_BLOB = ('--lost-blobs cannot skip a blob that the storages hold. If no intact copy can be'
-                ' brought back, replace or delete the blob in the application, and discard the'
-                ' history with `neoctl pack`')
+REPLACE_BLOB = ('If no intact copy can be brought back, replace or delete the blob in the'
+                ' application, and discard the history with `neoctl pack`')
 
 
 class State(NamedTuple):
@@ -130,8 +132,12 @@ class Source:
         self._access.run(lambda core: core.attempt(Question(request)))
 
     def metadata(self, tid: int) -> StoredMetadata | None:
-        """Return the metadata of a transaction, or None: see `State.pruned`."""
-        return self._access.run(Client.transaction_info, tid)
+        """Return the metadata of a transaction, or None: see `State.pruned`.  It is blank if all
+        copies are corrupt."""
+        try:
+            return self._access.run(Client.transaction_info, tid)
+        except BrokenData:
+            return blank(tid)
 
     def transactions(self, start: int, stop: int) -> Iterator[
             tuple[StoredMetadata, Iterator[Entry]]]:
@@ -150,18 +156,51 @@ class Source:
                 yield data
 
     def stored_transactions(self, start: int, stop: int, known: Known | None = None,
-                            is_likely_known: Callable[[StoredRecord], bool] | None = None
+                            is_likely_known: Callable[[StoredRecord], bool] | None = None,
+                            consent: Consent | None = None, last: int = 0
                             ) -> Iterator[tuple[StoredMetadata, Iterator[Entry]]]:
         """Yield the same with stored entries.  Blobs in a bucket are REFERENCED.  Others are read
-        ahead of time, unless they may be `known`; `is_likely_known` can narrow that down."""
+        ahead of time, unless they may be `known`; `is_likely_known` can narrow that down.
+        Transaction `last` is known to exist.  Raises BrokenData for a loss without `consent`."""
         history, is_likely_known = self._history, is_likely_known or (lambda _: known is not None)
-        described = history.stored_metadata(start, stop)
+        consent = consent or Consent()
         with closing(ChunkReader(self.storage, is_likely_known)) as chunks:
-            reader = HistoryReader(self.name, history.table(), self._scan, start, stop,
-                                   chunks.preview)
-            for metadata in reader.transactions(described):
-                yield metadata, self._entries(metadata, reader.records_of(metadata), known, chunks)
+            scan = self._salvage if consent.is_given else self._scan
+            reader = SalvagingReader(self.name, history.table(), scan, start, stop, chunks.preview)
+            if consent.is_given:
+                described = merged(partial(Asked, self._access), history.groups(),
+                                   SalvagedTransactions(stop), start)
+                found = reader.all_transactions(described, last if start <= last else 0,
+                                                partial(self._recover_metadata, consent))
+            else:
+                found = reader.transactions(history.stored_metadata(start, stop))
+            for metadata in found:
+                records = reader.records_of(metadata)
+                yield metadata, self._entries(metadata, records, known, chunks, consent)
             reader.check_end()
+
+    def _recover_metadata(self, consent: Consent, tid: int) -> StoredMetadata | None:
+        """Return the metadata from any copy, or None if its loss is accepted or a pack's work."""
+        table = self._history.table()
+        partition = table.placement.of_tid(tid)
+        for storage in table.readable[partition] or (None,):
+            with suppress(BrokenData):
+                found, _ = self._access.run(_list_transaction, tid, partition, storage)
+                if found:
+                    return found[0]
+        if tid > self.read_state().pruned:
+            consent.require(Loss(tid, LOST_METADATA), FIND_COPY)
+        return None
+
+    def _salvage(self, storage: str | None, partitions: tuple[int, ...] | None, start: int,
+                 stop: int) -> Iterator[StoredRecord]:
+        groups = [partitions] if partitions else self._history.groups()
+        try:
+            yield from merged(partial(Asked, self._access), groups,
+                              SalvagedRevisions(stop, storage=storage), (start, None))
+        except BrokenData as error:
+            raise BrokenData('%s. No storage can tell which records are affected, so they cannot be'
+                             ' skipped: %s' % (error, FIND_COPY)) from error
 
     def _scan(self, storage: str | None, partitions: tuple[int, ...] | None, start: int,
               stop: int) -> Iterator[StoredRecord]:
@@ -171,12 +210,14 @@ class Source:
             raise BrokenData('%s: %s' % (error, REPLACE_RECORD)) from error
 
     def _entries(self, metadata: StoredMetadata, records: Iterator[StoredRecord],
-                 known: Known | None, chunks: ChunkReader) -> Iterator[Entry]:
+                 known: Known | None, chunks: ChunkReader, consent: Consent) -> Iterator[Entry]:
         tid = metadata.tid
         yield METADATA, *metadata
         missing, collects = set(without_chunks(metadata.oids)), False
         for record in records:
             oid, _, encoding, expected, stored, data_tid = record
+            if data_tid is not None and consent.has_lost(data_tid, oid):
+                data_tid = None         # it was repaired, but the backup lacks it
             if encoding in PICKLES and stored and oid < CHUNKS and matches(stored, expected):
                 missing.discard(oid)    # nearly all records are of this kind
                 yield STORED, oid, encoding, expected, stored, data_tid
@@ -187,11 +228,16 @@ class Source:
                 continue
             if is_placeholder(record):
                 continue
+            if expected == CORRUPT:
+                consent.require(Loss(tid, LOST_RECORD, oid), REPLACE_RECORD)
+                missing.discard(oid)
+                continue
             if is_dangling(record):
                 packed = self.read_state().packed     # a pack may have removed a deletion there
-                if is_loss(data_tid or 0, packed):
-                    raise BrokenData('the data of object %#x of transaction %#018x is missing: %s'
-                                     % (oid, tid, REPLACE_RECORD))
+                if is_loss(record.data_tid or 0, packed):
+                    consent.require(Loss(tid, LOST_RECORD, oid), REPLACE_RECORD)
+                    missing.discard(oid)
+                    continue
                 if tid <= packed:
                     continue
             missing.discard(oid)
@@ -210,11 +256,32 @@ class Source:
             digest = known(record, blob.size) if known else None
             yield STORED_BLOB, *fields, digest
             if digest is None:
-                yield from self._chunks(oid, tid, blob, chunks)
+                try:
+                    yield from self._chunks(oid, tid, blob, chunks)
+                except BrokenData:
+                    if not consent.accept(Loss(tid, LOST_BLOB, oid)):
+                        raise
+                    yield LOST, *fields, NO_DIGEST
         if is_of_pack(metadata) and not collects:
-            yield from self._returned_chunks(tid)
+            try:
+                yield from self._returned_chunks(tid)
+            except BrokenData:
+                if not consent.accept(Loss(tid, LOST_CHUNKS)):
+                    raise
         for oid in sorted(missing):
-            yield REMOVED, oid
+            if not (consent.is_given and self._accept_missing(oid, tid, consent)):
+                yield REMOVED, oid
+
+    def _accept_missing(self, oid: int, tid: int, consent: Consent) -> bool:
+        """Return whether a missing record is an accepted loss, rather than a pack's work."""
+        loss = Loss(tid, LOST_RECORD, oid)
+        if is_loss(tid, consent.packed):
+            consent.packed = self.read_state().packed
+        if is_loss(tid, consent.packed):
+            return consent.accept(loss)
+        # As a removed record, it would delete the previous revision, which has taken its place.
+        return (loss in consent.accepted and 0 < self._last_packed(oid, self.read_state()) < tid
+                and consent.accept(loss))
 
     def _returned_chunks(self, tid: int) -> Iterator[Entry]:
         """Yield the chunks that a pack has brought back, after it had deleted them.  No metadata
@@ -281,13 +348,21 @@ class Source:
         state = self.read_state()
         if is_loss(tid, state.packed):
             return False
+        return tid != self._last_packed(oid, state)
+
+    def _last_packed(self, oid: int, state: State) -> int:
+        """Return the tid of the object's last revision that packs have passed, or 0."""
         answers = self._ask_each_copy(ObjectHistory(oid, state.whole_from + 1, 1))
         serials = [revision.tid for _, revisions in answers for revision in revisions]
-        return tid != max(serials, default=0)
+        return max(serials, default=0)
 
 
 def _ask(core: Client, packet: Any, partition: int, storage: str) -> Any:
     return core.attempt(RowsRead(packet, (partition,), storage))
+
+
+def _list_transaction(core: Client, tid: int, partition: int, storage: str | None) -> Any:
+    return core.attempt(TransactionsChunk(ListTransactions(tid, tid + 1, (partition,)), storage))
 
 
 def _with_chunks(storage: str | None, stop: int, core: Client, partitions: tuple[int, ...],

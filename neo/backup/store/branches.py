@@ -10,7 +10,7 @@ from operator import attrgetter
 
 from ...cluster.ids import tid_text
 from .errors import BackupError
-from .file_format import DISCARDED, Extent, Hole, Name, Summary
+from .file_format import DISCARDED, LOST_RECORD, Extent, Hole, Loss, Name, Summary
 
 Span = tuple[int, int]          # the first and the last point in time
 
@@ -101,6 +101,19 @@ class Branch:
     def has_placeholders(self) -> bool:
         """Whether the cluster was a copy made with --no-blobs."""
         return any(file.facts.placeholders for file in self.files if file.facts)
+
+    def losses(self, point: int) -> list[Loss]:
+        """Return the accepted losses up to a point in time."""
+        return [loss for file, last in self.chain for loss in file.losses
+                if loss.tid <= min(last, point)]
+
+    def lost_records(self) -> dict[int, list[int]]:
+        """Return the oids that transactions list although they have no entry, by tid."""
+        found: dict[int, list[int]] = {}
+        for loss in self.losses(self.last):
+            if loss.kind == LOST_RECORD:
+                found.setdefault(loss.tid, []).append(loss.oid)
+        return found
 
     def packed_holes(self) -> list[Hole]:
         return [hole for hole in self.holes if hole.packed]

@@ -23,6 +23,7 @@ them, and format 1 consists of them:
         a blob whose bytes are only in the bucket that its record names
     LOST, and the same fields
         a blob whose object was missing or corrupt.  Nothing pins it, but it may have been repaired.
+        If its chunks were, it has NO_DIGEST, and what came of it before is void.
     CHUNK and REMOVED, as above
 
 What comes from format 1 is not exact: the ttid is None, every encoding is PLAIN, and a blob has
@@ -53,6 +54,7 @@ TRANSACTION, RECORD, BLOB, CHUNK, REMOVED = range(5)
 METADATA, STORED, STORED_BLOB, REFERENCED, LOST = range(5, 10)
 STARTS = TRANSACTION, METADATA  # the entries that start a transaction
 Entry = tuple[Any, ...]
+NO_DIGEST = bytes(32)
 IN_MEMORY = 4 * MiB             # bytes of the records of a transaction; more wait in a file
 PAGE = 4096                     # oids
 

@@ -13,6 +13,7 @@ REPLACE_RECORD = FIND_COPY + (
     ' backed-up state with `neobackup --restore DIR --object OID --at TIME`. Once they can read'
     ' it, `neoctl pack --no-gc` removes the corrupt revision, and permanently all history of all'
     ' objects')
+ACCEPT_LOSS = 'To continue without that data instead, back up once with --lost-blobs'
 
 
 def lost_record_advice(tid: int) -> str:

@@ -90,6 +90,25 @@ class Hole(NamedTuple):
     packed: bool                # otherwise a truncation caused the hole
 
 
+LOST_METADATA, LOST_RECORD, LOST_BLOB, LOST_CHUNKS = range(4)
+
+
+class Loss(NamedTuple):
+    """What no storage had intact, so that the operator has let the backup do without it."""
+    tid: int
+    kind: int
+    oid: int = 0                # of a record or a blob
+
+    def __str__(self) -> str:
+        names = {LOST_METADATA: 'the metadata', LOST_RECORD: 'object %#x' % self.oid,
+                 LOST_BLOB: 'blob %#x' % self.oid}
+        return '%s of transaction %#018x' % (names.get(self.kind, 'some blob data'), self.tid)
+
+    @property
+    def is_revision(self) -> bool:
+        return self.kind in (LOST_RECORD, LOST_BLOB)
+
+
 class Omitted(NamedTuple):
     """What a rewritten file lacks, compared with the files that were read from the cluster."""
     records: tuple[tuple[int, int], ...] = ()   # each survey that has omitted any, and how many
@@ -118,6 +137,7 @@ class Summary(NamedTuple):
     facts: Facts | None = None  # of the cluster after the file was read; NEO 2.1 recorded none
     pruned: int = 0             # how far the cluster was pruned when this branch began
     omitted: Omitted = Omitted()
+    losses: tuple[Loss, ...] = ()
     format: int = FORMAT        # from the header: `Writer.finish` ignores it
     incomplete_after: int | None = None     # later points of the branch have only part of the data
 
@@ -173,7 +193,7 @@ class Writer:
                 if self._delayed and self._delayed[0][2].done():
                     self._resolve(len(self._delayed) - 1)
                 return self._blob[1].add(entry[1])
-            self._end_blob(kind == REMOVED and entry[1] == self._blob[0][1])
+            self._end_blob(kind in (REMOVED, LOST) and entry[1] == self._blob[0][1])
         if kind < STORED_BLOB:
             if kind in STARTS:
                 self._tid = entry[1]
@@ -316,6 +336,8 @@ class Writer:
         self._write(0)
         fields = {**summary._asdict(), 'end': self.size, 'index': self._index}
         del fields['format']
+        if not summary.losses:
+            del fields['losses']
         if not summary.name.rewrite:
             fields['name'] = summary.name[:4]
             del fields['omitted']
@@ -559,6 +581,7 @@ def summary_of(packed: bytes, format: int) -> Summary:
     found['facts'] = facts and _facts_of(facts)
     found.setdefault('pruned', 0)
     found.setdefault('incomplete_after', None)
+    found['losses'] = tuple([Loss(*loss) for loss in found.get('losses', ())])
     return Summary(*[found[field] for field in Summary._fields])
 
 

@@ -12,11 +12,13 @@ from ...migrate.progress import Progress
 from ...protocol.checksum import checksum
 from ...protocol.types import CHUNKS
 from ..source.pauses import Pace
+from ..source.salvage import Consent
 from ..source.source import Source
 from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import CHUNK, METADATA, REMOVED, STORED, Entry, Oids
 from ..store.errors import BackupError
+from ..store.file_format import LOST_METADATA, Loss
 from .losses import NAMED, shared_with
 
 BACKUP, CLUSTER = SIDES = 'backup', 'cluster'
@@ -43,6 +45,11 @@ class Comparison:
         self._differences = self._transactions = 0
         # The objects whose latest revision so far is only on the other side.
         self._lacks = {side: Oids() for side in SIDES}
+        self._consent = Consent(set(branch.losses(branch.last)))
+        self._lost_oids: dict[int, list[int]] = {}      # by tid
+        for loss in self._consent.accepted:
+            if loss.is_revision:
+                self._lost_oids.setdefault(loss.tid, []).append(loss.oid)
         self.problems: list[str] = []
         self.result = ''
 
@@ -53,8 +60,8 @@ class Comparison:
         self._pace.begin(shared)
         self._progress.start('comparing', 0, sum(
             file.transactions for file, _ in branch.chain if file.name.after < shared), False)
-        served = chain.from_iterable(
-            entries for _, entries in self._source.stored_transactions(1, shared + 1))
+        read = self._source.stored_transactions(1, shared + 1, consent=self._consent)
+        served = chain.from_iterable(entries for _, entries in read)
         for tid, found in groupby(merge(
                 self._digested(BACKUP, self._directory.stored_entries(branch.chain, shared)),
                 self._digested(CLUSTER, served)), lambda digested: digested.tid):
@@ -115,10 +122,13 @@ class Comparison:
         if saved is None and tid > self._branch.absent:
             return self._differ('the backup lacks transaction %#018x' % tid)
         if saved and (served is None or saved.metadata != served.metadata) and (
+                Loss(tid, LOST_METADATA) not in self._consent.accepted) and (
                 not self._has_reached('pruned', tid)):
             return self._differ(('the cluster lacks transaction %#018x' if served is None else
                                  'the metadata of transaction %#018x differs') % tid)
         ours, theirs = [side.records if side else {} for side in (saved, served)]
+        for oid in self._lost_oids.get(tid, ()):
+            ours[oid] = theirs[oid] = None
         for oid in ours.keys() | theirs.keys():
             one, other = ours.get(oid), theirs.get(oid)
             what = None
@@ -177,6 +187,8 @@ class Comparison:
         text = 'branch %d %s cluster %s in %s, up to %s' % (
             branch.number, 'differs from' if self.problems else 'equals', self._source.name,
             count(self._transactions, 'transaction'), tid_text(shared))
+        if self._consent.accepted:
+            text += ', except for the accepted losses'
         if branch.origin and branch.origin.history != self._state.history:
             text += '\nthe cluster has since been rolled back or promoted'
         if not later:

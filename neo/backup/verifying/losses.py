@@ -11,7 +11,7 @@ from ..source.source import State
 from ..store import flags
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import BLOB, RECORD, REMOVED, TRANSACTION, Oids
+from ..store.entries import BLOB, RECORD, REMOVED, TRANSACTION, Entry, Oids
 from ..store.errors import Damaged, LostObjects
 
 NAMED = 10                      # oids in a message
@@ -48,7 +48,9 @@ def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State,
     This is a chore: it yields after each entry.  Raises Damaged if `new` is corrupt, and reports
     the corrupt files of `old` to `notify`.
     """
-    if not new.packed_holes() or old.origin is None or state.lacks_deletions(old.origin.history):
+    if not (new.packed_holes() or new.lost_records()):
+        return
+    if old.origin is None or state.lacks_deletions(old.origin.history):
         return
     if new.absent and shared_with(old, state) < new.absent:
         return                          # what has deleted the objects may be in neither backup
@@ -64,7 +66,7 @@ def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State,
     older = _stored(directory, old, point, skipped)
     tid = old_tid = 0
     had: dict[int, bool] = {}
-    for entry in directory.entries(new.chain, point, False):
+    for entry in _as_removed(new.lost_records(), directory.entries(new.chain, point, False)):
         yield
         if entry[0] == TRANSACTION:
             before, tid = tid, entry[1]
@@ -97,10 +99,11 @@ def _stored(directory: Directory, branch: Branch, point: int,
             skipped: Callable[[int, Damaged], None]) -> Generator[Stored | None, None, None]:
     """Yield each tid of a branch with its oids, and whether it has their data; and None after each
     entry.  The rest of a corrupt file is `skipped`, from some tid on."""
+    lost_records = branch.lost_records()
     for link in branch.chain:
         tid, oids = 0, dict[int, bool]()
         try:
-            for entry in directory.entries([link], point, False):
+            for entry in _as_removed(lost_records, directory.entries([link], point, False)):
                 yield None
                 if entry[0] == TRANSACTION:
                     yield tid, oids
@@ -110,6 +113,15 @@ def _stored(directory: Directory, branch: Branch, point: int,
             yield tid, oids
         except Damaged as error:
             skipped(max(tid, link[0].name.after + 1), error)
+
+
+def _as_removed(lost: dict[int, list[int]], entries: Iterable[Entry]) -> Iterator[Entry]:
+    """Yield the entries, and a removed record for each of the `Branch.lost_records`."""
+    for entry in entries:
+        yield entry
+        if entry[0] == TRANSACTION:
+            for oid in lost.get(entry[1], ()):
+                yield REMOVED, oid
 
 
 def _next(older: Iterator[Stored | None], point: int) -> Generator[None, None, Stored]:

@@ -11,6 +11,7 @@ from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.file_format import Name
 from .checking import contents_size
+from .losses import NAMED
 
 
 def lines(directory: Directory, now: float) -> Iterator[str]:
@@ -26,6 +27,8 @@ def lines(directory: Directory, now: float) -> Iterator[str]:
             yield '  from %s to %s' % (tid_text(first), tid_text(last))
         if not branch.spans():
             yield '  nothing can be restored'
+        for loss in branch.losses(branch.last):
+            yield '  lost: %s' % (loss,)
     if len(directory.branches) > 1 and (blobs := contents_size(directory, directory.intact)):
         yield '%.1f MB in total, with each blob counted once' % (
             (directory.size([*directory.intact, *directory.damaged]) + blobs) / MB)
@@ -55,6 +58,16 @@ def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
     if branch.files:
         last = branch.files[-1].time
         yield 'last written %s (%s ago)' % (utc(last), duration(max(0, int(now - last))))
+
+
+def accepted_losses(directory: Directory) -> Iterator[str]:
+    """Yield the reminder that each backup prints."""
+    current = directory.current
+    losses = current.losses(current.last) if current else []
+    for loss in losses[:NAMED]:
+        yield 'lost: %s' % (loss,)
+    if losses:
+        yield 'accepted losses: %d, see --list. A restore needs --lost-blobs' % len(losses)
 
 
 def suspensions(facts: Facts) -> Iterator[str]:

@@ -84,7 +84,7 @@ def test_a_backup_says_how_to_get_past_a_lost_blob(tmp_path: Path) -> None:
         stop(cluster)
         large_paths(cluster.databases[0])[0].unlink()
         cluster.start()
-        command = tmp_path / 'backup', *address(cluster), '--lost-blobs'
+        command = tmp_path / 'backup', *address(cluster)
         pack = advised(fails(*command), 'discard the history with `neoctl pack`')
         upload(cluster)
         assert cluster.ctl(*pack)[1] == 0
