@@ -34,6 +34,8 @@ from ..daemons import Cluster, sync_with_primary
 from .media import Prefix, in_bucket
 
 KEEP = 90 * 86400
+# Tests that try a fault at each file or request take every second one, unless all are asked for.
+STRIDE = 1 if os.environ.get('NEO_BACKUP_CASES') == 'all' else 2
 BLOB = ObjectWriter().serialize(Blob())
 # {oid: (tid, data, bytes of a blob)}
 Contents = dict[int, tuple[int, bytes, bytes | None]]

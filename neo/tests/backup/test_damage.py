@@ -1,4 +1,6 @@
-"""Damage costs only what was damaged, for each kind of backup and each file and object."""
+"""Damage costs only what was damaged, for each kind of backup and each file and object.
+
+NEO_BACKUP_CASES=all tries twice as many cases."""
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
@@ -13,7 +15,7 @@ from ..buckets import new_prefix
 from ..daemons import Cluster
 from ..servers.mariadb import in_memory
 from .damage import Case, Restored, Revision, Subject
-from .sites import Site
+from .sites import STRIDE, Site
 from .test_buckets import Store
 
 # Each kind has a sample of its cases: the harm, the file's role, and where.
@@ -151,7 +153,7 @@ def is_covered_by_other_kinds(subject: Subject, case: Case) -> bool:
 
 def covering(subject: Subject) -> list[Case]:
     """Return the sample, and one harm for each other file.  Similar files get different harms, and
-    so does the same file in the next kind of backup."""
+    so does the same file in the next kind of backup.  With a STRIDE, the kinds take turns."""
     cases = list(subject.cases())
     by_file = defaultdict(list)
     for case in cases:
@@ -161,15 +163,15 @@ def covering(subject: Subject) -> list[Case]:
     assert titles <= set(map(subject.title, cases))
     for turn, file in enumerate(sorted(by_file), KINDS.index(subject.kind)):
         choices = list(map(subject.title, by_file[file]))
-        if titles.isdisjoint(choices):
-            titles.add(choices[turn % len(choices)])
+        if titles.isdisjoint(choices) and not turn % STRIDE:
+            titles.add(choices[turn // STRIDE % len(choices)])
     return [case for case in cases if subject.title(case) in titles]
 
 
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize('kind', ['plain'])
 def test_all_damage(subject: Subject) -> None:
-    try_cases(subject, subject.cases())
+    try_cases(subject, list(subject.cases())[::STRIDE])
 
 
 @pytest.mark.timeout(600)

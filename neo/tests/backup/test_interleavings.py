@@ -1,6 +1,8 @@
 """Backups, expiries and readers that use one bucket at once, request by request.
 
-The older of two full backups has expired.  The next backup reuses a blob that only that one has."""
+The older of two full backups has expired.  The next backup reuses a blob that only that one has.
+
+NEO_BACKUP_CASES=all tries twice as many requests."""
 import io
 import sys
 import threading
@@ -28,7 +30,7 @@ from neo.migrate.progress import Progress
 from ..bucket_faults import Exchange, FaultyStore, error
 from ..buckets import new_prefix
 from ..daemons import DEADLINE, Cluster
-from .sites import Site
+from .sites import STRIDE, Site
 
 KEEP = 1e-6                     # seconds
 ALL = 10 ** 6                   # requests
@@ -272,7 +274,7 @@ def test_a_backup_reuses_a_blob_that_the_sweep_has_found_unused(world: World) ->
     ('expiry', 'expiry', is_about_leases, 1, 5)])
 def test_a_job_begins_at_each_request_of_another(
         world: World, first: str, second: str, is_counted: Filter, start: int, stride: int) -> None:
-    for requests in count(start, stride):
+    for requests in count(start, stride * STRIDE):
         print('after', requests, 'requests')
         one, other = world.start(first, second)
         has_more = one.advance_to(requests, is_counted)
@@ -283,7 +285,7 @@ def test_a_job_begins_at_each_request_of_another(
 
 
 @long
-@pytest.mark.parametrize('seed', [0, 1, 9, 11])
+@pytest.mark.parametrize('seed', [0, 1, 9, 11][::STRIDE])
 def test_random_schedules(world: World, seed: int) -> None:
     random = Random(seed)
     actors = world.start(*JOBS, random.choice(JOBS))
@@ -296,7 +298,7 @@ def test_random_schedules(world: World, seed: int) -> None:
 @long
 @pytest.mark.parametrize('job', ['backup', 'expiry'])
 def test_a_job_is_killed_before_each_change(world: World, job: str) -> None:
-    for change in count():
+    for change in count(0, STRIDE):
         victim, = world.start(job)
         if not victim.advance_to(change, is_change):
             break
@@ -317,7 +319,7 @@ def test_a_job_is_killed_before_each_change(world: World, job: str) -> None:
 def test_a_job_is_suspended_beyond_its_lease_at_each_change(
         world: World, first: str, second: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(leases, 'POLL', .5)
-    for change in count():
+    for change in count(STRIDE - 1, STRIDE):     # first those that the previous test omits
         world.actors[0].restart(term=4)
         sleeper, other = world.start(first, second)
         has_more = sleeper.advance_to(change, is_change)
