@@ -7,7 +7,7 @@ import sys
 
 from .. import __version__
 from ..backup.backup import BUCKET_INTERVAL
-from ..backup.store.branches import Span
+from ..backup.store.branches import OrLatest, Span
 from ..backup.store.checksums_and_encryption import read_key
 from ..cluster.durations import months_advice, period_words, seconds_in
 from ..cluster.table.blob_settings import SCHEME, overlap, parse_endpoint, parse_url
@@ -34,6 +34,7 @@ CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
 COMPARE, EXPIRE_WITH_CLUSTER = '--check with a cluster', '--expire with a cluster'
 LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|s3//|[a-z][a-z0-9]*://', re.IGNORECASE)
+REPOZO_DATE = re.compile(r'(\d{4}-\d\d-\d\d)-(\d\d)(?:-(\d\d))?(?:-(\d\d))?')
 # The options of each job, in addition to the common ones.
 TAKES = {
     'a backup': (*CLUSTER, 'follow', 'interval', 'keep', 'trust_clock', 'dry_run', 'full',
@@ -54,6 +55,12 @@ TAKES = {
 
 def points(text: str) -> Span:
     """Parse a point in time.  Whole seconds stand for any point within that second."""
+    if found := REPOZO_DATE.fullmatch(text):
+        day, hour, minute, second = found.groups()
+        time = '%s %s:%s' % (day, hour, minute or '00')
+        if second:
+            time += ':' + second
+        return OrLatest(*points(time))
     return tids.tid(text), tids.tid_to_keep(text)
 
 
@@ -140,7 +147,8 @@ def parser() -> Parser:
     add('-n', '--dry-run', action='store_true', help='change nothing: show what --keep would'
         ' remove, or what --object would restore')
     add('--at', metavar='WHEN', type=points, help='point in time to restore: a tid, or a time, in'
-        ' UTC unless it has an offset (default: the latest)')
+        ' UTC unless it has an offset; also `yyyy-mm-dd-hh[-mm[-ss]]`, as for repozo (default: the'
+        ' latest)')
     add('--branch', metavar='N', type=int, help='restore or compare this branch, as shown by --list'
         ' (default: the newest one that covers the point in time)')
     add('--compress', metavar='HOW', help='compress restored data in the cluster: yes, no,'

@@ -7,12 +7,19 @@ necessarily that of a transaction.
 from collections.abc import Iterable, Mapping
 from itertools import groupby
 from operator import attrgetter
+from typing import NamedTuple
 
 from ...cluster.ids import tid_text
 from .errors import BackupError
 from .file_format import DISCARDED, LOST_RECORD, Extent, Hole, Loss, Name, Summary
 
 Span = tuple[int, int]          # the first and the last point in time
+
+
+class OrLatest(NamedTuple):
+    """A Span that stands for the latest state if the whole backup is older."""
+    first: int
+    last: int
 
 
 class Branch:
@@ -161,6 +168,8 @@ def choose(branches: list[Branch], wanted: Span | None, number: int | None = Non
         branches = [branch for branch in branches if branch.number == number]
         if not branches:
             raise BackupError('there is no branch %d: see --list' % number)
+    if isinstance(wanted, OrLatest) and all(branch.end < wanted.first for branch in branches):
+        wanted = None
     if wanted is None:
         return _last(branches)
 

@@ -5,6 +5,7 @@ from neo.backup.store.branches import Branch, Span, branches_of, choose
 from neo.backup.store.errors import BackupError
 from neo.backup.store.file_format import Extent, Hole, Name, Summary
 from neo.cluster.ids import tid_text
+from neo.scripts.backup_options import points
 
 from .handmade import summary
 
@@ -106,3 +107,11 @@ def test_a_refusal_names_the_nearest_moments() -> None:
     assert 'Nearest: %s and %s;' % (tid_text(9), tid_text(20)) in refusal(found, (15, 15))
     assert 'Nearest: %s;' % tid_text(5) in refusal(found, (2, 2))
     assert '--at %#018x' % 30 in refusal(found, (31, 31))
+
+
+@pytest.mark.parametrize('date, expected', [
+    ('2020-02-03-04', '04:00'), ('2020-02-03-04-05', '04:05'), ('2020-02-03-04-05-06', '04:05:06'),
+    ('2020-02-04-00', '23:00')])
+def test_dates_of_repozo(date: str, expected: str) -> None:
+    found = branches(summary(0, points('2020-02-03 23:00')[1]))
+    assert choose(found, points(date))[1] == points('2020-02-03 ' + expected)[1]
