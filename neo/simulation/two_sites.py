@@ -11,7 +11,7 @@ from typing import Any
 
 
 from ..protocol.limits import AMOUNTS
-from ..protocol.packets import SetClusterState, Truncate
+from ..protocol.packets import ResumePolicies, SetClusterState, Truncate
 from ..protocol.types import ClusterState
 from ..standby.follower import Follower
 from .choices import choose_readers, choose_run
@@ -143,6 +143,7 @@ class TwoSites:
 
     def fail_back(self) -> str:
         old = self.following
+        self.accept_data()
         for _ in range(20):             # a passing refusal may hide the lasting one
             failure = old.ask(START)[1]
             if failure is None:
@@ -153,6 +154,12 @@ class TwoSites:
                 break
             self.run_for(1)
         return old.order(START)
+
+    def accept_data(self) -> None:
+        """Make do with what the serving site had when its promotion was forced."""
+        primary = self.serving.sim.primary()
+        if primary is None or primary.tables.newest.restoring:
+            self.serving.order(ResumePolicies(False, None, accepts_data=True))
 
     # -- a whole run ------------------------------------------------------------------------------
     def run(self, steps: int = 25) -> list[str]:

@@ -342,7 +342,7 @@ def test_manual_failover_in_a_later_epoch(sites: TwoSites) -> None:
 def test_an_emptied_trial_cannot_take_over(sites: TwoSites) -> None:
     sites.b.order(STOP)
     sites.b.order(Truncate(0))
-    assert 'no longer a copy' in str(sites.b.ask(TAKEOVER)[1])
+    assert 'was emptied' in str(sites.b.ask(Takeover(False, needs_copy=True))[1])
 
 
 def test_an_application_reports_only_the_related_site(sites: TwoSites) -> None:
