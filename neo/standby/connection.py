@@ -4,6 +4,7 @@ from heapq import merge
 from operator import itemgetter
 from typing import Any, NamedTuple
 
+from ..client.core import primary
 from ..client.core.client import Client
 from ..client.core.operation import Operation
 from ..client.core.primary_requests import Adopt, ReadFacts
@@ -13,7 +14,6 @@ from ..client.exception import RequestRefused, TransactionFailed
 from ..client.reading.all_copies import by_storage
 from ..client.reading.iteration import merged
 from ..cluster.ids import standby_key
-from ..cluster.nodes.events import Recheck
 from ..cluster.nodes.node import Peer
 from ..cluster.table.blob_settings import pin_of
 from ..cluster.table.facts import Facts, packed_so_far
@@ -31,19 +31,23 @@ class Core(Client):
     changes of the timeline."""
 
     history: bytes | None
-    _is_doubted = False
+    _searches = 0
 
-    def doubt(self) -> None:
-        """Leave this cluster, which is not the expected one, if its name has moved since."""
-        if self.primary is not None:
-            self._is_doubted = True
-            self.batch.effects.append(Recheck(self.primary.connection, self.primary.address))
+    def search_again(self, partner: bytes | None) -> None:
+        """Reconnect through the next configured master.  Unless this cluster has the id `partner`,
+        accept any other one of its name."""
+        self._searches += 1
+        self.seek.start_over(self._searches)
+        peer = self.master_peer()
+        if peer is not None:
+            self.close(peer)
+            primary.lost(self, self.reason or 'it is not known to belong to the other site')
+        if self.cluster_id != partner:
+            self._forget_cluster()
 
     def without_primary(self, reason: str) -> None:
         super().without_primary(reason)
         self.history, self.heard = None, 0
-        if self._is_doubted:
-            self._forget_cluster()
 
     def give_up(self, error: Exception) -> None:
         self._forget_cluster()
@@ -51,7 +55,7 @@ class Core(Client):
 
     def _forget_cluster(self) -> None:
         self.id, self.cluster_id, self.term = None, None, 0     # type: ignore[assignment]
-        self._is_doubted = False
+        self.holds.standing.clear()     # they must not be renewed in another cluster
 
     def next_snapshot(self) -> int:
         return MAX_TID

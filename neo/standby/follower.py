@@ -20,7 +20,7 @@ from ..protocol.packets import (AdoptPolicies, DescribeSite, Follow, IsPacking, 
 from ..protocol.types import NO_PACK, Lag, Pack, Upstream, as_reason
 from . import gaps
 from .batch import Batch, Reading
-from .connection import Core, Site, State
+from .connection import Site, State
 from .joining import DRILL_THERE, RESYNC, Joining
 from .lineage import cuts_since, is_packed_beyond, left_of, may_be_in_both
 from .packs import AwaitedPack, may_miss_unnoticed
@@ -261,7 +261,6 @@ class Follower:
         it."""
         upstream = here.table.upstream
         if there.cluster_id != upstream.cluster_id:
-            self._there.session.call(Core.doubt)
             raise RequestRefused('cluster %s is not the cluster that was replicated so far. %s'
                                  % (self._there.name, RESYNC))
         self._joining.check_version(here, there)

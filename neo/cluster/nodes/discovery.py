@@ -81,6 +81,15 @@ class Seek:
         former = [address for address in self.masters if address not in (*given, *latest)]
         self.masters = (*given, *(former + latest)[-MAX_MASTERS:])
 
+    def start_over(self, attempt: int) -> None:
+        """Try a given master next, a different one in each `attempt`.  The masters of another
+        cluster may have replaced the given ones by their own."""
+        self._kept = self._given
+        self._names.clear()
+        self.know(())
+        self._tried.clear()
+        self._told = self._given[attempt % len(self._given)]
+
     def _next(self):
         """Whom to try now; None: all were, since the last pause."""
         told, self._told = self._told, None

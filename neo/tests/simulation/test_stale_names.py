@@ -8,7 +8,7 @@ import pytest
 from neo.client.exception import ClusterRefused
 from neo.master.node import Master
 from neo.protocol.limits import STALE_NAME
-from neo.protocol.packets import DescribeCluster
+from neo.protocol.packets import DescribeCluster, Drill
 from neo.simulation.simulation import Simulation
 from neo.simulation.two_sites import START, TwoSites
 
@@ -183,3 +183,24 @@ def test_a_follower_leaves_a_namesake_of_its_upstream() -> None:
         assert 'is not the cluster that was replicated' in following(b)['text']
         a.world.network.stale.clear()
         assert sites.run_for(15, lambda: b.client.heard == a.tids[-1])
+@pytest.mark.parametrize('in_drill', [False, True])
+def test_a_follower_tries_the_other_names_of_its_upstream(in_drill: bool) -> None:
+    """The first name stays wrong, and the namesake announces masters whose names are right."""
+    with closing(TwoSites(1, masters=3, stateful=MASTERS)) as sites:
+        a, b = sites.a, sites.b
+        a.sim.kill('M1a')
+        sites.run_for(10)
+        write(a)
+        b.order(START)
+        sites.run_for(3)
+        if in_drill:
+            b.order(Drill(False, False))
+        mislead(a.sim, 'M1a', b.world.machines['M1b'])
+        for host in b.hosts:
+            host.kill()
+            host.start()
+
+        def reached() -> set[bytes]:
+            return {a.world.node(host.upstream_machine).cluster_id for host in b.hosts}
+        assert sites.run_for(5, lambda: reached() == {b.client.cluster_id})
+        assert sites.run_for(STALE_NAME + 10, lambda: reached() == {a.client.cluster_id})
