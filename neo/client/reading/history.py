@@ -1,15 +1,18 @@
 """The past, as ZODB asks for it: of one object, and of all."""
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from operator import index
+from random import Random
 
 from persistent.TimeStamp import TimeStamp
 from ZODB._compat import loads
+from ZODB.FileStorage.format import DATA_HDR_LEN, TRANS_HDR_LEN
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from ...protocol import limits
-from ...protocol.types import CHUNKS
+from ...protocol.types import CHUNKS, StoredMetadata
 from ..blobs import record as blob_record
 from ..core.client import Client
 from ..core.reads.scans import Regroup
@@ -19,6 +22,8 @@ from ..exception import BrokenData, NoObject, SiteChanged
 from .iteration import Asked, Iterator, Objects, Transactions, merged, stored_records
 
 FIRST_PAGE = 20                 # transactions: what Zope shows at once
+SIZE_SAMPLE = 500               # records of a transaction whose sizes are looked up
+POINTER = 8                     # bytes that a FileStorage writes for a record without data
 
 
 class History:
@@ -93,6 +98,18 @@ class History:
             yield from reversed(list(merged(self._ask, groups, Transactions(stop), start)))
             stop, count = start, min(2 * count, limits.CHUNK_ROWS)
 
+    def size_of(self, metadata: StoredMetadata) -> int:
+        """Return the bytes of a transaction as a FileStorage counts them, from the stored sizes of
+        its records.  For a large transaction, extrapolate from a sample."""
+        texts = metadata.user, metadata.description, metadata.extension
+        size = TRANS_HDR_LEN + sum(map(len, texts))
+        oids = metadata.oids
+        if oids:
+            sample = Random(metadata.tid).sample(oids, min(len(oids), SIZE_SAMPLE))
+            stored = self._access.repeat(_stored_size, metadata.tid, sample)
+            size += DATA_HDR_LEN * len(oids) + stored * len(oids) // len(sample)
+        return size
+
     def last_invalidations(self, size):
         """`[(tid, oids)]` of so many transactions, the last one last."""
         found = [(p64(metadata.tid), [p64(oid) for oid in metadata.oids])
@@ -140,6 +157,18 @@ def _page(session, oid, before, limit):
     asked = session.call(Client.transactions_info, [tid for tid, _ in revisions])
     return [(tid, size, session.run(wait_for, info))
             for (tid, size), info in zip(revisions, asked)]
+
+
+def _stored_size(session, tid: int, oids: list[int]) -> int:
+    """Return the bytes of these records.  Corrupt and packed ones do not count."""
+    asked = session.call(lambda core: [core.object_history(oid, tid + 1, 1) for oid in oids])
+    total = 0
+    for operation in asked:
+        with suppress(NoObject, BrokenData):
+            for revision in session.run(wait_for, operation):
+                if revision.tid == tid:
+                    total += revision.size or POINTER
+    return total
 
 
 def wait_for(core, operation):

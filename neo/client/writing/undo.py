@@ -45,6 +45,23 @@ def fault(table, metadata):
         return 'the transaction is not undoable: its status is %r' % metadata.status
 
 
+class _Entry(dict):
+    """An entry of the undo log.  Its size costs requests, so it is looked up only when needed."""
+
+    def __init__(self, history, metadata):
+        super().__init__(describe(metadata), id=id_of(metadata.tid))
+        self._history = history
+        self._metadata = metadata
+
+    def __missing__(self, key):
+        if key != 'size':
+            raise KeyError(key)
+        return self.setdefault(key, self._history.size_of(self._metadata))
+
+    def get(self, key, default=None):
+        return self[key] if key == 'size' else super().get(key, default)
+
+
 class Undo:
     """`resolve` is `tryToResolveConflict` of the storage, and `is_blob(data)` knows blobs."""
 
@@ -64,12 +81,11 @@ class Undo:
         for metadata in self._history.backwards(table.packed) if first < last else ():
             if fault(table, metadata) or is_move(metadata):
                 continue
-            entry = describe(metadata)
-            entry['id'] = id_of(metadata.tid)
+            entry = _Entry(self._history, metadata)
             if filter is None or filter(entry):
                 passed += 1
                 if passed > first:
-                    found.append(entry)
+                    found.append(dict(entry, size=entry['size']))
                 if passed >= last:
                     break
         return found

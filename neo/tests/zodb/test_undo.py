@@ -10,6 +10,8 @@ from persistent.mapping import PersistentMapping
 from transaction.interfaces import TransientError
 from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
+from ZODB.Connection import TransactionMetaData
+from ZODB.FileStorage import FileStorage
 from ZODB.interfaces import (IExternalGC, IStorageCurrentRecordIteration, IStorageRestoreable,
                              IStorageUndoable)
 from ZODB.POSException import ConflictError, POSKeyError, ReadOnlyError, UndoError
@@ -17,6 +19,7 @@ from ZODB.tests.hexstorage import HexStorage
 from ZODB.utils import maxtid, oid_repr, p64, u64, z64
 from zope.interface.verify import verifyObject
 
+from ...client.reading.history import SIZE_SAMPLE
 from ...client.writing.undo import _prepare
 from ..alarms import before_line
 from ..daemons import Cluster
@@ -313,3 +316,19 @@ def test_a_pack_while_somebody_iterates(cluster):
     commit(storage, *[(oid, old, data) for oid in oids[1:]])
     storage.pack(time.time(), None, gc=False)
     assert [oid for oid, *_ in found] == oids[1:]
+
+
+def test_the_log_has_the_sizes_of_a_filestorage(cluster, tmp_path):
+    sizes = []
+    for storage in FileStorage(str(tmp_path / 'Data.fs')), cluster.client():
+        commit(storage)
+        commit(storage, *[(p64(oid), z64, b'x' * oid) for oid in range(1, 9)])
+        commit(storage, *[(p64(oid), z64, b'sampled') for oid in range(10, 11 + SIZE_SAMPLE)])
+        for extension in {'note': 'text'}, {'size': 7}:
+            txn = TransactionMetaData('user', 'description', extension)
+            storage.tpc_begin(txn)
+            finish(storage, txn)
+        sizes.append([entry['size'] for entry in storage.undoLog(0, 4)])
+        assert len(storage.undoLog(filter=lambda entry: entry['size'] > 1000)) == 1
+        storage.close()
+    assert sizes[0] == sizes[1]
