@@ -4,7 +4,7 @@ import struct
 from collections import OrderedDict
 from contextlib import closing, suppress
 
-from ZODB.blob import BlobStorageMixin, FilesystemHelper
+from ZODB.blob import LAYOUT_MARKER, BlobStorageMixin, FilesystemHelper
 from ZODB.FileStorage import FileIterator, FileStorage, packed_version
 from ZODB.FileStorage.format import DATA_HDR_LEN, CorruptedError
 from ZODB.utils import p64, u64
@@ -29,6 +29,8 @@ class FileSide(Side):
     def __init__(self, path, blob_dir=None):
         super().__init__(path)
         self.files = NoFiles() if blob_dir is None else Files(blob_dir)
+        if blob_dir is not None and os.path.exists(os.path.join(blob_dir, LAYOUT_MARKER)):
+            self.blob_lookup = self.files
         with open(path, 'rb') as file:
             start = file.read(4)
             if start == OF_PYTHON_2:
@@ -50,7 +52,9 @@ class FileSide(Side):
                 highest.begin(u64(transaction.tid))
                 self.placeholders |= has_placeholders(transaction.extension_bytes)
                 for place in self._look_at(file, transaction, highest.see, mentions):
-                    missing.check(self._record(transaction, place))
+                    record = self._record(transaction, place)
+                    self.check_recognizable(record)
+                    missing.check(record)
                 count += 1
                 update(self.position, count)
         self.check_files(missing)
@@ -58,7 +62,8 @@ class FileSide(Side):
 
     def _look_at(self, file, transaction, see, mentions):
         """`see(oid, size)` is called for the record with the highest oid, and for the largest.
-        Gives the places of those that may be blobs: they are `mentions`, or undo something."""
+        Gives the places of those that may be blobs: they are `mentions`, or undo something; and
+        of those that `check_recognizable` may refuse."""
         place, end, highest, largest = transaction._pos, transaction._tend, 0, (0, 0)
         seek, read, unpack = file.seek, file.read, _OID.unpack
         mentioned, blobs = mentions.next, []
@@ -73,7 +78,8 @@ class FileSide(Side):
                 highest = oid
             if length > largest[1]:
                 largest = oid, length
-            if mentioned < place or not length:
+            may_be_wrapped = self.blob_lookup is None and (not oid or read(1) == b'.')
+            if mentioned < place or not length or may_be_wrapped:
                 blobs.append(start)
                 mentioned = mentions.after(place)
         if place != end:

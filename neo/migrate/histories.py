@@ -112,7 +112,9 @@ class SideHistory(History):
             return None
 
     def is_overtaken(self, after: int, last: int, lacks: bool) -> bool:
-        return lacks                    # each pass has read a consistent file or snapshot
+        # Each pass has read a consistent file or snapshot.  But an encrypted blob whose file a pack
+        # has removed meanwhile looks like any other record.
+        return lacks or self._side.blob_lookup is not None and self.was_packed()
 
     def was_packed(self) -> bool:
         return self._inode != self._current_inode()

@@ -19,6 +19,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
 from ..client.blobs.imports import blobs_of
+from ..client.copying.blob_detection import blob_files_of, is_blob, may_hide_blobs
 from ..client.copying.filestorage_limits import fitted, is_file, may_be_file
 from ..cluster.addresses import parse_list
 from ..cluster.formatting import printable
@@ -123,6 +124,7 @@ class Side:
     those of blobs whose file is not there."""
 
     files = None            # a storage that has the files of its blobs
+    blob_lookup = None      # a storage whose files show which encrypted records are blobs
     may_lack_files = True   # of blobs: else that is an error
     may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
@@ -156,17 +158,27 @@ class Side:
             if record.tid != transaction.tid:
                 raise MigrationError('%s is damaged: transaction %#018x has a record of %#x' % (
                     self.name, tid, u64(record.tid)))
+            self.check_recognizable(record)
             oid = u64(record.oid)
             if oid in revisions and revisions[oid][0] != record.data:
                 self.superseded.add((tid, oid))
             revisions[oid] = record.data, record.data_txn and u64(record.data_txn)
+        blobs = [record for record in records if is_blob(record, self.blob_lookup)]
         return Past(tid, transaction.status, transaction.user, transaction.description,
                     extension_of(transaction),
                     [(oid, *revision) for oid, revision in revisions.items()],
-                    blobs_of(self.files, records, self._lost_blob, self.may_lack_objects))
+                    blobs_of(self.files, blobs, self._lost_blob, self.may_lack_objects))
 
     def verify_objects(self, past):
         """Read the blobs of this transaction that a comparison knows only by their names."""
+
+    def check_recognizable(self, record) -> None:
+        """Raise MigrationError if blobs could be left behind unnoticed."""
+        if self.blob_lookup is None and not self.may_lack_files and may_hide_blobs(record):
+            raise MigrationError(
+                '%s has encrypted or unreadable records, which may be blobs. Specify its blob'
+                ' directory, which has a file named .layout, with --blob-dir or in the URI. If it'
+                ' has no blobs, use --lost-blobs' % self.name)
 
     def check_files(self, missing):
         """MigrationError if these MissingFiles must not be missing."""
@@ -188,6 +200,7 @@ class StorageSide(Side):
     def __init__(self, name, storage):
         super().__init__(name)
         self.storage = self.files = storage
+        self.blob_lookup = blob_files_of(storage)
         self.shortened = {}     # tid: what of that transaction it has no room for, in words
         self._is_file = is_file(storage)
 
@@ -247,6 +260,7 @@ class StorageSide(Side):
             self.placeholders |= has_placeholders(extension_of(transaction))
             for record in transaction:
                 highest.see(u64(record.oid), len(record.data or b''))
+                self.check_recognizable(record)
                 if self._is_file:       # others may have to fetch it
                     missing.check(record)
             update(count, count)

@@ -1,6 +1,7 @@
 """neomigrate: copy a database into a NEO cluster, or out of it, with its whole history."""
 import argparse
 import logging
+import os
 import re
 import signal
 import sys
@@ -132,7 +133,8 @@ def parse(arguments):
     if missing:
         reader.error('the following arguments are required: ' + ', '.join(missing))
     if options.no_blobs and not is_cluster(options.source):
-        options.blob_dir = None         # that of the source is not needed
+        if options.blob_dir and not os.path.isdir(options.blob_dir):
+            options.blob_dir = None     # that of the source is needed only for encrypted records
     elif options.no_blobs and options.blob_dir is None:
         options.blob_dir = options.destination + '.blobs'
     return options
@@ -315,7 +317,7 @@ def copy_state(source, options, sides, progress, stop, unavailable):
         print('%s is empty: nothing to copy' % printable(source.name))
         return
     print(printable('%s has %s%s' % (destination.name, copy.description(), unseen(copy))))
-    if options.no_blobs and options.blob_dir:
+    if options.no_blobs and is_cluster(options.source):
         print('its blob directory is %s' % printable(options.blob_dir))
     for text in suspensions(destination.facts()):
         warn(text)

@@ -14,13 +14,19 @@ from struct import Struct
 from ZODB.BaseStorage import DataRecord, TransactionRecord
 
 from ...protocol.limits import ITERATION_MEMORY
-from ...protocol.types import CHUNKS, MAX_ID
+from ...protocol.types import CHUNKS, MAX_ID, Encoding
 from ..core.reads.scans import Regroup
 from ..exception import ClientReplaced, NEOStorageError
 
 RECORD_OVERHEAD = 100           # bytes that are kept of a record beside its data
 OID = itemgetter(0)
 p64 = Struct('>Q').pack         # as that of ZODB, in half of the time
+
+
+class ClusterRecord(DataRecord):
+    """A record of an iterator.  `is_blob` is known even if a wrapper has encrypted the data."""
+
+    is_blob = False
 
 
 class Stream:
@@ -218,7 +224,10 @@ class Records:
         oid, tid, encoding, checksum, data, data_tid = record
         if data is not None:
             data = self._decode(encoding, checksum, data, oid, tid)
-        return DataRecord(p64(oid), p64(tid), data, None if data_tid is None else p64(data_tid))
+        found = ClusterRecord(p64(oid), p64(tid), data, None if data_tid is None else p64(data_tid))
+        if encoding == Encoding.BLOB and data is not None:
+            found.is_blob = True
+        return found
 
 
 class Iterator(Stream):

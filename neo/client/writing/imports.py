@@ -9,6 +9,7 @@ from ZODB.utils import u64
 from ...protocol.types import MAX_OID
 from ..blobs.import_uploads import ImportUploads
 from ..blobs.imports import Upload, blobs_of, new_chunks
+from ..copying.blob_detection import blob_files_of, is_blob
 from ..core.client import Client
 from ..core.commit.import_batch import describe
 from ..core.commit.part import pointer, size_of
@@ -170,9 +171,10 @@ def _blob(upload, packed, record, blob):
 def past(storage, transaction):
     """One of another storage, to be imported."""
     found = list(transaction)
+    files = blob_files_of(storage)
     return (u64(transaction.tid), transaction.status, *described(transaction),
             [(u64(record.oid), record.data, _data_tid(storage, record)) for record in found],
-            blobs_of(storage, found))
+            blobs_of(storage, [record for record in found if is_blob(record, files)]))
 
 
 def _data_tid(storage, record):
