@@ -1,5 +1,20 @@
-"""Durability of files and directories, for every layer that does I/O."""
+"""Durability and ownership of files and directories, for every layer that does I/O.
+
+What root creates in another user's directory belongs to that user, who could not use it otherwise.
+It is created with that user's file system ids.  A later `chown` would not happen in a process that
+is killed, and a link could direct it to any file.  Changing the user of the whole process would cut
+it off from root's configuration and keys, and the client does not own its process.
+"""
+import ctypes
+import errno
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from stat import S_ISLNK
+
+AnyPath = str | os.PathLike[str]
+ROOT = 0
+_libc = ctypes.CDLL(None)
 
 
 def fsync_path(path: str) -> None:
@@ -15,7 +30,86 @@ def fsync_path(path: str) -> None:
 def make_directories(path: str) -> None:
     """Create a directory and its missing parents durably."""
     if not os.path.lexists(path):
-        parent = os.path.dirname(path.rstrip(os.sep)) or os.curdir
+        parent = _parent(path)
         make_directories(parent)
-        os.makedirs(path, exist_ok=True)
+        makedirs_as_owner(path)
         fsync_path(parent)
+
+
+def is_root_a_guest(path: AnyPath) -> bool:
+    """Return whether this process runs as root, and this path belongs to another user."""
+    try:
+        return os.geteuid() == ROOT and os.stat(path).st_uid != ROOT
+    except OSError:
+        return False
+
+
+def makedirs_as_owner(path: AnyPath, mode: int = 0o777) -> None:
+    """Create a directory and its parents if they are missing, like `os.makedirs`."""
+    parent = _parent(path)
+    if os.geteuid() == ROOT and parent != os.curdir and not os.path.lexists(parent):
+        makedirs_as_owner(parent)
+    if is_root_a_guest(parent):
+        with _try_as_owner(path) as (directory, name):
+            os.mkdir(name, mode, dir_fd=directory)
+    os.makedirs(path, mode, exist_ok=True)
+
+
+def open_as_owner(path: AnyPath, flags: int, mode: int = 0o666) -> int:
+    """Open a file like `os.open`; also an `opener` for `open`.  An existing file keeps its owner.
+    Root follows a user's link only to a file of that user, and otherwise gets an OSError."""
+    if not is_root_a_guest(_parent(path)):
+        return os.open(path, flags, mode)
+    if flags & os.O_CREAT:
+        with _try_as_owner(path) as (directory, name):
+            return os.open(name, flags | os.O_EXCL, mode, dir_fd=directory)     # follows no link
+    if not os.path.islink(path):
+        return os.open(path, flags | os.O_NOFOLLOW, mode)
+    link = os.lstat(path)
+    if S_ISLNK(link.st_mode) and link.st_uid == ROOT:
+        return os.open(path, flags, mode)
+    target = os.open(path, os.O_PATH)   # the link may change after the check
+    try:
+        if os.fstat(target).st_uid != link.st_uid:
+            raise OSError(errno.EACCES, 'this link and its target have different owners: run the'
+                          ' command as the owner of the link', os.fspath(path))
+        return os.open('/proc/self/fd/%d' % target, flags, mode)
+    finally:
+        os.close(target)
+
+
+def precreate_as_owner(path: AnyPath | None) -> None:
+    """Create an empty file, if a library is about to create it as root in a user's directory."""
+    if path and is_root_a_guest(_parent(path)):
+        os.close(open_as_owner(path, os.O_RDONLY | os.O_CREAT | os.O_NONBLOCK))
+
+
+def mkstemp_as_owner(suffix: str, prefix: str, directory: str) -> tuple[int, str]:
+    """Create a private file with a new name, like `tempfile.mkstemp`."""
+    path = os.path.join(os.path.abspath(directory), prefix + os.urandom(8).hex() + suffix)
+    return open_as_owner(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600), path
+
+
+def _parent(path: AnyPath) -> str:
+    return os.path.dirname(os.fspath(path).rstrip(os.sep)) or os.curdir
+
+
+@contextmanager
+def _try_as_owner(path: AnyPath) -> Iterator[tuple[int, str]]:
+    """Give this thread the ids of the parent directory.  Yield its descriptor, since the owner may
+    be unable to reach it by its path, and the name in it.  If the name exists or the owner may not
+    create it, the caller continues after the block, as root."""
+    directory = os.open(_parent(path), os.O_PATH | os.O_DIRECTORY)
+    try:
+        owner = os.fstat(directory)
+        _libc.setfsgid(owner.st_gid)
+        _libc.setfsuid(owner.st_uid)
+        with suppress(FileExistsError, PermissionError):
+            yield directory, os.path.basename(os.fspath(path).rstrip(os.sep))
+    except OSError as error:
+        error.filename = os.fspath(path)
+        raise
+    finally:
+        _libc.setfsuid(ROOT)
+        _libc.setfsgid(os.getegid())
+        os.close(directory)

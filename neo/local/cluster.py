@@ -4,6 +4,7 @@ import time
 from itertools import chain
 from pathlib import Path
 
+from ..disk import makedirs_as_owner
 from ..protocol.packets import DescribeCluster, SetClusterState
 from ..protocol.types import ClusterState, NodeKind
 from ..runtime.ask import NoAnswer, ask
@@ -43,7 +44,7 @@ class LocalCluster:
                  databases=None, spawn=Child, masters=1, states=True, machines=None, tls=None,
                  placement=None, cluster_version=None):
         self.directory = Path(directory).resolve()
-        self.directory.mkdir(parents=True, exist_ok=True)
+        makedirs_as_owner(self.directory)
         self.name, self.replicas, self.tls = name, replicas, tls or {}
         self.here = Machine(host, spawn)
         self.machines = machines or [self.here]

@@ -8,6 +8,7 @@ import sys
 import time
 from pathlib import Path
 
+from ..disk import open_as_owner
 from . import pidfd
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -46,7 +47,7 @@ class Child:
         if module in DAEMONS:           # their arguments say everything
             environment = {name: text for name, text in environment.items()
                            if not name.startswith('NEO_')}
-        with open(output, 'ab') as log:
+        with open(output, 'ab', opener=open_as_owner) as log:
             # A session of its own: Ctrl-C is for who has started it.
             self._process = subprocess.Popen(
                 [sys.executable, '-m', 'neo.local.child', module, *arguments], cwd=directory,

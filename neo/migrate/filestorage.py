@@ -9,6 +9,7 @@ from ZODB.FileStorage import FileIterator, FileStorage, packed_version
 from ZODB.FileStorage.format import DATA_HDR_LEN, CorruptedError
 from ZODB.utils import p64, u64
 
+from ..disk import makedirs_as_owner, open_as_owner, precreate_as_owner
 from .marks import has_placeholders
 from .missing_blobs import Mentions, MissingFiles
 from .sides import NO_BLOB_DIR, Highest, MigrationError, Side, StorageSide, not_in_order
@@ -17,6 +18,7 @@ _OID = struct.Struct('>Q26xQ')          # of the header of a record: its oid, th
 _POINTER = 8                            # what stands there if it has no data
 OF_PYTHON_2 = b'FS21'
 _FIRST = len(packed_version)            # the place of the first transaction
+_NEW_INDEX = '.index.index_tmp'         # ZODB writes the index there, and renames it
 _PLACES = 10_000                        # transactions whose places are remembered
 
 
@@ -192,6 +194,7 @@ class NewFileSide(StorageSide):
             raise MigrationError('%s: there is no directory %s' % (path, folder))
         if blob_dir is not None and not os.path.exists(path):
             _begin(path, blob_dir)
+        _precreate(path, blob_dir)
         super().__init__(path, FileStorage(path, blob_dir=blob_dir))
         self._has_files = blob_dir is not None
 
@@ -199,6 +202,8 @@ class NewFileSide(StorageSide):
         """Without an index that is empty: ZODB refuses such a one, or fails where a pack has
         emptied the first transactions and no other was copied yet."""
         empty = not len(self.storage)
+        with suppress(OSError):         # ZODB, too, closes without an index if it has to
+            precreate_as_owner(self.name + _NEW_INDEX)
         super().close()
         if empty:
             with suppress(FileNotFoundError):
@@ -208,6 +213,20 @@ class NewFileSide(StorageSide):
         if not self._has_files:
             raise MigrationError(NO_BLOB_DIR)
         return super()._copy_of(blob)
+
+
+def _precreate(path: str, blob_dir: str | None) -> None:
+    """Create for the owners of the directories what ZODB would create for root."""
+    for suffix in '', '.lock', '.tmp', _NEW_INDEX:
+        precreate_as_owner(path + suffix)
+    if blob_dir is not None:
+        files = FilesystemHelper(blob_dir)
+        marker = os.path.join(blob_dir, LAYOUT_MARKER)
+        makedirs_as_owner(blob_dir)
+        if not os.path.exists(marker):
+            with open(marker, 'w', opener=open_as_owner) as file:
+                file.write(files.layout_name)
+        makedirs_as_owner(files.temp_dir)
 
 
 def _begin(path, blob_dir):

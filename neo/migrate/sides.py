@@ -7,7 +7,6 @@ ZODB can open; see filestorage.py for files, cluster.py for NEO.
 import os
 import re
 import shutil
-import tempfile
 from collections import namedtuple
 from errno import ENOSPC
 from itertools import takewhile
@@ -25,6 +24,7 @@ from ..cluster.addresses import parse_list
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
+from ..disk import makedirs_as_owner, mkstemp_as_owner
 from ..protocol.limits import MAX_OBJECT, MiB
 from .marks import has_placeholders
 from .missing_blobs import MissingFiles
@@ -323,6 +323,8 @@ class StorageSide(Side):
                 self.storage.restore(p64(oid), tid, data, '', data_tid, transaction)
             else:
                 path = self._copy_of(blob)
+                if self._is_file and hasattr(self.storage, 'fshelper'):
+                    makedirs_as_owner(self.storage.fshelper.getPathForOID(p64(oid)))
                 self.storage.restoreBlob(p64(oid), tid, data, path, data_tid, transaction)
         self.storage.tpc_vote(transaction)
         self.storage.tpc_finish(transaction)
@@ -334,13 +336,14 @@ class StorageSide(Side):
                 and hasattr(self.storage, 'restoreBlob')):
             raise MigrationError('%s cannot store blobs, but the source has some' % self.name)
         folder = self.storage.temporaryDirectory()
-        with blob.open() as file, tempfile.NamedTemporaryFile(dir=folder, delete=False) as copy:
+        with blob.open() as file:
+            descriptor, path = mkstemp_as_owner('', 'tmp', folder)
             try:
-                shutil.copyfileobj(file, copy, MiB)
-                copy.flush()
+                with open(descriptor, 'wb') as copy:
+                    shutil.copyfileobj(file, copy, MiB)
             except Exception as error:
-                os.remove(copy.name)
+                os.remove(path)
                 if isinstance(error, OSError) and error.errno == ENOSPC:
                     error.filename = folder     # a full disk does not say which one it is
                 raise
-        return copy.name
+        return path

@@ -30,6 +30,7 @@ from ..cluster.nodes.roles import (ADMIN, CLIENT, MASTER, NODE, NODES, READER, S
 from ..configuration.conf_syntax import UsageError
 from ..ctl.commands import CERTIFICATES
 from ..ctl.show import aligned, count, without_end
+from ..disk import makedirs_as_owner, open_as_owner
 from ..saved_files import read_normalized
 
 if not hasattr(x509.Certificate, 'not_valid_after_utc'):
@@ -121,7 +122,7 @@ def init(directory: Path, days: int, renew: bool, now: datetime) -> str:
         key, subject = previous.key, previous.certificate.subject
     else:
         refuse_to_replace(certificate, private)
-        directory.mkdir(parents=True, exist_ok=True)
+        makedirs_as_owner(directory)
         key = new_key()
         # Two CAs with the same name would be confused with each other.
         subject = x509.Name([x509.NameAttribute(
@@ -430,7 +431,7 @@ def save(contents: Mapping[Path, tuple[bytes, int]], renew: bool) -> None:
     made: list[Path] = []
     try:
         for path, (data, mode) in contents.items():
-            with open(os.open(places[path], os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode),
+            with open(open_as_owner(places[path], os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode),
                       'wb') as file:
                 made.append(places[path])
                 file.write(data)
@@ -453,7 +454,8 @@ def like(path: Path, descriptor: int, mode: int) -> None:
     """Copy the owner and mode of `path`, so that a daemon under another user can read the new file.
     """
     previous = path.stat()
-    if (previous.st_uid, previous.st_gid) != (os.geteuid(), os.getegid()):
+    new = os.fstat(descriptor)
+    if (previous.st_uid, previous.st_gid) != (new.st_uid, new.st_gid):
         os.fchown(descriptor, previous.st_uid, previous.st_gid)
     # The group may read a private key if the operator allowed that; other users never.
     os.fchmod(descriptor, S_IMODE(previous.st_mode) & (0o640 if mode == PRIVATE else 0o666))

@@ -27,6 +27,7 @@ from ..configuration.client_options import (add_client_options, check_config, co
 from ..configuration.option_sources import CREDENTIALS
 from ..configuration.option_values import boolean, path
 from ..configuration.options import Parser, UsageError
+from ..disk import precreate_as_owner
 from ..migrate.filestorage import FileSide, NewFileSide
 from ..migrate.following import Following
 from ..migrate.histories import SideHistory
@@ -410,6 +411,7 @@ def main(given=None):
     for side in options.source, options.destination:
         for password in re.findall('//[^/@:]*:([^/@]+)@', side):
             hide(password)
+    precreate_as_owner(options.logfile)
     logging.basicConfig(
         filename=options.logfile, level=logging.INFO if options.verbose else logging.WARNING,
         format='%(asctime)s %(levelname)s %(name)s: %(message)s')

@@ -1,7 +1,6 @@
 """Saving the last transactions of a standby, as a FileStorage with blobs, before a truncation."""
 import os
 import shutil
-import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
@@ -18,7 +17,7 @@ from ..client.copying.filestorage_limits import LONGEST
 from ..client.exception import BrokenData, MissingObject, NEOStorageError
 from ..client.Storage import Storage
 from ..cluster.table.sites import RESCUER
-from ..disk import fsync_path
+from ..disk import fsync_path, makedirs_as_owner, open_as_owner
 from ..migrate.filestorage import NewFileSide
 from ..migrate.sides import MigrationError, Past
 from .rescued import MISSING_BLOBS
@@ -34,7 +33,9 @@ def rescue(storage: Storage, after: int, last: int, directory: str) -> str:
     """Save the transactions with after < tid <= last in a new subdirectory, and return its path."""
     name = 'removed-%016x-%016x' % (after, last)
     try:
-        made = tempfile.mkdtemp(prefix=name + '-', suffix='.part', dir=directory)
+        made = os.path.join(directory, '%s-%s.part' % (name, os.urandom(4).hex()))
+        os.stat(directory)              # it is not created: its disk may not be mounted
+        makedirs_as_owner(made, 0o700)
         try:
             _write(storage, after, last, made)
             verify(storage, after, last, made)
@@ -106,7 +107,8 @@ def _save_long_metadata(past: Past, directory: str) -> None:
     """Save each value that is too long for a FileStorage in a file of its own."""
     for name in 'user', 'description', 'extension':
         if len(value := getattr(past, name)) > LONGEST:
-            with open(os.path.join(directory, '%016x.%s' % (past.tid, name)), 'xb') as file:
+            path = os.path.join(directory, '%016x.%s' % (past.tid, name))
+            with open(path, 'xb', opener=open_as_owner) as file:
                 file.write(value)
 
 
@@ -121,6 +123,6 @@ def _blob_of(storage: Storage, record: Any, directory: str) -> ForeignBlob | Non
     except (MissingObject, BrokenData) as error:
         if not _is_gone(storage, record, error):
             raise
-        with open(os.path.join(directory, MISSING_BLOBS), 'a') as file:
+        with open(os.path.join(directory, MISSING_BLOBS), 'a', opener=open_as_owner) as file:
             print('%#x %#018x %s' % (u64(record.oid), u64(record.tid), error), file=file)
         return None

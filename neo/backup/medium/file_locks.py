@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
-from ...disk import make_directories
+from ...disk import make_directories, open_as_owner
 from .coordination import Coordination, Identity
 
 LOCK = 'lock'                   # a file; it contains a random token
@@ -59,7 +59,8 @@ class FileLocks(Coordination):
 
 @contextmanager
 def _locked(path: str, flags: int, how: int) -> Iterator[int]:
-    file = os.open(path, flags, 0o666)
+    opener = open_as_owner if flags & os.O_CREAT else os.open
+    file = opener(path, flags)
     try:
         fcntl.flock(file, how)
         yield file

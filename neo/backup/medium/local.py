@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from stat import S_ISDIR
 from typing import cast
 
-from ...disk import make_directories
+from ...disk import make_directories, makedirs_as_owner, open_as_owner
 from .file_locks import FileLocks
 from .interface import UNFINISHED, Listed, Medium, NewFile, Stream
 from .syncing import fsync_paths, start_writeback
@@ -17,7 +17,7 @@ class LocalFile(NewFile):
 
     def __init__(self, folder: str) -> None:
         self.path, self.name = os.path.join(folder, UNFINISHED + os.urandom(8).hex()), ''
-        self._file = open(self.path, 'xb')
+        self._file = open(self.path, 'xb', opener=open_as_owner)
 
     def write(self, data: bytes) -> None:
         self._file.write(data)
@@ -91,15 +91,11 @@ class LocalMedium(Medium):
             return LocalFile(self.local_path(folder))
 
     def _make_folder(self, folder: str) -> None:
-        """It belongs to the owner of its parent, also if root runs `--check`."""
         path, parent = self.local_path(folder), os.path.dirname(folder)
         if folder and not os.path.lexists(path):
             self._make_folder(parent)
-            owner = os.stat(self.local_path(parent))
+            os.stat(self.local_path(parent))    # the backup's own directory is not created here
             make_directories(path)
-            if not os.geteuid():
-                with suppress(PermissionError):         # NFS may map root to another user
-                    os.chown(path, owner.st_uid, owner.st_gid)
 
     def publish(self, files: Collection[NewFile] = (), folders: Collection[str] = ()) -> None:
         """Make the files durable, and only then give them their names."""
@@ -107,8 +103,7 @@ class LocalMedium(Medium):
         fsync_paths([file.path for file in new])
         changed = {os.path.dirname(file.name) for file in new}
         for folder in filter(None, changed):
-            with suppress(FileExistsError):
-                os.mkdir(self.local_path(folder))
+            makedirs_as_owner(self.local_path(folder))
         for file in new:
             os.rename(file.path, self.local_path(file.name))
         changed.update(folders)
@@ -117,7 +112,7 @@ class LocalMedium(Medium):
 
     def put(self, name: str, data: bytes = b'') -> None:
         self._make_folder(os.path.dirname(name))
-        with open(self.local_path(name), 'wb') as file:
+        with open(self.local_path(name), 'wb', opener=open_as_owner) as file:
             file.write(data)
 
     def remove(self, name: str) -> None:

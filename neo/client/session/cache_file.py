@@ -17,6 +17,7 @@ from zlib import crc32
 
 from msgpack import packb, unpackb
 
+from ...disk import is_root_a_guest, makedirs_as_owner
 from ...protocol.limits import MiB
 from ...runtime.system.forks import is_master
 from ...runtime.system.locks import Once
@@ -185,10 +186,12 @@ class CacheFile:
     def _lock(self) -> tuple[str, int]:
         """Lock the first free file; return its path and the lock's descriptor, or raise OSError.  A
         child does not inherit this kind of lock, which excludes only other processes."""
-        os.makedirs(self._directory, exist_ok=True)
+        makedirs_as_owner(self._directory)
         reason = OSError(0, 'too many processes have a file there')
         for number in range(1, SLOTS + 1):
             path = os.path.join(self._directory, '%s-%d.cache' % (self._name, number))
+            if is_root_a_guest(path + '.lock'):
+                continue                # neither user would load what the other has saved
             key = os.getpid(), path
             if _taken.setdefault(key, self) is not self:
                 continue

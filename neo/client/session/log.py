@@ -3,6 +3,7 @@ import logging
 import sys
 
 from ...cluster.formatting import printable
+from ...disk import precreate_as_owner
 from ...runtime.system.logs import Formatter
 
 LOGGER = logging.getLogger('neo.client')
@@ -14,6 +15,7 @@ class Log:
     def __init__(self, logfile=None):
         self._file = None
         if logfile:
+            precreate_as_owner(logfile)
             self._file = logging.FileHandler(logfile)
             self._file.setFormatter(Formatter('%(asctime)s %(levelname)s %(message)s'))
 

@@ -6,7 +6,7 @@ from hashlib import blake2b
 
 from msgpack import packb, unpackb
 
-from ...disk import fsync_path
+from ...disk import fsync_path, open_as_owner
 from ...master.leading.state import StateError
 
 MAGIC = b'NEO master state\n'
@@ -44,7 +44,7 @@ class StateFile(SavedState):
     def __init__(self, path):
         super().__init__(path)
         # The file itself is replaced at each change: what is locked stays.
-        self._lock = open(path + '.lock', 'a')
+        self._lock = open(path + '.lock', 'a', opener=open_as_owner)
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
@@ -78,7 +78,7 @@ class StateFile(SavedState):
         self._is_synced = False
         if _are_one(new, self.path):    # a crash may have left it so
             os.unlink(new)
-        with open(os.open(new, os.O_WRONLY | os.O_CREAT, 0o666), 'wb') as file:
+        with open(open_as_owner(new, os.O_WRONLY | os.O_CREAT), 'wb') as file:
             file.write(content)
             file.flush()
             file.truncate()

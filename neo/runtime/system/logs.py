@@ -6,6 +6,7 @@ import time
 from datetime import datetime, timezone
 
 from ...cluster.formatting import json_text, printable
+from ...disk import open_as_owner
 from . import journal
 
 
@@ -62,7 +63,7 @@ class Log:
     def __init__(self, name, logfile=None, verbose=False, as_json=False):
         self.name = name
         self._file = logfile
-        self._stream = open(logfile, 'a', encoding='utf-8') if logfile else None
+        self._stream = self._open() if logfile else None
         self._handler = journal.Handler(self._stream or sys.stderr)
         self._handler.setFormatter((_Json if as_json else _Formatter)(self))
         self._root = logging.getLogger()
@@ -72,12 +73,15 @@ class Log:
     def __call__(self, level, message):
         self._root.log(level, message)
 
+    def _open(self):
+        return open(self._file, 'a', encoding='utf-8', opener=open_as_owner)
+
     def reopen(self):
         """Go on in a new file of the same name, after the old one has been moved away."""
         if self._file is None:
             return
         try:
-            stream = open(self._file, 'a', encoding='utf-8')
+            stream = self._open()
         except OSError as error:
             self(logging.ERROR, 'cannot reopen the log file: %s' % error)
             return

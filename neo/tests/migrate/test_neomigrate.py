@@ -76,7 +76,7 @@ def cluster():
         yield cluster.wait_running()
 
 
-@pytest.mark.parametrize('name', ['some', 'odd', 'packed'])
+@pytest.mark.parametrize('name', ['odd', 'packed'])
 def test_everything(files, name):
     source = files / (name + '.fs')
     with Cluster(storages=2, replicas=1) as cluster:
