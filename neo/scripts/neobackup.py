@@ -35,6 +35,7 @@ from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.addresses import parse_list, readable
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
+from ..disk import precreate_as_owner
 from ..migrate.migration import Interrupted
 from ..migrate.progress import MB, Progress
 from ..migrate.sides import MigrationError, reason
@@ -325,6 +326,7 @@ def main(arguments: list[str] | None = None) -> int:
     try:
         if options.check_config:
             return show_config(options)
+        precreate_as_owner(options.logfile)
         handler = (logging.FileHandler(options.logfile, errors='backslashreplace')
                    if options.logfile else journal.Handler(sys.stderr))
         logging.basicConfig(

@@ -14,7 +14,7 @@ from stat import S_IMODE, S_IROTH
 from typing import Any
 
 from ..configuration.conf_syntax import UsageError
-from ..disk import fsync_path, make_directories
+from ..disk import fsync_path, make_directories, open_as_owner
 from .bundles.bundle import Bundle
 
 PROPOSED = '/proposed'          # beside the record: a bundle's versions of files that were edited
@@ -60,8 +60,9 @@ def write_file(path: str, data: bytes, mode: int, owner: tuple[int, int] = (-1, 
     make_directories(directory)
     draft = Path(directory, '.%s~' % name)      # systemd, supervisor and logrotate ignore it
     draft.unlink(missing_ok=True)
+    opener = open_as_owner if owner == (-1, -1) else os.open
     try:
-        with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), 'wb') as file:
+        with open(opener(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), 'wb') as file:
             file.write(data)
             file.flush()
             os.fchown(file.fileno(), *owner)

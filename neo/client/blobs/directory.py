@@ -10,7 +10,6 @@ import logging
 import os
 import re
 import shutil
-import tempfile
 import threading
 import time
 from contextlib import contextmanager, suppress
@@ -18,6 +17,7 @@ from functools import partial
 
 from ZODB.blob import copied, set_not_writable
 
+from ...disk import is_root_a_guest, makedirs_as_owner, mkstemp_as_owner, open_as_owner
 from ...protocol.limits import MiB
 from ...runtime.system.locks import Once
 from ..exception import NEOStorageError
@@ -105,7 +105,7 @@ class BlobDir:
             path = own.path if self._given else os.path.join(own.path, PROCESSES)
             if not os.path.isdir(path):     # somebody has tidied up
                 _prepare(self.path)
-                os.makedirs(path, exist_ok=True)
+                makedirs_as_owner(path)
                 own.relock()
         except OSError as error:
             raise self._not_writable(error)
@@ -126,7 +126,7 @@ class BlobDir:
     def new_file(self):
         """`(file, path)`: a new one there, open for writing; removed if what is done with it
         fails."""
-        descriptor, path = tempfile.mkstemp('.blob', 'neo-', self.temporary())
+        descriptor, path = mkstemp_as_owner('.blob', 'neo-', self.temporary())
         try:
             with open(descriptor, 'wb') as file:
                 yield file, path
@@ -186,7 +186,7 @@ class BlobDir:
         try:
             os.replace(path, place)
         except FileNotFoundError:       # the first one in its folder
-            os.makedirs(os.path.dirname(place), exist_ok=True)
+            makedirs_as_owner(os.path.dirname(place))
             os.replace(path, place)
         self._remember(place)
         self._added += size
@@ -254,11 +254,12 @@ def discard(path):
 
 
 def _move(source, target):
-    """Rename a file, or copy it: from another file system, or from behind a link."""
-    if not os.path.islink(source):
+    """Rename a file, or copy it: from another file system, from behind a link, or from root."""
+    if not os.path.islink(source) and not is_root_a_guest(os.path.dirname(target)):
         with suppress(OSError):
             return os.rename(source, target)
-    with open(source, 'rb') as old, open(target, 'xb', opener=partial(os.open, mode=0o600)) as new:
+    private = partial(open_as_owner, mode=0o600)
+    with open(source, 'rb') as old, open(target, 'xb', opener=private) as new:
         shutil.copyfileobj(old, new)
     copied('Copied blob file %r to %r.', source, target)        # as ZODB's storages log it
     os.unlink(source)
@@ -287,9 +288,9 @@ def _prepare(path):
     """Make the folder if there is none; NEOStorageError if it can't be used, or is of others."""
     temporary = os.path.join(path, PROCESSES)
     try:
-        os.makedirs(path, 0o700, exist_ok=True)         # as ZODB makes it
+        makedirs_as_owner(path, 0o700)          # as ZODB makes it
         _mark(path)
-        os.makedirs(temporary, exist_ok=True)
+        makedirs_as_owner(temporary)
     except OSError as error:
         raise NEOStorageError('the blob-dir %s cannot be used: %s' % (path, error.strerror))
     if not os.access(temporary, os.W_OK):
@@ -310,7 +311,7 @@ def _mark(path):
                 'the blob-dir %s is not empty, and was not created by NEO%s: use another directory'
                 % (path, layout and ' (its layout is %r)' % layout))
         # Several processes may do so at once: each writes the same, and nobody empties it.
-        with open(os.open(mark, os.O_WRONLY | os.O_CREAT, 0o666), 'w') as file:
+        with open(open_as_owner(mark, os.O_WRONLY | os.O_CREAT), 'w') as file:
             file.write(LAYOUT)
 
 

@@ -5,7 +5,6 @@ from functools import partial
 from hashlib import sha256
 from itertools import chain
 
-from ZODB.blob import is_blob_record
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
@@ -63,21 +62,20 @@ def copied_without(oid, tid):
 
 
 def blobs_of(storage, records, lost=copied_without, probes=False):
-    """`{oid: ForeignBlob}` of the blobs among these records of another storage; `lost(oid, tid)` is
+    """`{oid: ForeignBlob}` of these blob records of another storage; `lost(oid, tid)` is
     called for those whose file is not there.  An object in a bucket is read only with
     `probes`; otherwise a missing or corrupt one fails when it is opened."""
     found = {}
     for record in records:
-        if is_blob_record(record.data):
-            if not hasattr(storage, 'openCommittedBlobFile'):
-                raise NEOStorageError('object %#x is a blob, but %s does not support blobs'
-                                      % (u64(record.oid), storage))
-            try:
-                found[u64(record.oid)] = ForeignBlob(
-                    partial(storage.openCommittedBlobFile, record.oid, record.tid),
-                    *_known(storage, record, probes))
-            except POSKeyError:
-                lost(u64(record.oid), u64(record.tid))
+        if not hasattr(storage, 'openCommittedBlobFile'):
+            raise NEOStorageError('object %#x is a blob, but %s does not support blobs'
+                                  % (u64(record.oid), storage))
+        try:
+            found[u64(record.oid)] = ForeignBlob(
+                partial(storage.openCommittedBlobFile, record.oid, record.tid),
+                *_known(storage, record, probes))
+        except POSKeyError:
+            lost(u64(record.oid), u64(record.tid))
     return found
 
 

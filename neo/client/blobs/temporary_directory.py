@@ -19,6 +19,8 @@ from hashlib import blake2b
 from pathlib import Path
 from uuid import uuid4
 
+from ...disk import makedirs_as_owner
+
 PREFIX = 'neo-blob-dir-'
 NEW = 'new-'
 LARGE = '/var/tmp'
@@ -64,7 +66,8 @@ class ProcessDirectory:
         self._arguments = self.path, self._locks, os.getpid()
         weakref.finalize(self, _remove, *self._arguments)
         try:
-            os.mkdir(new, self._mode)
+            os.stat(parent)             # a missing one is not created
+            makedirs_as_owner(new, self._mode)
             # Lock it before renaming it: other processes examine it under its final name.
             self._locks.append(_lock(new, LOCK_SH))
             os.replace(new, self.path)
