@@ -87,6 +87,12 @@ def desk():
     return desk
 
 
+def test_it_does_not_end_with_the_last_storage(desk):
+    for storage in desk.storages:
+        storage.leave()
+    assert not any('has finished' in line for line in desk.talk.logged)
+
+
 def test_another_one_is_refused(desk):
     other = desk.talk.client()
     desk.order(client=other)                            # the same

@@ -208,7 +208,11 @@ class Packing:
         return self._tables.newest.pruned == table.pruned and self.has_run()
 
     def has_run(self) -> bool:
-        """Return whether all connected storages have finished the committed pack."""
+        """Return whether all connected storages have finished the committed pack, and have
+        all partitions between them."""
+        table = self._tables.in_force
+        if table.last_pack != NO_PACK and not table.operational(self._members.storages):
+            return False
         return all(report.done == DONE for report in self.progress())
 
     def progress(self) -> tuple[Progress, ...]:
