@@ -91,6 +91,9 @@ class Apart:
     def promise(self, ttid, size, count, frees=False):
         return frees or not self.full
 
+    def affordable(self, amount):
+        return amount
+
 
 def counted(engine):
     """Decorator of a class of engines: each call is one that may fail."""

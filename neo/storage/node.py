@@ -14,7 +14,7 @@ from .commit.reservations import UNCLAIMED, Reservations
 from .commit.silent_clients import SILENCE, Silence
 from .commit.transactions import Transactions
 from .conditions import Conditions
-from .engine.interface import LARGE_COMMIT, BrokenData
+from .engine.interface import FEWEST_ROWS, LARGE_COMMIT, BrokenData
 from .full_disk import SPACE, Space
 from .masters import Masters, remembered
 from .pack_slices import PACK, PackSlices
@@ -273,6 +273,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
 
     def _watch_space(self):
         self.space.refresh()
+        self.packing.retry()
         if self.engine.has_dropped:
             self.want_slices(RELEASE)
 
@@ -281,6 +282,13 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         return (seen.free, seen.size) if seen is not None and seen.size else (None, None)
 
     def slice(self, name, amount):
+        """Do background work, but no more between two commits than fits on the disk."""
+        affordable = self.engine.affordable(max(amount, FEWEST_ROWS + 1))
+        self._work(name, min(amount, affordable))
+        if affordable <= FEWEST_ROWS and self.engine.changed:
+            self.durable()
+
+    def _work(self, name, amount):
         if name in self._slices:
             self._slices[name](amount)
         elif name == BLIND:

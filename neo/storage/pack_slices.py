@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Collection
 from contextlib import suppress
 
+from ..cluster.formatting import size_text
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import packed_so_far
 from ..cluster.table.partition_table import PartitionTable
@@ -52,6 +53,7 @@ class PackSlices:
         self._reported: Pack | None = None      # to the primary, as finished
         self._reported_at = 0.0                 # the progress
         self._careful: int | None = None        # size of the next slice, after corrupt data
+        self._awaits_space = False
         self._step = 1                          # oids to skip if there is more of it
         pack, done = node.state.packed
         self.pack = Pack(*pack)                 # of the committed table
@@ -177,7 +179,26 @@ class PackSlices:
         state.put(passed=tuple([partition for partition in state.passed
                                 if partition not in partitions]))
 
+    def retry(self) -> None:
+        """Continue a pack that has paused for lack of space."""
+        if self._awaits_space:
+            self.resume()
+
     def slice(self, amount: int) -> None:
+        node = self._node
+        removed = self._removed
+        node.engine.pack_lacks = 0
+        self._pack(amount)
+        is_stuck = bool(node.engine.pack_lacks) and self._removed == removed
+        if is_stuck:
+            node.no_slices(PACK)
+            if not self._awaits_space:
+                node.log('the pack waits for space to copy %s of data that undos have restored.'
+                         ' Free some space, or enlarge the disk',
+                         size_text(node.engine.pack_lacks), level=logging.WARNING)
+        self._awaits_space = is_stuck
+
+    def _pack(self, amount: int) -> None:
         node, amount = self._node, min(amount, LARGEST_SLICE)
         if not self.pack.tid:           # adopted from the source of a copy: nothing is removed
             self._finish()

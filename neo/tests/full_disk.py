@@ -44,7 +44,8 @@ class SmallDisk:
     def fill(self):
         """Take all that is left, as somebody else would."""
         with open(os.path.join(self.folder, 'filler'), 'ab') as filler:
-            os.posix_fallocate(filler.fileno(), filler.tell(), self.free())
+            if free := self.free():
+                os.posix_fallocate(filler.fileno(), filler.tell(), free)
 
     def relieve(self):
         os.unlink(os.path.join(self.folder, 'filler'))

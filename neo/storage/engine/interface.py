@@ -38,6 +38,8 @@ LARGE_COMMIT = 2 * MiB      # bytes, at worst, of one that `checkpoint` is to be
 COPIED = -1     # in place of a ttid: what is copied from other storages
 INDEXED = -2    # likewise: a block of the reference index
 MERGED = -3     # likewise: a slice of the deferred oid index
+UNDONE = -4     # likewise: the data that a pack copies for undos
+FEWEST_ROWS = 20            # that `affordable` allows, however full the disk is
 UNREADABLE_TTID = 0     # of metadata that are broken wherever they were copied from
 # The named value that marks the undo (oid, tid) as pointing to a deletion, which may be gone.  The
 # record itself stays as it is, because older releases would serve and compare a mark in it.
@@ -88,6 +90,7 @@ class Engine(ABC):
     unmarked_pack = NO_PACK
     may_use_files = False   # for large values, which NEO 2.2 would not find; the storage sets it
     has_dropped = False     # `release` has work, at the latest after the next commit
+    pack_lacks = 0          # bytes for which a pack has found no space; its caller resets this
 
     def _points_to_deletion(self, oid, tid, data_tid):
         """Return whether the missing target of this undo was a deletion, rather than lost data."""
@@ -159,6 +162,11 @@ class Engine(ABC):
         """Keep space for `count` more records of a transaction, with `size` bytes of data, until it
         is locked or forgotten: its lock does not meet a full disk.  False: there is not enough.
         What `frees` space in the end may have a part of the reserve."""
+
+    def affordable(self, amount: int) -> int:
+        """Return how many of `amount` rows can be changed before the next commit, so that it fits
+        on the disk without a promise.  Commit first if that is no more than FEWEST_ROWS."""
+        return amount
 
     @abstractmethod
     def unused(self):

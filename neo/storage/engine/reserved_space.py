@@ -2,7 +2,8 @@
 
 A file next to the database holds the space promised to open transactions, and a reserve for the
 rest.  It shrinks when a commit would not fit.  So a promise costs no system call, as long as that
-file is large enough.
+file is large enough.  The sizes are estimates: a commit that does not fit is repeated with all of
+the file's space.
 """
 import os
 from collections.abc import Callable
@@ -18,6 +19,11 @@ MARGIN = 16 * MiB
 # What a row costs beside its data: in the log a page of an index (its neighbours are elsewhere, at
 # worst), in the file its entries in three trees.
 LOG_ROW, FILE_ROW = 8 * KiB, 256
+# Of the log, for one changed row at worst: its pages in three trees, and their neighbors.
+WORST_ROW = 64 * KiB
+# The file takes this much back after a commit, besides the promises.  Otherwise, a program that
+# keeps filling the disk would get one MARGIN after the other.
+MINIMUM = 24 * MiB
 
 
 class Reserve:
@@ -29,6 +35,8 @@ class Reserve:
         self.kept = kept                # bytes for what was not promised
         self.size = 0                   # of the file
         self.turn = 0                   # bytes that the next commit will have written
+        self.is_short = False           # the file system had little space at the last look
+        self._lent = 0                  # bytes that the file has released since `take_back`
         self._unused = unused
         self._promises: dict[int, tuple[int, int]] = {}     # ttid -> bytes in the log, in the file
         self._log = self._file = 0      # their sums
@@ -43,7 +51,7 @@ class Reserve:
             os.unlink(self.path)
 
     def release_all(self) -> None:
-        self._resize(0)
+        self._lend(self.size)
 
     # -- promises -------------------------------------------------------------------------
     def promise(self, ttid: int, size: int, count: int, frees: bool) -> bool:
@@ -119,10 +127,36 @@ class Reserve:
         self._checked = self.turn
         lacks = self.turn + MARGIN - self._left()
         if lacks > 0 and self.size:
-            self._resize(max(0, self.size - lacks))
+            self._lend(min(lacks, self.size))
+
+    def _lend(self, size: int) -> None:
+        self.is_short = True
+        self._lent += size
+        self._resize(self.size - size)
+
+    def is_depleted(self) -> bool:
+        """Return whether the file system lacks space that `take_back` wants."""
+        return self._owed() > self._left()
+
+    def _owed(self) -> int:
+        return min(self._lent, min(self.kept, MINIMUM) + self._log + self._file - self.size)
+
+    def take_back(self) -> None:
+        """Reserve again what was released for a write, and is still free."""
+        if self._lent:
+            size = min(self._owed(), self._left())
+            self._lent = 0
+            if size > 0:
+                self._grow(self.size + size)
+
+    def room(self) -> int:
+        """Return the bytes that the next commit can use, with the reserve but not the promises."""
+        file = max(0, self._file - self._unused()) if self._file else 0
+        return self._left() + self.size - self._log - file - self.turn
 
     def committed(self) -> None:
         self.turn = self._checked = 0
+        self.take_back()
         need = self.kept + self._log + self._file
         if self.size > need + SHRINK_ABOVE:
             self._resize(need + STEP)
@@ -144,7 +178,9 @@ class Reserve:
 
     def _left(self) -> int:
         found = os.fstatvfs(self._descriptor)
-        return found.f_bavail * found.f_frsize
+        left = found.f_bavail * found.f_frsize
+        self.is_short = left < self.turn + self.size + MARGIN
+        return left
 
     def _grow(self, size: int) -> bool:
         if size - self.size > self._left():

@@ -57,6 +57,8 @@ class Purge(Job):
     def _remove(self, node: StorageBase, keys: list[ObjectSerial]) -> None:
         if keys:
             node.engine.discard(keys)
+            if node.engine.affordable(PURGE_KEYS) < PURGE_KEYS:
+                node.durable()
             self.removed += len(keys)
             tids = [key.serial for key in keys]
             self._filling.origins.copied(self.rows, self.source.id, min(tids), max(tids))

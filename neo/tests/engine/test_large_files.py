@@ -185,8 +185,9 @@ def test_a_replaced_directory_is_left_alone(engine: Any, path: str) -> None:
 
 
 def test_a_pack_keeps_what_an_undo_needs_from_an_absent_file(engine: Any, path: str) -> None:
-    """The copy that it has made for the first undo is rolled back, and does not leak."""
-    add(engine, 2, 2, records=[record(oid, None, data_tid=1) for oid in (0, 7)])
+    """The copy that it has made for the first object is rolled back, and does not leak."""
+    for tid in 2, 3:
+        add(engine, tid, tid, records=[record(oid, None, data_tid=1) for oid in (0, 7)])
     file = large_paths(path)[1]
     aside = file.rename(path + '-aside')
     with pytest.raises(BrokenData):
@@ -196,7 +197,7 @@ def test_a_pack_keeps_what_an_undo_needs_from_an_absent_file(engine: Any, path: 
     assert pack_all(engine, Pack(2, 2, 0)) == 2
     release(engine)
     assert engine.load(7, MAX_ID)[4] == value(1, 7)
-    assert large_bytes(path) // SIZE == engine.used() // SIZE == 8
+    assert large_bytes(path) // SIZE == engine.used() // SIZE == 10
 
 
 def test_a_corrupt_extent_does_not_release_its_neighbours(engine: Any, path: str) -> None:
@@ -290,6 +291,23 @@ def test_reset(engine: Any, path: str) -> None:
         assert intact(engine) == 8
     reset(path)
     assert not os.listdir(os.path.dirname(path))
+
+
+@pytest.mark.parametrize('dropped', [2, 4])
+def test_a_file_that_was_away_is_released_when_it_is_back(engine: Any, path: str,
+                                                          dropped: int) -> None:
+    file = large_paths(path)[0]
+    aside = file.rename(path + '-aside')
+    engine.discard([(oid, 1) for oid in range(dropped)])
+    release(engine)
+    engine.close()
+    with opened(path) as engine:
+        release(engine)
+        aside.rename(file)
+        for _ in range(20):
+            engine.lost_files()
+        release(engine)
+        assert intact(engine) == large_bytes(path) // SIZE == 8 - dropped
 
 
 def test_a_failed_release_is_tried_again(engine: Any, path: str) -> None:

@@ -93,6 +93,7 @@ def test_a_lock_does_not_meet_a_full_disk(engine: Any, small: Any, count: int, s
     if pended:
         engine.pend(2, records)
         engine.commit()
+    engine.put('x', 1)                  # the disk fills while the server has a transaction open
     small.disk.fill()
     while not engine.prepare_lock(2, 20, 20, 100):
         engine.commit()

@@ -31,7 +31,7 @@ def test_an_undo_takes_over_the_data(engine: Any, size: int, large_rows: int) ->
     engine.commit()
     assert set(engine.pack((0, 0), PACK, UNPARTITIONED, (0,), 100).tids) == {10, 20}
     assert engine._execute('SELECT count(*) FROM large', ()).fetchone() == (large_rows,)
-    assert engine._space.turn >= 2 * size + 2 * KiB
+    assert engine._space.turn == (0 if large_rows else 2 * size) + 2 * KiB
 
 
 def test_pruning_needs_space_for_the_log(engine: Any) -> None:

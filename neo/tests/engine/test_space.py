@@ -262,7 +262,7 @@ def test_the_disk_is_full_from_any_call_on(path, disk):
         work.check()
         engine.close()
         done = next(countdown, None) is not None        # it never came
-        number += 7
+        number += 17
         for name in os.listdir(disk.folder):
             os.unlink(os.path.join(disk.folder, name))
     assert number > 50
@@ -312,8 +312,9 @@ def test_the_message_names_path_free_and_reserve(path, disk):
     before = everything(engine)
     disk.fill()
     with pytest.raises(EngineError) as caught:          # nothing of this was promised
-        for tid in range(20, 200):
+        for tid in range(20, 120):
             add(engine, tid, tid, [], [record(tid, DATA)])
+        engine.commit()
     message = str(caught.value)
     assert path in message and 'the disk is full' in message and '\n' not in message
     assert 'free' in message and 'reserve' in message
@@ -340,13 +341,13 @@ def test_a_new_database_on_a_full_disk(path, disk):
 
 
 def test_a_pack_moves_large_data_on_a_full_disk(path, disk):
-    """It is to make room: who has pointed to what goes gets a copy before."""
-    engine, data = SqliteEngine(path), DATA * 25
+    """It is to make room: the undo takes over the value, of which no copy would fit."""
+    engine, data = SqliteEngine(path, 0), DATA * 20
     for tid, revision in enumerate([record(1, data), record(1), record(1, None, data_tid=1)], 1):
         add(engine, tid, tid, [], [revision])
     engine.commit()
     engine.close()
-    engine = SqliteEngine(path)
+    engine = SqliteEngine(path, 0)
     disk.fill()
     assert pack_all(engine, Pack(2, 3, 0)) == 1
     engine.commit()

@@ -125,8 +125,11 @@ class MysqlEngine(SqlEngine):
             statement.head + ' ' + ', '.join([statement.row] * len(rows)),
             [value for row in rows for value in row])
 
-    def _begin(self):
+    def _change(self):
         self._space.make_room()         # files grow long before the commit
+        super()._change()
+
+    def _begin(self):
         self._server.write('BEGIN')
         self._check_current()
 
@@ -253,6 +256,9 @@ class MysqlEngine(SqlEngine):
         self._server.execute('DO 0')
         self._space.maintain()
         return super().space()
+
+    def affordable(self, amount: int) -> int:
+        return self._space.affordable(amount)
 
     def _as_set(self, oids):
         return tuple(oids)

@@ -14,8 +14,8 @@ from functools import partial
 from typing import Any
 
 from ....protocol.limits import FREE_SPACE_RESERVE, SPACE_BACK, SPACE_LOW, KiB, MiB
-from ..interface import EngineError, Space
-from ..reserved_space import FILE_ROW
+from ..interface import FEWEST_ROWS, EngineError, Space
+from ..reserved_space import FILE_ROW, WORST_ROW
 from . import mysql_probe
 from .mysql_dialect import COMMENT
 from .mysql_probe import NotConnected, probe
@@ -101,6 +101,10 @@ class Promises:
     def make_room(self, size: int = 0) -> None:
         """Prepare for writing `size` bytes."""
 
+    def affordable(self, amount: int) -> int:
+        """Prepare for changing up to `amount` rows, and return for how many there is space."""
+        return amount
+
     def check(self, size: int) -> None:
         """Raise EngineError unless `size` bytes of large data fit."""
 
@@ -153,6 +157,10 @@ class ServerReserve(Promises):
         if self._size and self._left() < 2 * size + MARGIN:
             self._execute(EMPTY)
             self._size = 0
+
+    def affordable(self, amount: int) -> int:
+        self.make_room()
+        return min(amount, max(FEWEST_ROWS, self._left() // WORST_ROW))
 
     def check(self, size: int) -> None:
         """Refuse a write that InnoDB could not roll back: others need the server."""

@@ -88,9 +88,9 @@ class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
             self._begin()
             self._changed = True
 
-    def _write(self, statement, values):
+    def _write(self, statement, values=()):
         self._written.append((self._execute, statement, values))
-        self._execute(statement, values)
+        return self._execute(statement, values)
 
     def _write_many(self, statement, rows):
         if rows:

@@ -3,9 +3,11 @@
 Nearly all of it is decided by an index that tells which revisions of an object follow each other.
 A small one has those that are deletions, or have their data elsewhere.
 """
+from contextlib import suppress
+
 from ....protocol.checksum import NO_DATA
 from ....protocol.types import Encoding
-from ..interface import LOOKED_AT, BrokenData, Engine, Packed
+from ..interface import LOOKED_AT, UNDONE, BrokenData, Engine, Packed
 from ..rows import as_json, parts
 from .schema import INLINE
 from .sql_reads import map_of, oids_in
@@ -52,7 +54,7 @@ class SqlPacks(Engine):
         gone = self._superseded(keys, following, special, pack.tid)
         removed, left = self._remove_packed(gone, special, limit)
         if len(removed) < len(gone):
-            next = removed[-1]
+            next = removed[-1] if removed else after
         return self._packed(next, removed, special), left
 
     def _packed(self, next, removed, special):
@@ -161,7 +163,7 @@ class SqlPacks(Engine):
 
     def _remove_packed(self, gone, special, amount):
         """As many of these as cost about `amount`.  Returns them, and what is left of that."""
-        removed, larges = [], []
+        removed = []
         for key in gone:
             if amount <= 0:
                 break
@@ -170,20 +172,42 @@ class SqlPacks(Engine):
             large = special.larges.get(key)
             if large is not None:
                 amount -= (self._large_size(large) or 0) // ROW_OF_DATA
-                larges.append((large,))
+        while not self._has_room_for_undos(removed, special):
+            del removed[len(removed) // 2:]
+            amount = 0
+        larges = {special.larges[key]: None for key in removed if key in special.larges}
         for key, data_tid in special.left_by(removed):
-            self._take_data(*key, data_tid)
-        self._drop_large(larges)
+            self._take_data(*key, data_tid, larges)
+        self._drop_large([(large,) for large in larges])
         self._drop_records(removed)
         self._space.removed(len(removed))
         return removed, amount
+
+    def _has_room_for_undos(self, removed, special):
+        """Return whether the undos that point to these revisions can get their data.  The first
+        undo takes the place of its source, and each further one needs space for a copy."""
+        sources = set()
+        size = 0
+        for (oid, tid), data_tid in special.left_by(removed):
+            with suppress(BrokenData):
+                if found := self._follow(oid, tid, data_tid):
+                    source, _, _, data, large = found
+                    if (oid, source) in sources:
+                        size += len(data) if large is None else self._large_size(large) or 0
+                    sources.add((oid, source))
+        if size and not self._space.promise(UNDONE, size, 0, True):
+            self.pack_lacks = size
+            return False
+        self._space.release(UNDONE)     # `_take_data` accounts for what it writes
+        return True
 
     def _large_to_keep(self, key):
         """Read a large value whose original is about to be removed."""
         return self._large(key)
 
-    def _take_data(self, oid, tid, data_tid):
-        """From the revision to which this one points."""
+    def _take_data(self, oid, tid, data_tid, unused):
+        """From the revision to which this one points.  A large value among the keys of `unused` is
+        taken from there instead of being copied."""
         encoding, sum, data, _, large = self._execute(self._sql.revision, (oid, tid)).fetchone()
         if data is None and large is None:
             try:
@@ -194,11 +218,14 @@ class SqlPacks(Engine):
                 self._mark_deletion(oid, tid, data_tid)
                 return
             _, encoding, sum, data, large = found
-            if large is not None:
-                large, data = None, self._large_to_keep(large)
-            self._space.wrote(2 * len(data))    # to the log and to the file
-            if len(data) > INLINE:
-                large, data = self._add_large(data), None
+            if large in unused:
+                del unused[large]
+            else:
+                if large is not None:
+                    large, data = None, self._large_to_keep(large)
+                self._space.wrote(2 * len(data))    # to the log and to the file
+                if len(data) > INLINE:
+                    large, data = self._add_large(data), None
         self._write(self._sql.take_data, (encoding, sum, data, large, oid, tid))
 
 

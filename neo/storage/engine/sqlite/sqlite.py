@@ -6,7 +6,8 @@ import logging
 import os
 import sqlite3
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import chain
 from urllib.parse import parse_qsl, unquote, urlsplit
@@ -16,8 +17,8 @@ import msgpack
 from ....protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from ..columns import cut, cut_sums
 from ..guard import guard
-from ..interface import LARGE_COMMIT, EngineError
-from ..reserved_space import Reserve
+from ..interface import FEWEST_ROWS, LARGE_COMMIT, EngineError
+from ..reserved_space import MARGIN, WORST_ROW, Reserve
 from ..sql import schema
 from .large_files import LargeDirectory
 from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
@@ -45,6 +46,8 @@ LOG_KEPT = 64 * MiB
 TOGETHER = 50
 # Seconds for the readers of a killed storage to notice that, and exit.
 READERS_EXIT = 2.0
+# Pages.  SQLite reads the lowest byte of this setting as a boolean too.
+NEVER_SPILL = (1 << 30) - 1
 
 # OFF is not among the journal modes: close and errors need to roll back.
 SETTINGS = dict(
@@ -117,6 +120,16 @@ def _explain(path, error):
     return EngineError('%s: %s' % (path, error))
 
 
+@contextmanager
+def _unless_full() -> Iterator[None]:
+    """Postpone a checkpoint that does not fit on the disk: its commits are safe in the log."""
+    try:
+        yield
+    except sqlite3.Error as error:
+        if not is_full(error):
+            raise
+
+
 @guard
 class SqliteEngine(SqliteLarge, SqliteSortedPacks):
     """`database` is a path or a `file:` URI; a file is made if there is none, its folder is not.
@@ -131,6 +144,8 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
         self._cache_size = int(settings['cache_size'])
         self._own_readers = []
         self._large_log = 0                 # bytes that large commits have added since a checkpoint
+        self._committed_rows = 0            # the connection's count of changes at the last commit
+        self._spills = True
         try:
             if not (os.path.exists(self.path) and os.path.getsize(self.path)):
                 create_file(self.path)
@@ -304,7 +319,7 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
 
     def _harmless(self, error):
         code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
-        return code in HARMLESS
+        return code in HARMLESS and not is_full(error)
 
     def _survives(self, error):
         if not super()._survives(error):
@@ -373,36 +388,82 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
     def _end(self):
         if self._touches_large:
             self._before_commit()
-        if self._log is None:
-            self._write_files('COMMIT')
-        else:
-            self._write_shared(self._log.commit)
+        try:
+            self._commit()
+        except sqlite3.Error as error:
+            if not is_full(error):
+                raise
+            self._commit_with_reserve()
+        self._committed_rows = self._connection.total_changes
         if self._touches_large:
             self._after_commit()
+        if self._space.is_short and (self._log_size() > MARGIN or self._space.is_depleted()):
+            self._cut_log()             # it would keep the space of the reserve
+        self._choose_spilling()
         # `turn` allows for a page of the oid index per record, which a bulk load does not write.
         if self._space.turn > LARGE_COMMIT and not self.index_deferred:
             self._large_log += self._space.turn
             if self._large_log > LARGE_LOG_MOST:
                 self._empty_log()
 
+    def _commit(self) -> None:
+        if self._log is None:
+            self._write_files('COMMIT')
+        else:
+            self._write_shared(self._log.commit)
+
+    def _commit_with_reserve(self) -> None:
+        """Repeat a transaction that did not fit, with an empty log and the whole reserve."""
+        self._undo()
+        self._execute('PRAGMA writable_schema = RESET')     # a bulk load may have edited it
+        self._space.release_all()
+        self._choose_spilling()
+        self._cut_log()
+        self._write_again()
+        self._commit()
+
+    def _choose_spilling(self) -> None:
+        """Keep changed pages in memory while space is short.  Otherwise any statement, even a read,
+        could write to the log and fail, and only a commit can be repeated."""
+        spills = not self._space.is_short
+        if spills != self._spills:
+            self._spills = spills
+            self._execute('PRAGMA cache_spill = %d' % (1 if spills else NEVER_SPILL))
+
+    def affordable(self, amount: int) -> int:
+        rows: int = self._space.room() // WORST_ROW
+        if self._changed:
+            rows -= self._connection.total_changes - self._committed_rows
+        self._choose_spilling()
+        return min(amount, max(FEWEST_ROWS, rows))
+
+    def _log_size(self) -> int:
+        try:
+            return os.path.getsize(self.path + '-wal')
+        except FileNotFoundError:
+            return 0
+
     def checkpoint(self):
         if self._large_log > LARGE_LOG and not self._changed:
             self._space.make_room()
             self._empty_log()
+            self._space.take_back()
 
     def _empty_log(self):
-        if self._log is None:
-            self._write_files('PRAGMA wal_checkpoint(PASSIVE)')
-        else:
-            self._write_shared(self._log.checkpoint)
+        with _unless_full():
+            if self._log is None:
+                self._write_files('PRAGMA wal_checkpoint(PASSIVE)')
+            else:
+                self._write_shared(self._log.checkpoint)
         self._large_log = 0
 
     def _cut_log(self):
         """Also discard the old pages in the log, which may hold pruned metadata."""
-        if self._log is None:
-            self._write_files('PRAGMA wal_checkpoint(TRUNCATE)')
-        else:
-            self._write_shared(self._log.empty)
+        with _unless_full():
+            if self._log is None:
+                self._write_files('PRAGMA wal_checkpoint(TRUNCATE)')
+            else:
+                self._write_shared(self._log.empty)
         self._large_log = 0
 
     def _write_shared(self, write):

@@ -64,5 +64,7 @@ class SqliteCompaction(SqlitePacks):
         self._write_many(sql.move_row, [(new, old) for new, (old, _) in enumerate(rows, top + 1)])
 
     def _has_room(self) -> bool:
+        if self.affordable(RANGE) < RANGE:
+            return False
         free = self.free_space()
         return free is None or free > ROOM

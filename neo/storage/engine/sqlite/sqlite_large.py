@@ -89,6 +89,7 @@ class SqliteLarge(SqlEngine):
         self._dropped = self._releasable = self._released = 0
         self._retry_in = 0
         self._lost_files: set[int] = set()
+        self._removed_files: set[int] = set()       # that further dropped extents may name
         self._patrolled = 0                 # `lost_files` continues below this file
         self._warned: set[str] = set()
         # Since the last commit:
@@ -122,6 +123,7 @@ class SqliteLarge(SqlEngine):
             raise EngineError('no permission to write %s' % files.stamp_path) from None
         if self._has_extents or os.path.exists(files.stamp_path):
             self._recover()
+            self._space.take_back()
 
     def _compare(self, found: Stamp | None) -> None:
         directory = self._large_files.path
@@ -359,22 +361,37 @@ class SqliteLarge(SqlEngine):
             except BrokenData as error:
                 self._released, self._retry_in = self._releasable, RETRY
                 self._warn_once('unused space cannot be released: %s' % error)
+            self._space.take_back()
         self.has_dropped = self._released < self._dropped
+        if not self.has_dropped and not self._retry_in:
+            self._removed_files.clear()
         return self._released < self._releasable
 
     def _release(self, amount: int) -> None:
         for file, extents in self._next_dropped(amount).items():
             try:
-                if self._end_of(file) == 0 and file not in self._dropped_from:
-                    self._large_files.remove(file)
-                else:
-                    self._large_files.punch(file, [it for it in extents.values() if it[1]])
+                released = self._release_in(file, extents)
             except NotDone as error:
                 self._retry_in = RETRY
                 self._warn_once('unused space cannot be released: %s' % error)
             else:
-                self._write_many(RELEASED, [(number,) for number in extents])
-                self._space.removed(len(extents))
+                self._write_many(RELEASED, [(number,) for number in released])
+                self._space.removed(len(released))
+
+    def _release_in(self, file: int, extents: dict[int, tuple[int, int]]) -> list[int]:
+        """Release these extents, and return the numbers of the rows that are no longer needed."""
+        files = self._large_files
+        is_unused = self._end_of(file) == 0 and file not in self._dropped_from
+        if file not in self._removed_files and not os.path.lexists(files.path_of(file)):
+            # It may come back.  One row is enough to remove a whole file then.
+            self._retry_in = RETRY
+            return list(extents)[1:] if is_unused else []
+        if is_unused:
+            files.remove(file)
+            self._removed_files.add(file)
+        else:
+            files.punch(file, [it for it in extents.values() if it[1]])
+        return list(extents)
 
     def _next_dropped(self, amount: int) -> dict[int, dict[int, tuple[int, int]]]:
         """Take about `amount` rows of work: `{file: {number of the row: (key, size)}}`."""

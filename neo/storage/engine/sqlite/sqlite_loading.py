@@ -111,7 +111,7 @@ class SqliteLoading(SqliteCompaction):
     def _commit_load(self) -> None:
         """Only here does the schema change, so that no rollback has to undo that."""
         if self._run_size:
-            load.detach_index(self._execute, self._run_size, self._objects, self._first_stage)
+            load.detach_index(self._write, self._run_size, self._objects, self._first_stage)
             self._use_statements(True)
             return
         is_built, self._is_built = self._is_built, False
@@ -119,7 +119,7 @@ class SqliteLoading(SqliteCompaction):
             self._carefully(self._index_recent)
             if is_built:
                 self._objects = self._state().objects
-                load.attach_index(self._execute)
+                load.attach_index(self._write)
                 self._use_statements(False)
 
     def _index_recent(self) -> None:

@@ -61,7 +61,9 @@ class SqlitePacks(SqlEngine):
         special = Special([row for statement in (self._sql.special_of, self._sql.pointing_of)
                            for row in self._execute(statement, among).fetchall()], pack)
         removed, _ = self._remove_packed(gone, special, amount)
-        if len(removed) < len(gone):
+        if gone and not removed:
+            last = after
+        elif len(removed) < len(gone):
             oid, tid = removed[-1]
             last = tid, oid
         packed: Packed = self._packed(last, removed, special)
