@@ -139,6 +139,7 @@ def pack_text(found):
         return 'up to %(tid)s (%(time)s): waiting for a standby to copy that history' % found
     return 'up to %(tid)s (%(time)s): ' % found + {
         'ordered': 'waiting for open transactions, and for partitions that are being replicated',
+        'unknown': 'progress unknown until the cluster runs again',
         'running': 'running', 'done': 'done'}[found['state']]
 
 
@@ -173,7 +174,7 @@ def summary_lines(description):
     if store := found.pop('blob_store'):
         extra.append(('blobs', store['text']))
     packing = found.pop('pack')
-    if packing is not None and packing['state'] != 'done':
+    if packing is not None and packing['state'] in ('ordered', 'running'):
         extra.append(('pack', pack_text(packing)))
     backup = found.pop('backup')
     if backup is not None:

@@ -25,7 +25,7 @@ function overview(summary) {
   if (summary.site?.text) found.push(['Site', summary.site.text])
   if (summary.following) found.push(['Standby of', summary.following.text])
   if (summary.backup) found.push(['Last backup', summary.backup.text])
-  if (summary.pack && summary.pack.state !== 'done') found.push(['Pack', pack(summary.pack)])
+  if (['ordered', 'running'].includes(summary.pack?.state)) found.push(['Pack', pack(summary.pack)])
   if (summary.version && !summary.version.finalized) found.push(['Version', summary.version.text])
   if (summary.security) found.push(['Protection', summary.security])
   return found.flatMap(([name, value]) => {

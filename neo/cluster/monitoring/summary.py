@@ -220,7 +220,7 @@ def kept(description: DescribeCluster.Answer) -> list[Data]:
 
 def pack(description: DescribeCluster.Answer) -> Data | None:
     """Return the last pack, or None.  `state` is 'ordered' while it waits for earlier work to
-    finish, then 'running', then 'done'."""
+    finish, then 'running', then 'done'; 'unknown' while the cluster does not run."""
     table = table_of(description)
     if not table.packed:
         return None
@@ -228,9 +228,16 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
     storages = [{'id': report.storage, 'done': report.done / 1000, 'removed': report.removed,
                  'seconds': report.seconds} for report in reports]
     ordered = table.packed > packed_so_far(table.last_pack)
-    runs = any(report.done < 1000 for report in description.packing)
+    if ordered:
+        state = 'ordered'
+    elif any(report.done < 1000 for report in reports):
+        state = 'running'
+    elif not reports:
+        state = 'unknown'
+    else:
+        state = 'done'
     return {'tid': '0x%016x' % table.packed, 'time': moment(table.packed),
-            'state': 'ordered' if ordered else 'running' if runs else 'done',
+            'state': state,
             'awaits_standby': ordered and description.pack_awaits_standby,
             'storages': [] if ordered else storages}
 

@@ -275,6 +275,7 @@ def test_data_are_json(name):
 @pytest.mark.parametrize('last, done, state, lines', [
     (0, (), 'ordered', ['waiting for open transactions, and for partitions that are being'
                         ' replicated']),
+    (1e9, (), 'unknown', ['progress unknown until the cluster runs again']),
     (1e9, (300, 1000), 'running', ['running', 'S1  | 30 %  | 1 revision removed',
                                    'S10 | 100 % | 7 revisions removed']),
     (1e9, (1000, 1000), 'done', ['done', 'S1  | 100 % | 1 revision removed',
@@ -286,7 +287,8 @@ def test_how_far_a_pack_has_come(last, done, state, lines):
     begin = 'up to 0x%016x (2001-09-09 01:46:40.000000 UTC): ' % tid_at(1e9)
     assert show.pack_lines(found) == [begin + lines[0], *lines[1:]]
     assert show.pack(found)['state'] == state and json.dumps(show.pack(found))
-    assert ('pack       ' + begin + lines[0] in show.summary_lines(found)) == (state != 'done')
+    assert ('pack       ' + begin + lines[0] in show.summary_lines(found)) == (
+        state in ('ordered', 'running'))
 
 
 def test_without_a_pack():
