@@ -48,7 +48,7 @@ def check(adapter: str | None, database: str, engine: str | None = None,
 
 
 def check_complete(adapter: str | None, database: str) -> None:
-    """Raise EngineError if an SQLite file lacks its large values, as of its last checkpoint."""
+    """Raise EngineError if the files of an SQLite database do not belong together."""
     if adapter_of(adapter, database) == 'SQLite':
         _module(adapter, database).check_complete(database)
 

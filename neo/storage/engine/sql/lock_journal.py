@@ -30,11 +30,12 @@ class LockJournal:
         self._acknowledged: dict[int, int] = {}         # partition -> the highest tid
         self.number: int | None = None          # of the last entry
         self._length = 0        # changes in the journal
+        self._signature: Changes = []
         for number, changes in entries:
             if self.number not in (None, number - 1):
                 raise ValueError('entry %d after %d' % (number, self.number))
             self.number = number
-            self._length += len(changes)
+            self._length += max(1, len(changes))
             for kind, *values in changes:
                 self._read(kind, *values)
 
@@ -57,6 +58,12 @@ class LockJournal:
         for partition in locked.rows:
             if tid > acknowledged.get(partition, -1):
                 acknowledged[partition] = tid
+
+    def sign(self, nonce: int) -> None:
+        """Make this journal differ from that of any replica, by changes that have no effect."""
+        ttid = -1 - nonce
+        self._signature = [(LOCKED, ttid, 0, 0, ()), (DROPPED, ttid)]
+        self.changes += self._signature
 
     def lock(self, locked: Unfinished) -> None:
         self.locked[locked.ttid] = locked
@@ -92,10 +99,11 @@ class LockJournal:
         """Return the next entry: its number, its changes, and whether it replaces all others."""
         changes, self.changes = self.changes, []
         self.number = 0 if self.number is None else self.number + 1
-        self._length += len(changes)
+        self._length += max(1, len(changes))
         complete = self._length > KEPT + len(self._acknowledged) + len(self.locked)
         if complete:
             changes = [(ACKNOWLEDGED, *watermark) for watermark in self._acknowledged.items()]
             changes += [(LOCKED, *locked) for locked in self.locked.values()]
+            changes += self._signature
             self._length = len(changes)
         return self.number, changes, complete

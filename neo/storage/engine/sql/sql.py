@@ -27,6 +27,7 @@ class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
     """
 
     _changed = False
+    _journals_every_commit = False
     _failed = None      # why this engine must not be used any more
     _run_size = 0       # of the bulk load that the next commit begins
     _cleanable = True   # false once that has met something broken
@@ -115,7 +116,8 @@ class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
         if self._changed:
             if self.index_deferred or self._run_size:
                 self._commit_load()
-            if self._locks.changes or self._objects != self._journaled:
+            has_news = self._locks.changes or self._objects != self._journaled
+            if has_news or self._journals_every_commit:
                 self._write_journal()
             self._space.make_room()
             self._end()

@@ -18,6 +18,7 @@ from typing import NamedTuple, TypeVar
 
 from ....disk import fsync_path
 from ....protocol.limits import KiB, MiB
+from ..interface import EngineError
 from .sqlite_files import lock_log
 
 T = TypeVar('T')
@@ -31,6 +32,7 @@ UNSYNCED = 16 * MiB         # bounds the time of one fsync
 SYNC_AHEAD = 2 * MiB        # bytes that are worth an fsync in the background
 WRITE_BACK = 128 * KiB      # bytes that are worth sending to the disk before the fsync
 STAMP_SIZE = 64
+HELP = 'See "Large values" in docs/troubleshooting.md'
 
 PUNCH_HOLE = 3              # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
 START_WRITING = 2           # SYNC_FILE_RANGE_WRITE, which leaves errors for the fsync to report
@@ -53,6 +55,15 @@ class Stamp(NamedTuple):
     def packed(self) -> bytes:
         text = b'%s %021d' % (self.identity.encode(), self.generation)
         return b'%s %08x\n' % (text, zlib.crc32(text))
+
+
+def _unpacked(packed: bytes) -> Stamp | None:
+    try:
+        identity, generation, _ = packed.decode().split()
+        stamp = Stamp(identity, int(generation))
+    except ValueError:
+        return None
+    return stamp if stamp.packed() == packed else None
 
 
 def key_of(number: int, offset: int = 0) -> int:
@@ -106,6 +117,7 @@ class LargeDirectory:
     """What any process can do with the directory.  It keeps no file open."""
 
     def __init__(self, database: str) -> None:
+        self._database = database
         self.path = database + SUFFIX
         self.stamp_path = self.path + '/stamp'
 
@@ -132,6 +144,32 @@ class LargeDirectory:
                 for name in os.listdir(os.path.join(self.path, group))
                 if name.isdecimal() and int(name) > above]
 
+    def matching_stamp(self, expected: Stamp | None, size: int) -> Stamp | None:
+        """Return the stamp, or None if there is no intact one.  Raise EngineError unless it suits a
+        database with `size` bytes here.  `expected` is None if that never had any."""
+        try:
+            with open(self.stamp_path, 'rb') as file:
+                found = _unpacked(file.read(STAMP_SIZE))
+        except PermissionError:
+            raise EngineError('no permission to write %s' % self.stamp_path) from None
+        except FileNotFoundError:
+            if not size and not self.numbers():
+                return None
+            missing = self.stamp_path if os.path.isdir(self.path) else self.path
+            raise EngineError('%s is incomplete: %s is missing. The database consists of the file'
+                              ' and the directory with its large values: copy or move them'
+                              ' together. %s' % (self._database, missing, HELP)) from None
+        if found is None:
+            return None
+        expected = expected or Stamp(found.identity, 0)
+        if found.identity != expected.identity:
+            raise EngineError('%s belongs to another database than %s. %s'
+                              % (self.path, self._database, HELP))
+        if found.generation > expected.generation:
+            raise EngineError('%s is older than its large values in %s: restore both from the same'
+                              ' copy. %s' % (self._database, self.path, HELP))
+        return found
+
     def delete(self) -> None:
         """Remove the directory, except for what others have put there."""
         with suppress(FileNotFoundError), open(self.stamp_path, 'r+b') as stamp:
@@ -151,7 +189,7 @@ class LargeFiles(LargeDirectory):
     def __init__(self, database: str, syncs: bool) -> None:
         super().__init__(database)
         self.last = 0                       # the highest number that a file has had
-        self._database, self._syncs = database, syncs
+        self._syncs = syncs
         self._stamp: int | None = None      # descriptor
         self._stamped = b''                 # its contents
         self._durable_stamp: Stamp | None = None
@@ -204,18 +242,12 @@ class LargeFiles(LargeDirectory):
             fsync_path(os.path.dirname(path))
 
     # -- the stamp --------------------------------------------------------------------------
-    def open_stamp(self, flags: int = 0) -> Stamp | None:
-        """Lock the directory; return its stamp, or None if that is empty or corrupt."""
+    def open_stamp(self, flags: int = 0) -> None:
+        """Lock the directory."""
         self._stamp = os.open(self.stamp_path, os.O_RDWR | flags, 0o600)
         lock_log(self._stamp, fcntl.LOCK_EX)
         self._spare = os.dup(self._stamp)
         self._stamped = os.pread(self._stamp, STAMP_SIZE, 0)
-        try:
-            identity, generation, _ = self._stamped.decode().split()
-            stamp = Stamp(identity, int(generation))
-        except ValueError:
-            return None
-        return stamp if stamp.packed() == self._stamped else None
 
     def write_stamp(self, stamp: Stamp, durably: bool) -> None:
         if self._stamp is not None and stamp != self._durable_stamp:

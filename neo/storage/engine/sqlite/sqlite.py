@@ -4,6 +4,7 @@ The choices made here are explained in docs/design/databases.md.
 """
 import logging
 import os
+import secrets
 import sqlite3
 import time
 from collections.abc import Iterator
@@ -21,10 +22,11 @@ from ..interface import FEWEST_ROWS, LARGE_COMMIT, EngineError
 from ..reserved_space import MARGIN, WORST_ROW, Reserve
 from ..sql import schema
 from .large_files import LargeDirectory
-from .sqlite_files import RESCUE_TIMEOUT, Files, left_behind
-from .sqlite_large import STATE, SqliteLarge, incomplete
-from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_ids, create_file, ids_of,
-                             is_busy, is_full, renew_log, uri_of, version_of)
+from .sqlite_files import RESCUE_TIMEOUT, Files, Watermark, left_behind
+from .sqlite_large import SqliteLarge
+from .sqlite_matching import check_matching, forget_lost_log
+from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_ids, check_leftovers,
+                             create_file, ids_of, is_busy, is_full, renew_log, uri_of, version_of)
 from .sqlite_sharing import Gate, SharedLog
 from .sqlite_snapshots import SqliteSnapshots
 from .sqlite_sorted_packs import SqliteSortedPacks
@@ -136,6 +138,7 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
     If it is `shared`, readers can open it too, provided that it has a write-ahead log."""
 
     Error = sqlite3.Error
+    _journals_every_commit = True       # for sqlite_matching.py
 
     def __init__(self, database, reserve=FREE_SPACE_RESERVE, shared=False):
         path, settings = parse(database)
@@ -143,6 +146,7 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
         self._connection = self._space = self._files = self._gate = self._log = None
         self._cache_size = int(settings['cache_size'])
         self._own_readers = []
+        self._watermark = None
         self._large_log = 0                 # bytes that large commits have added since a checkpoint
         self._committed_rows = 0            # the connection's count of changes at the last commit
         self._spills = True
@@ -150,6 +154,8 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
             if not (os.path.exists(self.path) and os.path.getsize(self.path)):
                 create_file(self.path)
             check_file(self.path)
+            check_matching(self.path)
+            forget_lost_log(self.path)
             wait = _wait_for_readers(self.path)
             renew_log(self.path)
             if shared and settings['journal_mode'] == 'WAL':
@@ -163,6 +169,9 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
             self._space = Reserve(self.path, self._unused, reserve)
             self._resume_load()
             self._read_state()
+            self._locks.sign(secrets.randbits(62))
+            if settings['journal_mode'] == 'WAL' and settings['synchronous'] in ('FULL', 'EXTRA'):
+                self._watermark = Watermark(self.path)
             self._open_large()
             self._indexes_blobs = bool(self._execute(sql.indexes_blobs).fetchall())
             self._files = Files(self.path, settings['journal_mode'] == 'WAL',
@@ -250,9 +259,9 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
         self._large_files.close()
         if self._log is not None and is_intact:
             self._remove_log()
-        for opened in filter(None, (self._connection, self._log, self._gate)):
+        for opened in filter(None, (self._connection, self._log, self._gate, self._watermark)):
             opened.close()              # what was not committed is rolled back
-        self._log = self._gate = None
+        self._log = self._gate = self._watermark = None
 
     def _remove_log(self):
         """Do what SQLite does at the end only if no reader is left."""
@@ -395,6 +404,8 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
                 raise
             self._commit_with_reserve()
         self._committed_rows = self._connection.total_changes
+        if self._watermark is not None:
+            self._files.mark(self._watermark, self._locks.number)
         if self._touches_large:
             self._after_commit()
         if self._space.is_short and (self._log_size() > MARGIN or self._space.is_depleted()):
@@ -568,14 +579,11 @@ def check(database, engine, wait):
 
 def check_complete(database):
     path, _ = parse(database)
-    if not os.path.exists(path):
-        return
     try:
-        os.stat(LargeDirectory(path).stamp_path)
-    except FileNotFoundError:
-        *_, in_files = _peek(path, STATE) or [0]
-        if in_files:
-            raise incomplete(path) from None
+        if os.path.exists(path) and os.path.getsize(path):
+            check_matching(path)
+        else:
+            check_leftovers(path)
     except OSError as error:
         raise _explain(path, error) from error
 

@@ -9,6 +9,7 @@ import fcntl
 import glob
 import logging
 import os
+import struct
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -89,6 +90,40 @@ class Log(OpenFile):
         return self.at(self.path) is not None
 
 
+class Watermark:
+    """The number of a durable entry of the lock journal, in bytes of the file's header that SQLite
+    does not use.  A file that ends before this entry needs its log.  Close it after the connection:
+    closing any descriptor of a file releases SQLite's locks on it."""
+
+    OFFSET = 72
+    FORMAT = struct.Struct('>qq')       # the number and its complement
+
+    def __init__(self, path: str) -> None:
+        self._descriptor = os.open(path, os.O_RDWR)
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+
+    @classmethod
+    def read(cls, descriptor: int) -> int:
+        """Return -1 if the file has none."""
+        packed = os.pread(descriptor, cls.FORMAT.size, cls.OFFSET)
+        number, complement = cls.FORMAT.unpack(packed.ljust(cls.FORMAT.size))
+        return int(number) if number == ~complement else -1
+
+    def write(self, number: int) -> None:
+        """Write without a sync, and ignore errors: any earlier watermark remains true."""
+        with suppress(OSError):
+            before = os.fstat(self._descriptor)
+            os.pwrite(self._descriptor, self.FORMAT.pack(number, ~number), self.OFFSET)
+            # Otherwise `Files` would miss a checkpoint within the same tick of the clock.
+            os.utime(self._descriptor, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+    def clear(self) -> None:
+        os.pwrite(self._descriptor, bytes(self.FORMAT.size), self.OFFSET)
+        os.fsync(self._descriptor)
+
+
 class Files:
     """The database at `path`, and its write-ahead log if it `has_log`.  `version()` identifies the
     contents of the file without its log."""
@@ -99,6 +134,7 @@ class Files:
         self._file = OpenFile(path, os.O_PATH)
         self._log = Log(path + '-wal') if has_log else None
         self._contents = version() if has_log else None
+        self._is_marked = False         # since the last checkpoint
 
     def close(self) -> None:
         for file in filter(None, (self._file, self._log)):
@@ -114,6 +150,13 @@ class Files:
             log.written, found = log.size(), os.fstat(file.descriptor)
             if _state(found) != _state(file.seen):
                 file.seen, self._contents = found, self._version()
+                self._is_marked = False
+
+    def mark(self, watermark: Watermark, number: int) -> None:
+        """Record in the file that it needs its log, if this durable commit is the first there."""
+        if not self._is_marked and self._contents != (number,):
+            watermark.write(number)
+            self._is_marked = True
 
     def are_intact(self) -> bool:
         """Return whether a restart would find what is committed now."""

@@ -22,8 +22,7 @@ from .. import rows
 from ..interface import BrokenData, EngineError, Unreadable
 from ..sql.sql import SqlEngine
 from ..sql.sql_writes import ROW_OF_DATA
-from .large_files import (FIRST_KEY, LargeDirectory, LargeFiles, NotDone, Stamp, address_of,
-                          key_of, padded)
+from .large_files import FIRST_KEY, HELP, LargeFiles, NotDone, Stamp, address_of, key_of, padded
 
 LOGGER = logging.getLogger(__name__)
 SMALLEST = 32 * KiB         # of a value in a file: smaller ones would waste much of a block
@@ -33,7 +32,6 @@ URGENT = 2000               # rows of releasing that a write waits for on a full
 PATROL = 100                # files that one call of `lost_files` looks for
 RETRY = 12                  # calls of `lost_files` until a failed release is tried again
 STATE = 'large files'       # the named value: identity, generation, last file, bytes
-HELP = 'See "Large values" in docs/troubleshooting.md'
 
 _COLUMNS = 'size INTEGER NOT NULL, checksum INTEGER NOT NULL'
 CREATE = (f'CREATE TABLE IF NOT EXISTS extent (id INTEGER PRIMARY KEY, {_COLUMNS})',
@@ -66,14 +64,6 @@ def size_in(row: Sequence[Any] | None) -> int | None:
 
 def is_in_file(key: object) -> bool:
     return type(key) is int and key >= FIRST_KEY
-
-
-def incomplete(path: str) -> EngineError:
-    files = LargeDirectory(path)
-    missing = files.stamp_path if os.path.isdir(files.path) else files.path
-    return EngineError('%s is incomplete: %s is missing. The database consists of the file and the'
-                       ' directory with its large values: copy or move them together. %s'
-                       % (path, missing, HELP))
 
 
 class SqliteLarge(SqlEngine):
@@ -114,28 +104,17 @@ class SqliteLarge(SqlEngine):
                 raise EngineError('%s: the state of its large values is corrupt' % self.path)
             identity, generation, files.last, self._in_files = self._values[STATE]
             self._stamp = Stamp(identity, generation)
+        expected = self._stamp if self._has_extents else None
+        if files.matching_stamp(expected, self._in_files) is None and self._in_files:
+            self._warn_once('its stamp is empty or corrupt, and is written again')
         try:
-            self._compare(files.open_stamp())
-        except FileNotFoundError:
-            if self._in_files or files.numbers():
-                raise incomplete(self.path) from None
+            with suppress(FileNotFoundError):
+                files.open_stamp()
         except PermissionError:
             raise EngineError('no permission to write %s' % files.stamp_path) from None
         if self._has_extents or os.path.exists(files.stamp_path):
             self._recover()
             self._space.take_back()
-
-    def _compare(self, found: Stamp | None) -> None:
-        directory = self._large_files.path
-        if found is None:
-            if self._in_files:
-                self._warn_once('its stamp is empty or corrupt, and is written again')
-        elif found.identity != self._stamp.identity and self._has_extents:
-            raise EngineError('%s belongs to another database than %s. %s'
-                              % (directory, self.path, HELP))
-        elif found.generation > self._stamp.generation:
-            raise EngineError('%s is older than its large values in %s: restore both from the same'
-                              ' copy. %s' % (self.path, directory, HELP))
 
     def _recover(self) -> None:
         self._space.make_room()

@@ -165,11 +165,8 @@ def check_ids(path: str, application_id: int, version: int) -> None:
     schema.check_version(path, version)
 
 
-def create_file(path: str) -> None:
-    """Make an empty database, whole or not at all."""
-    folder, name = os.path.split(path)
-    if not os.path.isdir(folder):
-        raise EngineError('%s: directory %s does not exist' % (path, folder))
+def check_leftovers(path: str) -> None:
+    """Raise EngineError if there are other files of a database whose own file is missing."""
     for log in (path + '-wal', path + '-journal'):
         # SQLite would apply it to the new database.
         if os.path.exists(log) and os.path.getsize(log):
@@ -183,7 +180,15 @@ def create_file(path: str) -> None:
         raise EngineError('%s exists without its database: restore the database file. If you have'
                           ' moved the file, move this directory too: it holds the blobs. See'
                           ' "Large values" in docs/troubleshooting.md' % large.path)
-    large.delete()
+
+
+def create_file(path: str) -> None:
+    """Make an empty database, whole or not at all."""
+    folder, name = os.path.split(path)
+    if not os.path.isdir(folder):
+        raise EngineError('%s: directory %s does not exist' % (path, folder))
+    check_leftovers(path)
+    LargeDirectory(path).delete()
     descriptor, new = tempfile.mkstemp('.new', name + '.', folder)     # its mode is 0600
     os.close(descriptor)
     try:
