@@ -80,6 +80,8 @@ class Supervisor:
         self._loop, self._node, self._source = loop, node, node.engine.snapshot_source()
         if self._source is None:
             node.log('this database does not support readers: the storage serves all reads itself')
+            if node.engine.why_unshared:
+                _warn_of_no_readers(node, 'cannot start readers: ' + node.engine.why_unshared)
             self.close()
             return
         node.readers.begin(self._memory, self._listen())

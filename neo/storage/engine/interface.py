@@ -132,6 +132,8 @@ class Engine(ABC):
         where others may wait for it."""
 
     # -- readers --------------------------------------------------------------------------
+    why_unshared = ''           # the fault, if any, because of which there is no snapshot source
+
     def snapshot_source(self):
         """Return the argument of `open_snapshot_reads`, or None if other processes cannot read this
         database.  It can be sent with msgpack, and may contain a password."""

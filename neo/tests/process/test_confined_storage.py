@@ -43,7 +43,6 @@ def test_the_storage_serves_all_reads_itself(refused: str, logged: str) -> None:
         commit(cluster.client(), (z64, z64, b'data'))
         assert cluster.client().load(z64)[0] == b'data'
         cluster.wait_log(daemon, logged)
-        if refused in ('launcher', 'reader'):
-            wait_for(lambda: any('reader' in node.condition for node in cluster.describe().nodes),
-                     'monitoring to warn')
+        wait_for(lambda: any('reader' in node.condition for node in cluster.describe().nodes),
+                 'monitoring to warn')
         assert daemon.stop() == 0 and not os.path.exists('%s-wal' % cluster.databases[0])

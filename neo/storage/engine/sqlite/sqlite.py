@@ -223,6 +223,7 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
             return None
 
     def _warn_unshared(self, reason):
+        self.why_unshared = str(reason)
         LOGGER.warning('%s cannot be shared with readers: %s; this storage has no reader processes'
                        ' until it is restarted', self.path, reason)
 
