@@ -9,6 +9,7 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 
+from ...disk import open_as_owner
 from ...protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from .interface import Space
 
@@ -41,8 +42,7 @@ class Reserve:
         self._promises: dict[int, tuple[int, int]] = {}     # ttid -> bytes in the log, in the file
         self._log = self._file = 0      # their sums
         self._checked = 0               # the turn for which there was room
-        self._descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC,
-                                   0o600)
+        self._descriptor = open_as_owner(self.path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
         self._grow(kept + STEP) or self._grow(kept) or self._grow(self._left() // STEP * STEP)
 
     def close(self) -> None:

@@ -16,7 +16,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
 from typing import NamedTuple, TypeVar
 
-from ....disk import fsync_path
+from ....disk import fsync_path, makedirs_as_owner, open_as_owner
 from ....protocol.limits import KiB, MiB
 from ..interface import EngineError
 from .sqlite_files import lock_log
@@ -244,7 +244,7 @@ class LargeFiles(LargeDirectory):
     # -- the stamp --------------------------------------------------------------------------
     def open_stamp(self, flags: int = 0) -> None:
         """Lock the directory."""
-        self._stamp = os.open(self.stamp_path, os.O_RDWR | flags, 0o600)
+        self._stamp = open_as_owner(self.stamp_path, os.O_RDWR | flags, 0o600)
         lock_log(self._stamp, fcntl.LOCK_EX)
         self._spare = os.dup(self._stamp)
         self._stamped = os.pread(self._stamp, STAMP_SIZE, 0)
@@ -309,7 +309,7 @@ class LargeFiles(LargeDirectory):
         if _mount_of(self._database) != _mount_of(os.path.dirname(self.path)):
             raise NotDone('the database file is mounted without its directory')
         if self._stamp is None:
-            os.makedirs(self.path, 0o700, exist_ok=True)
+            makedirs_as_owner(self.path, 0o700)
             self.open_stamp(os.O_CREAT | os.O_EXCL)
         assert self._stamp is not None
         if self._spare is None:
@@ -321,11 +321,11 @@ class LargeFiles(LargeDirectory):
         group = os.path.dirname(path)
         if group != self._durable_group or not os.path.isdir(group):
             self.write_stamp(stamp, durably=True)
-            os.makedirs(group, 0o700, exist_ok=True)
+            makedirs_as_owner(group, 0o700)
             self._fsync_name(group)
             self._fsync_name(self.path)
             self._durable_group = group
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+        descriptor = open_as_owner(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
         try:
             self._fsync_name(path)
         except OSError:

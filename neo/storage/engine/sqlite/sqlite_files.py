@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from operator import attrgetter
 
-from ....disk import fsync_path
+from ....disk import fsync_path, makedirs_as_owner, open_as_owner
 from ....protocol.limits import MiB
 
 LOGGER = logging.getLogger(__name__)
@@ -228,14 +228,14 @@ class Files:
 def _copy(source: str, name: str, gets_on: Callable[[], None]) -> None:
     """Copy durably, and completely or not at all."""
     directory, partial = os.path.dirname(name), name + '.partial'
-    os.makedirs(directory, 0o700, exist_ok=True)
+    makedirs_as_owner(directory, 0o700)
     disk = os.statvfs(directory)
     missing = os.path.getsize(source) + RESCUE_MARGIN - disk.f_bavail * disk.f_frsize
     if missing > 0:
         raise OSError('the disk needs %d MiB more free space' % (missing // MiB + 1))
     try:
         with open(source, 'rb') as old, open(
-                partial, 'wb', opener=lambda path, flags: os.open(path, flags, 0o600)) as new:
+                partial, 'wb', opener=lambda path, flags: open_as_owner(path, flags, 0o600)) as new:
             while data := old.read(STEP):
                 new.write(data)
                 new.flush()

@@ -3,13 +3,12 @@ import errno
 import fcntl
 import os
 import sqlite3
-import tempfile
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from typing import Any
 from urllib.parse import quote
 
-from ....disk import fsync_path
+from ....disk import fsync_path, mkstemp_as_owner
 from ....protocol.limits import KiB, MiB
 from ..interface import EngineError
 from ..sql import schema
@@ -189,7 +188,7 @@ def create_file(path: str) -> None:
         raise EngineError('%s: directory %s does not exist' % (path, folder))
     check_leftovers(path)
     LargeDirectory(path).delete()
-    descriptor, new = tempfile.mkstemp('.new', name + '.', folder)     # its mode is 0600
+    descriptor, new = mkstemp_as_owner('.new', name + '.', folder)     # its mode is 0600
     os.close(descriptor)
     try:
         connection = sqlite3.connect(uri_of(new), uri=True, isolation_level=None)
