@@ -8,6 +8,8 @@ After each step, the oracle checks that:
 - the cluster version changes only by `neoctl finalize`;
 - no request has taken effect twice, and no daemon or reader has crashed.
 
+Operations that leave partial data for a while have a further oracle: operations/partial.py.
+
 Some operations run while client processes commit (load.py).  These keep running until an operation
 of another kind follows; only then does the model learn of their commits, and are states compared.
 
@@ -279,10 +281,11 @@ class Life:
                     site.head, tid, 'pack', {})
 
     # -- commands -----------------------------------------------------------------------------
-    def start(self, name: str, *arguments: object, clock: Clock | None = None) -> Process:
+    def start(self, name: str, *arguments: object, clock: Clock | None = None,
+              module: str = '') -> Process:
         """Start a program, which is killed at the end of this life at the latest."""
-        process = Process(self.unique(name), 'neo.scripts.' + name, arguments, self.directory,
-                          (clock or self.clock).spawn)
+        process = Process(self.unique(name), module or 'neo.scripts.' + name, arguments,
+                          self.directory, (clock or self.clock).spawn)
         self._stack.callback(process.kill)
         process.start()
         return process

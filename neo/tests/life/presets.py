@@ -17,6 +17,10 @@ class Preset:
 
 THREE_MACHINES = {'masters': 3, 'storages': 3, 'replicas': 1}
 FAULTS = 'kill_daemons stop_daemons freeze_daemons kill_client'
+PARTIAL = ('abandon_restore abandon_migration abandon_first_copy abandon_drill restore_in_drill'
+           ' abandon_failback abandon_switchover abandon_pack abandon_finalization'
+           ' abandon_full_backup rot_before_full_backup move_in_two_passes move_by_snapshot'
+           ' unpack_old_copy fill_disks outgrow_disk')
 
 DEFAULT = Preset()
 PRESETS = {
@@ -30,4 +34,6 @@ PRESETS = {
         'lose_disk lose_machine interrupt_machine unmount_disk lose_admin rot_disk',
         first='leave_unattended', last='return_to_site compare_copies',
         shape={**THREE_MACHINES, 'zones': 3}),
+    'partial': Preset(PARTIAL + ' follow blob delete undo pack back_up export restart takeover',
+                      first='follow', last='compare_copies'),
 }

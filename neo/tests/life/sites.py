@@ -18,7 +18,7 @@ from ...runtime.system import clock
 from ..daemons import Cluster
 from ..database_files import remove
 from ..process.copies import stop, wait_complete
-from . import copier
+from . import small_steps
 from .clocks import Clock
 from .model import EMPTY, Violation
 
@@ -185,7 +185,8 @@ class Site:
         self.copier = self.cluster.daemon(
             'neoadmin', 'copier', '--bind', '127.0.0.1:0', '--upstream-cluster', other.name,
             '--upstream-masters', other.cluster.masters, '--rescue-dir', self.cluster.directory)
-        self.copier.module = copier.__name__
+        self.copier.arguments.insert(0, self.copier.module)
+        self.copier.module = small_steps.__name__
         self.cluster.others.append(self.copier)
 
     @property

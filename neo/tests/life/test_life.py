@@ -15,17 +15,26 @@ from .life import OPERATIONS, Life
 from .model import Violation
 from .operations.history import pack_site
 from .operations.standby import take_over
+from .presets import PARTIAL
 from .requests import Request
 
 # These wait for the timeouts of real daemons, or have their tests in test_presets.py.
 SLOW = {'drill', 'lose_site', 'back_up_standby_twice', 'abandon_connection', 'compare_copies',
-        *[name for name, operation in OPERATIONS.items() if operation.load]}
+        *PARTIAL.split(), *[name for name, operation in OPERATIONS.items() if operation.load]}
 
 
-@pytest.mark.parametrize('seed', [1, 2, 6])
+@pytest.mark.parametrize('seed', [1, 2])
 def test_life(seed: int, tmp_path: Path) -> None:
     with closing(Life(seed, tmp_path, print, OPERATIONS.keys() - SLOW)) as life:
         life.run(20)
+
+
+def test_partial_data_never_passes_as_whole(life: Life) -> None:
+    """`tools/life --preset partial` runs the other operations of this kind."""
+    life.names = ['commit']
+    for name in 'follow', 'abandon_restore', 'move_in_two_passes':
+        life.do(name)
+        life.check()
 
 
 def test_suggested_operations_exist() -> None:

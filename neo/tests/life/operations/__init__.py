@@ -1,7 +1,8 @@
 """What can happen to a site.  Importing a module registers its operations."""
-from . import (backups, buckets, collecting, commits, faults, history, holds, machines,
-               managed_sites, masters, policies, readers, roaming, standby, unattended, upgrades)
+from . import (abandoned, backups, buckets, collecting, commits, copied_files, faults, full_backups,
+               full_disks, history, holds, machines, managed_sites, masters, policies, readers,
+               roaming, standby, unattended, upgrades)
 
-__all__ = ['backups', 'buckets', 'collecting', 'commits', 'faults', 'history', 'holds', 'machines',
-           'managed_sites', 'masters', 'policies', 'readers', 'roaming', 'standby', 'unattended',
-           'upgrades']
+__all__ = ['abandoned', 'backups', 'buckets', 'collecting', 'commits', 'copied_files', 'faults',
+           'full_backups', 'full_disks', 'history', 'holds', 'machines', 'managed_sites', 'masters',
+           'policies', 'readers', 'roaming', 'standby', 'unattended', 'upgrades']

@@ -72,7 +72,7 @@ def backup_of(life: Life, site: Site, off_site: bool = False) -> Backup | None:
     return life.backups.get(_key(site, off_site))
 
 
-def _restored(life: Life, backup: Backup, *options: object, may_fail: bool = False) -> Version:
+def restored(life: Life, backup: Backup, *options: object, may_fail: bool = False) -> Version:
     """Restore into a FileStorage, and return its version; EMPTY after a refusal."""
     path = life.directory / life.unique('restored')
     arguments = '--restore', *backup.place, '--to-filestorage', path, '-b', '%s.blobs' % path
@@ -115,7 +115,7 @@ def _back_up(life: Life, site: Site, *options: str, off_site: bool = False,
         raise Violation('refused', said)
     life.backups[key] = backup
     backup.oids |= site.oids
-    found = _restored(life, backup)
+    found = restored(life, backup)
     backup.heads += [before, found]
     if not site.upstream and found.state != before.state:
         raise Violation('wrong state', 'the backup ends with %s, not %s' % (found, before))
@@ -205,7 +205,7 @@ def stop_continuous_backup(life: Life) -> None:
     if process.wait():
         if 'neoctl check' not in process.log():         # it has met a lost record
             raise Violation('crash', process.tail(20))
-    elif (found := _restored(life, backup)).state != site.head.state:
+    elif (found := restored(life, backup)).state != site.head.state:
         raise Violation('wrong state', 'the backup ends with %s, not %s' % (found, site.head))
     else:
         life.backups[path.name, 0] = backup
@@ -254,7 +254,7 @@ def consolidate(life: Life) -> None:
         _expire(life, '--trust-clock')
         shutil.copytree(backup.path, mirror.path, dirs_exist_ok=True)
     life.say('%d files are rewritten' % len(list(backup.path.glob('*.r*.neobackup'))))
-    found, expected = _restored(life, mirror), _restored(life, backup)
+    found, expected = restored(life, mirror), restored(life, backup)
     if found.state != expected.state:
         raise Violation('wrong state', 'the mirror ends with %s, not %s' % (found, expected))
 
@@ -267,7 +267,7 @@ def verify_backups(life: Life) -> None:
         points = [(branch, version.tid) for branch, version in backup.points()]
         points += [(branch, tid) for branch, *ends in backup.spans() for tid in ends]
         for branch, tid in life.rnd.sample(points, min(3, len(points))):
-            backup.check_point(_restored(life, backup, '--at', hex(tid), '--branch', branch), tid)
+            backup.check_point(restored(life, backup, '--at', hex(tid), '--branch', branch), tid)
 
 
 @operation(2, when=lambda life: backup_of(life, life.live), then='pack truncate compare_backup')
@@ -286,7 +286,7 @@ def restore_point(life: Life) -> None:
     backup = life.rnd.choice(list(life.backups.values()))
     life.one_of(['commit'])
     wanted = recent(life, life.live.head, life.rnd.choice([1, 4]))
-    found = _restored(life, backup, '--at', hex(wanted.tid), may_fail=True)
+    found = restored(life, backup, '--at', hex(wanted.tid), may_fail=True)
     if found is not EMPTY and found.state != wanted.state:
         # The backup may be of another history, but not of an earlier part of this one.
         if not any(head.at(wanted.tid).state == found.state for head in backup.heads
@@ -299,8 +299,8 @@ def restore_state(life: Life) -> None:
     """Restore a point in time without its history."""
     backup = life.rnd.choice(list(life.backups.values()))
     for branch, version in life.rnd.sample(backup.points(), min(1, len(backup.points()))):
-        backup.check_point(_restored(life, backup, '--at', hex(version.tid), '--branch', branch,
-                                     '--no-history'), version.tid)
+        backup.check_point(restored(life, backup, '--at', hex(version.tid), '--branch', branch,
+                                    '--no-history'), version.tid)
 
 
 @operation(1, when=lambda life: life.backups)
@@ -334,7 +334,7 @@ def restore(life: Life) -> None:
     branch, version = life.rnd.choice(points)
     at: tuple[object, ...] = () if life.rnd.random() < .6 else (
         '--at', hex(version.tid), '--branch', branch)
-    expected = _restored(life, backup, *at)
+    expected = restored(life, backup, *at)
     if len(list(expected.history())) < 2:
         return                          # the application has not created its folders yet
     empty(life, site)
@@ -383,7 +383,7 @@ def restore_object(life: Life) -> None:
         return
     branch, version = life.rnd.choice(backup.points())
     at = '--at', hex(version.tid), '--branch', branch
-    then = _restored(life, backup, *at).objects
+    then = restored(life, backup, *at).objects
     oid = life.rnd.choice(sorted(references(site.head.objects[0])[name] for name in FOLDERS))
     if life.command('neobackup', '--restore', *backup.place, *site.address, '--object', hex(oid),
                     *at)[1]:

@@ -81,7 +81,7 @@ def _rescued(site: Site) -> set[int]:
     return tids
 
 
-def _promote(life: Life, *command: str) -> None:
+def promote(life: Life, *command: str) -> None:
     site, upstream = life.other, life.live
     life.say(site.must(*command))
     site.wait()
@@ -96,7 +96,7 @@ def drill(life: Life) -> None:
     live, site = life.sites
     with policies_on(life):
         live.connect()
-        _promote(life, 'drill')
+        promote(life, 'drill')
         tids = {life.serve(work, site).tid for work in life.rnd.sample(
             [Request.add, Request.delete, Request.upload], life.rnd.randint(0, 3))}
         life.serve(Request.edit)
@@ -155,7 +155,7 @@ def lose_site(life: Life) -> None:
             'upstream.*permanently lost.*?`neoctl (.*?)`', '\n'.join(health.advice(it))))
         copied = old.head.at(_copied(new))
         life.say('%s lacks %d transactions' % (new, sum(tid > copied.tid for tid in backlog)))
-        _promote(life, *advice[1].split())
+        promote(life, *advice[1].split())
         if not new.head.descends_from(copied):
             raise Violation('lost', '%s had copied %s, and keeps %s' % (new, copied, new.head))
         life.live, life.other = new, old

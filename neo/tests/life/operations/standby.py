@@ -1,6 +1,7 @@
 """A second site: following, a cut line, a switchover, a takeover, a trial, and the way back."""
 import re
 
+from ....cluster.monitoring import health
 from ....local.process import poll
 from ..life import Life, operation
 from ..model import EMPTY, Violation
@@ -22,10 +23,13 @@ def take_over(life: Life, site: Site, command: str = 'set cluster STOPPING_BACKU
     site.disconnect()
     if not site.orphaned and site.head is not EMPTY:
         site.oids |= site.upstream.oids
-    _record_promotion(life, site)
+    _, advice = health.check(site.cluster.describe())
+    record_promotion(life, site)
+    if '`neoctl resume --accept-data`' in advice:       # it was promoted in the middle of a copy
+        life.say(site.must('resume', '--accept-data'))
 
 
-def _record_promotion(life: Life, site: Site) -> None:
+def record_promotion(life: Life, site: Site) -> None:
     """A site whose upstream has had policies runs the worker once, which may delete chunks."""
     upstream, site.upstream = site.upstream, None
     assert upstream
@@ -39,7 +43,7 @@ def _record_promotion(life: Life, site: Site) -> None:
     site.head = life.offered_by(site)
 
 
-def _start_following(site: Site, *command: str) -> tuple[str, int]:
+def start_following(site: Site, *command: str) -> tuple[str, int]:
     def answer() -> tuple[str, int] | None:
         said, status = site.ctl(*command)
         waits = status and re.search('no admin node|in a few seconds', said)
@@ -57,17 +61,17 @@ def follow(life: Life) -> None:
     if site.upstream:
         take_over(life, site)
     command = life.rnd.choice(['standby', 'standby', 'set cluster STARTING_BACKUP']).split()
-    said, status = _start_following(site, *command)
+    said, status = start_following(site, *command)
     if status and 'is in a drill' in said:      # the live site was promoted by hand
-        said, status = _start_following(site, 'set', 'cluster', 'STARTING_BACKUP')
+        said, status = start_following(site, 'set', 'cluster', 'STARTING_BACKUP')
     if status and '`neoctl drill --end`' in said:
         life.say('%s: %s' % (site, said))
-        said, status = _start_following(site, 'drill', '--end')
+        said, status = start_following(site, 'drill', '--end')
     if status:
         life.say('%s: %s' % (site, said))
         site.must('truncate', '-y', '0x0')
         site.packed = EMPTY
-        said, status = _start_following(site, *command)
+        said, status = start_following(site, *command)
     life.say('%s: %s' % (site, said))
     if status:
         raise Violation('refused', said)
@@ -84,6 +88,7 @@ def catch_up(life: Life) -> None:
                 DEADLINE / 2, .05):
         raise Violation('standby is stuck', '%s has %s, not %s: %s' % (
             site, life.offered_by(site), head, site.ctl('print', 'summary')[0]))
+    site.expect('stays incomplete', lambda it: 'data is incomplete' not in health.check(it)[1])
     site.head = head
 
 
@@ -152,7 +157,7 @@ def switchover(life: Life) -> None:
     if not status:
         new.wait()
         new.oids |= old.oids
-        _record_promotion(life, new)
+        record_promotion(life, new)
         if not new.head.descends_from(old.head):
             raise Violation('lost', '%s has %s, not %s' % (new, new.head, old.head))
         old.upstream, old.orphaned = new, False
