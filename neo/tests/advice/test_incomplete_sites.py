@@ -92,3 +92,19 @@ def test_a_standby_that_was_restored_in_a_drill_can_take_over(pair: Pair) -> Non
     assert '--force' in pair.lyon.refused('takeover')
     pair.lyon('takeover', '--force')
     assert not pair.lyon.problems()
+
+
+def test_a_standby_learns_of_a_restore_before_it_copies_any_of_it(pair: Pair) -> None:
+    pair.cut_line()
+    write(pair.a)
+    kept = described(pair.b).last_tid
+    pair.paris('truncate', hex(kept))
+    mark_restore(pair.a, True)
+    write(pair.a)
+    for host in pair.b.hosts[1:]:
+        host.kill()
+    pair.a.world.heal()
+    transactions = pair.b.sim.primary().serving.transactions
+    assert pair.run_for(30, lambda: transactions.last_told > kept)
+    pair.lose(pair.a)
+    assert 'upstream cluster has only a part' in pair.lyon.refused('takeover')

@@ -158,7 +158,9 @@ class Sites:
         """Raises Refused."""
         node, table, other = self._node, self._tables.newest, self.other
         dry_run = packet.dry_run
-        self._check_takeover(table)
+        # The rescue for a failback may take hours, and the other site can be lost meanwhile.
+        is_urgent = other is None and role_of(table) is not SiteRole.ACTIVE
+        self._standby.check_no_change(cancels_start=is_urgent)
         if other is not None and not self._is_related(other):
             other = None
         role, offer = role_of(table), table.site.offer
@@ -249,8 +251,3 @@ class Sites:
                 'this cluster is already the active site, in epoch %d' % table.site.epoch)
         return '' if table.upstream or table.site.epoch or self._holds.has_standbys() else (
             'nothing was changed: this cluster accepts writes, and knows of no other site')
-
-    def _check_takeover(self, table: PartitionTable) -> None:
-        # The rescue for a failback may take hours, and the other site can be lost meanwhile.
-        is_urgent = self.other is None and role_of(table) is not SiteRole.ACTIVE
-        self._standby.check_no_change(cancels_start=is_urgent)
