@@ -229,6 +229,7 @@ class BlobSites(TwoSites):
             ownership.take_over(SimulatedClient(self.store), owner_of(site))
             site.order(SetDeletion(self.grace, None, None))
         site.order(SetBlobStore(BUCKET, 0, False))      # also if it is forgotten
+        self.accept_data()
         site.order(RESUME)
         for _ in range(30):
             self.run_for(3)

@@ -354,6 +354,8 @@ def test_a_restore_suspends_deletion(scene: Scene):
         yield client.attempt(Question(AdoptFacts(0, 0, 0, True)))
     scene.a.sim.wait(scene.a.do(begin(scene.a.client)))
     assert 'a restore has not finished' in Simulated(scene.a.sim).refused('resume')
+    scene.a.ask(RESUME)
+    assert not scene.goes(scene.leftover(b'not restored yet'), 2 * GRACE)
     assert 'since a restore' in scene.status().problem
 
 

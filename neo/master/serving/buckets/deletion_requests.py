@@ -43,6 +43,8 @@ def set_deletion(master: MasterWithServing, peer: Peer, packet: SetDeletion,
     master.status.check_runs()
     table = master.tables.newest
     master.check_writable()
+    if packet.suspends is False:
+        master.serving.completeness.check_resumption()
     settings, text = _changed(table.policies.blobs, packet)
     policies = table.policies._replace(blobs=settings)
     if policies == table.policies == master.tables.in_force.policies:

@@ -2,7 +2,8 @@
 
 Whatever treats the cluster as the truth asks `Completeness.reason`, and never the flags from which
 that is derived."""
-from ....cluster.table.incomplete import incomplete_in, is_partial
+from ....cluster.nodes.node import refused
+from ....cluster.table.incomplete import ACCEPT, incomplete_in, incomplete_text, is_partial
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.types import MAX_TID, Incomplete, SiteReport
@@ -93,6 +94,11 @@ class Completeness:
             return table
         self._notes.put(PROMOTED, 1)
         return table.amended(restoring=True)
+
+    def check_resumption(self) -> None:
+        """Refuse to resume deletions: the missing data may refer to what looks unreferenced."""
+        if self._tables.newest.restoring:
+            raise refused('%s: complete it first. %s', incomplete_text(self.reason), ACCEPT)
 
     def begin_restore(self) -> None:
         self._notes.put(PROMOTED)

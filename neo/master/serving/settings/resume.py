@@ -2,7 +2,7 @@
 from ....cluster.durations import period_words
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.blob_settings import is_by_operator, suspension_text
-from ....cluster.table.incomplete import ACCEPT, REASONS, incomplete_text, is_partial
+from ....cluster.table.incomplete import REASONS, is_partial
 from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY
 from ....protocol.packets import ResumePolicies
 from ....protocol.types import NodeKind, Policies
@@ -19,9 +19,9 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     table = master.tables.newest
     incomplete = master.serving.completeness.reason
     accepts = packet.accepts_data and is_partial(incomplete)
-    if table.restoring and not accepts:
-        raise refused('%s: complete it first. %s', incomplete_text(incomplete), ACCEPT)
-    if accepts and master.serving.holds.has_importers():
+    if not accepts:
+        master.serving.completeness.check_resumption()
+    elif master.serving.holds.has_importers():
         raise refused('a restore or a migration is still running: let it finish, or stop it')
     policies, effects = _resumed(table.policies)
     if accepts:
