@@ -127,6 +127,8 @@ def test_growing_and_shrinking(init: Init) -> None:
     first = bundle(HOSTS[0])
     for host in HOSTS[1:4]:
         init('--add', host)
+        master = configured(HOSTS[0], 'master')
+        assert master.autostart > 1 and len(master.masters) > 1     # it creates no cluster alone
     assert bundle(HOSTS[3]).layout.masters == HOSTS[:3]
     assert bundle(HOSTS[0]).files['/etc/neo/node.key'] == first.files['/etc/neo/node.key']
     assert configured(HOSTS[3], 'storage').database == '/srv/data/main/storage.sqlite'
