@@ -11,7 +11,7 @@ from ..source.source import State
 from ..store import flags
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import BLOB, RECORD, REMOVED, TRANSACTION, Entry, Oids
+from ..store.entries import BLOB, RECORD, REMOVED, TRANSACTION, Oids
 from ..store.errors import Damaged, LostObjects
 
 NAMED = 10                      # oids in a message
@@ -48,7 +48,8 @@ def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State,
     This is a chore: it yields after each entry.  Raises Damaged if `new` is corrupt, and reports
     the corrupt files of `old` to `notify`.
     """
-    if not (new.packed_holes() or new.lost_records()):
+    lost_records = new.lost_records()
+    if not (new.packed_holes() or lost_records):
         return
     if old.origin is None or state.lacks_deletions(old.origin.history):
         return
@@ -66,15 +67,18 @@ def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State,
     older = _stored(directory, old, point, skipped)
     tid = old_tid = 0
     had: dict[int, bool] = {}
-    for entry in _as_removed(new.lost_records(), directory.entries(new.chain, point, False)):
+    for entry in directory.entries(new.chain, point, False):
         yield
         if entry[0] == TRANSACTION:
             before, tid = tid, entry[1]
-            while old_tid < tid and before < new.absent:
+            while old_tid < tid and (before < new.absent or tid in lost_records):
                 if before < old_tid <= new.absent:      # `new` has left it out
                     for oid, has_data in had.items():
                         lost.set(oid, has_data)
                 old_tid, had = yield from _next(older, point)
+            for oid in lost_records.get(tid, ()):
+                if old_tid == tid and had.get(oid):     # otherwise the previous revision counts
+                    lost.set(oid, True)
         elif entry[0] in (RECORD, BLOB):
             lost.set(entry[1], False)
         elif entry[0] == REMOVED:
@@ -99,11 +103,10 @@ def _stored(directory: Directory, branch: Branch, point: int,
             skipped: Callable[[int, Damaged], None]) -> Generator[Stored | None, None, None]:
     """Yield each tid of a branch with its oids, and whether it has their data; and None after each
     entry.  The rest of a corrupt file is `skipped`, from some tid on."""
-    lost_records = branch.lost_records()
     for link in branch.chain:
         tid, oids = 0, dict[int, bool]()
         try:
-            for entry in _as_removed(lost_records, directory.entries([link], point, False)):
+            for entry in directory.entries([link], point, False):
                 yield None
                 if entry[0] == TRANSACTION:
                     yield tid, oids
@@ -113,15 +116,6 @@ def _stored(directory: Directory, branch: Branch, point: int,
             yield tid, oids
         except Damaged as error:
             skipped(max(tid, link[0].name.after + 1), error)
-
-
-def _as_removed(lost: dict[int, list[int]], entries: Iterable[Entry]) -> Iterator[Entry]:
-    """Yield the entries, and a removed record for each of the `Branch.lost_records`."""
-    for entry in entries:
-        yield entry
-        if entry[0] == TRANSACTION:
-            for oid in lost.get(entry[1], ()):
-                yield REMOVED, oid
 
 
 def _next(older: Iterator[Stored | None], point: int) -> Generator[None, None, Stored]:

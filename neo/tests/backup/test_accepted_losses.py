@@ -140,3 +140,17 @@ def test_the_oid_of_a_lost_object_is_not_reused(single: Site) -> None:
         succeeds('--restore', site.folder, '--to-filestorage', path, '--lost-blobs', *options)
         with closing(FileStorage(path)) as storage:
             assert u64(storage.new_oid()) > 1
+
+
+def test_consent_does_not_replace_a_backup_that_has_the_previous_revision(single: Site) -> None:
+    site = single
+    site.commit({0: b'root 1', 1: PICKLE})
+    tid = site.commit({1: b'lost'})
+    lose(site, 'oid = 1 AND tid = %d' % tid, by=ROT)
+    site.back_up('--lost-blobs')
+    site.storage.pack(time.time() + 1, None, gc=False)
+    assert 'was discarded' in fails(site.folder, *address(site.cluster), '--full')
+    succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1', '--at', hex(tid),
+             '--lost-blobs')
+    site.back_up('--full')
+    assert site.restored('--lost-blobs')[1][1] == PICKLE
