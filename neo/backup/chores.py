@@ -167,8 +167,7 @@ class Chores:
         is_damaged = current.problem or self._directory.branches[-1].problem
         # One that a pack or a truncation has overtaken starts again: until it has a successor, it
         # keeps the current backup from expiring.
-        was_begun = unfinished_copy(self._directory) is not None
-        return bool(is_damaged or was_begun or self._copying.unfinished(state))
+        return bool(is_damaged or unfinished_copy(self._directory))
 
     def make_room(self) -> None:
         self._remove_spare_copies()

@@ -10,7 +10,6 @@ from ...client.core.reads.scans import Chunk, RecordsChunk, TransactionsChunk
 from ...client.exception import BrokenData
 from ...client.reading.all_copies import HistoryReader
 from ...client.reading.iteration import Revisions, Transactions
-from ...cluster.ids import without_chunks
 from ...cluster.nodes.node import Peer
 from ...protocol.packets import Error, ListRecords, ListTransactions
 from ...protocol.types import CHUNKS, NO_PACK, Encoding, ErrorCode, StoredMetadata, StoredRecord
@@ -77,11 +76,6 @@ class SalvagingReader(HistoryReader):
                 yield metadata
         if reached < last:
             yield blank(last, UNKNOWN)
-
-    def _from_records(self, tid: int) -> StoredMetadata:
-        records = self._union(range(len(self._readable)), tid, tid + 1)
-        oids = tuple([record.oid for record in records])
-        return blank(tid)._replace(oids=without_chunks(oids))
 
 
 class SalvagedRevisions(Revisions):

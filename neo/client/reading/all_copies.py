@@ -42,9 +42,7 @@ class HistoryReader:
             while last < self._pruned and (record := self._peek()) is not None and (
                     last < record.tid < metadata.tid and record.tid <= self._pruned):
                 last = record.tid
-                found = self._union(range(len(self._readable)), last, last + 1)
-                oids = without_chunks(tuple([stored.oid for stored in found]))
-                yield StoredMetadata(last, 0, ' ', b'', b'', b'', oids)
+                yield self._from_records(last)
             last = metadata.tid
             yield metadata
 
@@ -64,6 +62,11 @@ class HistoryReader:
     def missing(self, what: str) -> BrokenData:
         return BrokenData('cluster %s is missing %s: run `neoctl check` on that cluster'
                           % (self._name, what))
+
+    def _from_records(self, tid: int) -> StoredMetadata:
+        found = self._union(range(len(self._readable)), tid, tid + 1)
+        oids = without_chunks(tuple([stored.oid for stored in found]))
+        return StoredMetadata(tid, 0, ' ', b'', b'', b'', oids)
 
     def _peek(self) -> StoredRecord | None:
         self._next = self._next or next(self._records, None)
