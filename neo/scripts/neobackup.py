@@ -299,8 +299,11 @@ class Command:
         with closing(source.storage):
             source.read_state()         # before the long part
             is_damaged = bool(self.show(directory))
+            number = self.options.branch
+            if number is None and directory.branches and directory.branches[-1].is_incomplete:
+                number = directory.branches[-1].number      # the others are of earlier data
             try:
-                branch, _ = choose(directory.branches, None, self.options.branch)
+                branch, _ = choose(directory.branches, None, number)
             except BackupError:
                 if not is_damaged:
                     raise

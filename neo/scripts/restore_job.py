@@ -66,6 +66,11 @@ class RestoreJob:
             self.notify(warning)
         buckets = BucketSearch(referenced, self.notify, options.lost_store or ())
         self.blobs = BlobSearch(directory, buckets, options.lost_blobs, options.standby)
+        if branch.is_incomplete_at(point):
+            text = "the cluster's data was incomplete when this point was backed up"
+            if options.standby:
+                raise BackupError(text + ': seed the standby from another one')
+            self.notify(text)
         restore = self.restore if options.object is None else self.restore_object
         while True:
             try:
@@ -140,7 +145,9 @@ class RestoreJob:
             is_incomplete = branch.is_incomplete_at(point)
             is_default = not (self.options.at or self.options.branch)
             if is_incomplete:
-                self.keep_incomplete(destination)
+                if isinstance(destination, ClusterSide):
+                    destination.stays_incomplete = True
+                    self.notify('the restore will count as unfinished. ' + ACCEPT)
             elif directory.ends_incomplete and not self.options.at:
                 self.notify('later backups have incomplete data: --list shows them')
             elif len(directory.branches) > 1 and is_default:
@@ -194,16 +201,6 @@ class RestoreJob:
         if branch.has_placeholders and not self.options.no_history:
             self.notify(PLACEHOLDERS)
         return 0
-
-    def keep_incomplete(self, destination: ClusterSide | FileSide) -> None:
-        """Pass the mark of a backup of incomplete data on to its destination."""
-        text = "the cluster's data was incomplete when this point was backed up"
-        if self.options.standby:
-            raise BackupError(text + ': seed the standby from another one')
-        if isinstance(destination, ClusterSide):
-            destination.stays_incomplete = True
-            text += ', so the restore will count as unfinished. ' + ACCEPT
-        self.notify(text)
 
     @contextmanager
     def destination(self, directory: Directory, branch: Branch, source: BackupSide,

@@ -11,11 +11,14 @@ from ..store.file_format import Summary
 
 def latest_intact(directory: Directory, branches: Iterable[Branch],
                   most: int) -> tuple[Branch, int] | None:
-    """Return the branch and the point, up to `most`.  This reads all files that lead there."""
+    """Return the branch and the point, up to `most`; with incomplete data only if there is no
+    other.  This reads all files that lead there."""
     intact_up_to = cache(partial(_intact_up_to, directory))
     found, best = None, 0
-    for branch in reversed([*branches]):
-        point = branch.best((0, most))
+    for branch in sorted(reversed([*branches]), key=lambda branch: branch.is_incomplete):
+        if found and branch.is_incomplete:
+            break
+        point = branch.best((0, min(most, branch.incomplete_after or most)))
         for file, last in branch.chain:
             if point <= max(best, file.name.after):
                 break

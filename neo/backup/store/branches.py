@@ -101,6 +101,11 @@ class Branch:
         last = self.files[-1] if self.files else self.origin
         return None if last is None else last.incomplete_after
 
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether it has only incomplete data."""
+        return self.incomplete_after == 0
+
     def is_incomplete_at(self, point: int) -> bool:
         return self.incomplete_after is not None and point > self.incomplete_after
 
@@ -192,8 +197,9 @@ def choose(branches: list[Branch], wanted: Span | None, number: int | None = Non
 def _last(branches: list[Branch]) -> tuple[Branch, int]:
     """Return the latest point with complete data, or else the latest one of incomplete data."""
     problem = 'no backup was completed'
+    # A file that is damaged or missing may have completed its branch.
     marked = [branch for branch in branches
-              if not branch.complete and branch.incomplete_after is not None]
+              if branch.is_incomplete and not (branch.complete or branch.problem)]
     others = [branch for branch in branches if branch not in marked]
     for branch in reversed(marked + others):
         if branch.problem:

@@ -17,6 +17,7 @@ from neo.scripts import neomigrate
 
 from ..daemons import Cluster
 from .sites import Site, address, fails, run, succeeds
+from .test_losses import PICKLE
 
 
 @pytest.fixture
@@ -54,6 +55,41 @@ def test_half_of_a_restore_does_not_become_the_latest_backup(site: Site) -> None
     assert 'incomplete' not in site.back_up()
     assert 'INCOMPLETE' not in succeeds('--list', site.folder)
     assert site.restored('--branch', 2) == whole
+
+
+def back_up_whole_and_half(site: Site) -> list[int]:
+    """Return the tids of branch 1, each in a file, and that of a commit to the incomplete data."""
+    tids = []
+    for oid in range(3):
+        tids.append(site.commit({oid: PICKLE}))
+        site.back_up()
+    restore_half(site, tids[0])
+    tids.append(site.commit({5: PICKLE}))
+    site.back_up()
+    return tids
+
+
+def test_damage_does_not_lead_to_incomplete_data(site: Site) -> None:
+    tids = back_up_whole_and_half(site)
+    site.files()[2].write_bytes(b'')
+    assert '--at %#018x --branch 1' % tids[1] in site.refused()
+
+
+def test_damage_does_not_hide_that_the_data_was_completed(site: Site) -> None:
+    back_up_whole_and_half(site)
+    site.cluster.ask(ResumePolicies(False, None, True))
+    site.commit({6: b'an order'})
+    site.back_up()
+    site.files()[-1].unlink()
+    assert 'damaged or missing' in site.refused()
+
+
+def test_incomplete_data_can_be_compared_and_gives_objects(site: Site) -> None:
+    tids = back_up_whole_and_half(site)
+    said = succeeds('--check', site.folder, *address(site.cluster))
+    assert 'INCOMPLETE DATA' in said and 'branch 2 equals' in said
+    assert 'was incomplete' in succeeds('--restore', site.folder, *address(site.cluster),
+                                        '--object', '0x0', '--at', hex(tids[-1]))
 
 
 @pytest.mark.parametrize('empties', [False, True])
