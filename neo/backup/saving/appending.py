@@ -163,8 +163,8 @@ class Copying:
             return self._new_copy(state)
         tip = self._forked(current, state)
         if tip:
-            self._notify('the cluster was rolled back or promoted: branch %d continues from %s' % (
-                tip.branch, tid_text(tip.fork)))
+            self._announce('the cluster was rolled back or promoted: branch %d continues from %s'
+                           % (tip.branch, tid_text(tip.fork)))
             return tip
         self._announce('%s; starting a new full backup' % (
             current.problem or _overtaken(current, state)
