@@ -14,6 +14,8 @@ import pytest
 from neo.protocol.limits import KiB
 from neo.storage.engine.interface import EngineError
 from neo.storage.engine.sqlite.sqlite import SqliteEngine, check_complete
+from neo.storage.engine.sqlite.sqlite_matching import JOURNAL, ROOT
+from neo.storage.engine.sqlite.sqlite_opening import PAGE_SIZE
 
 from .. import former
 from ..needs import need_program
@@ -157,6 +159,34 @@ def test_large_values_of_another_time(early: str, late: str, reason: str) -> Non
     assert last_tid() == 2
 
 
+def test_a_large_value_that_was_copied_while_it_was_written() -> None:
+    with opened('live') as engine:
+        commit(engine, 1, 200 * KiB)
+        copy('-large')
+        commit(engine, 1, 200 * KiB)
+        copy('', '-wal')
+    files = [it for it in Path('live/db-large').rglob('*') if it.stat().st_size > 100 * KiB]
+    last = max(files)
+    Path('copy', *last.parts[1:]).write_bytes(last.read_bytes()[:-100 * KiB])
+    refused('is newer than its large')
+
+
+def test_a_torn_commit_at_the_end_of_the_log_is_ignored() -> None:
+    """Its last frame has a new header, and the remains of an old page of the lock journal."""
+    with opened('live') as engine:
+        commit(engine, 3)
+        root, = engine._execute(ROOT).fetchone()
+        *_, checksum = engine._execute(JOURNAL).fetchall()[-1]
+    with opened('live') as engine:
+        commit(engine, 2)
+        copy('', '-wal')
+    page = Path('copy/db').read_bytes()[(root - 1) * PAGE_SIZE:root * PAGE_SIZE]
+    with open('copy/db-wal', 'r+b') as log:
+        log.seek(-PAGE_SIZE, os.SEEK_END)
+        log.write(page.replace(checksum, bytes(len(checksum))))
+    assert last_tid() == 4
+
+
 def test_a_rollback_journal() -> None:
     with opened('live', 'journal_mode=DELETE') as engine:
         commit(engine, 3)
@@ -171,6 +201,11 @@ def test_a_rollback_journal() -> None:
         commit(engine, 2)
     copy('')
     refused('db-journal is older than')
+    os.mkdir('replica')
+    with opened('replica', 'journal_mode=DELETE') as engine:
+        commit(engine, 3)
+    shutil.copy('replica/db', 'copy')
+    refused('db-journal is from another database')
 
 
 def run_former(version: int, directory: str, commits: int, end: str) -> None:

@@ -73,3 +73,24 @@ def test_the_next_primary_knows_of_a_replacement_from_the_start() -> None:
     site = Replacement()
     site.answer_all(packets.WriteTable)
     assert Departures(site.tables).by_policy == {0, 1}
+
+
+def test_comparisons_add_up_only_if_they_share_a_copy() -> None:
+    desk = Spare()
+    desk.order(DROP)
+    departures = desk.talk.node.serving.departures
+    departures.compared(0, {'S1'})
+    departures.compared(0, {'S2', 'S3'})
+    assert not departures.was_compared(0, 'S1')
+    departures.compared(0, {'S1', 'S2'})
+    assert all(departures.was_compared(0, id) for id in ('S1', 'S2', 'S3'))
+
+
+def test_a_new_copy_may_come_from_a_storage_that_was_lost_since() -> None:
+    desk = Spare()
+    desk.order(DROP)
+    desk.storages.pop(1).leave()
+    write_all(*desk.storages)
+    departures = desk.talk.node.serving.departures
+    departures.filled([(0, 'S3')])
+    assert not departures.was_compared(0, 'S1')
