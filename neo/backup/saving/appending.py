@@ -383,7 +383,10 @@ class Copying:
             self._notify('blob %#x of transaction %#018x is backed up without its file: %s is'
                          ' missing or corrupt in the bucket' % (oid, tid, reference.key))
         for loss in consent.found:
-            self._notify('the backup continues without %s: no copy is intact' % (loss,))
+            self._notify('the backup continues without %s: no readable copy is intact' % (loss,))
+        if consent.found and after.outdated:
+            self._notify('%s could not be read, and may have that data: once all copies are up to'
+                         ' date, make a backup with --full' % ', '.join(after.outdated))
         for warning in forgotten.warnings():
             self._notify(warning)
         at_end = last == state.last

@@ -66,6 +66,7 @@ class State(NamedTuple):
     forgotten: tuple[Bucket, ...] = ()      # the buckets that are gone for good
     current_bucket: bytes | None = None
     is_finalized: bool = False  # otherwise NEO 2.2 can read all records up to `last`
+    outdated: tuple[str, ...] = ()          # the storages with copies that are out of date
     incomplete: Incomplete = Incomplete.NO
 
     @property
@@ -376,4 +377,4 @@ def _state(core: Client, now: float, last: int, packs: IsPacking.Answer) -> Stat
     return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
                  table.packed, collected, table.pruned, table.policies.prunes,
                  live_buckets(blobs), tuple(packs.clean_cuts), forgotten_buckets(blobs),
-                 blobs.current, is_finalized(table))
+                 blobs.current, is_finalized(table), tuple(table.out_of_date))

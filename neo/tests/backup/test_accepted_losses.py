@@ -11,7 +11,7 @@ from neo.backup.retention import merging
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import CHUNKS
 
-from ..daemons import Cluster
+from ..daemons import Cluster, wait_for
 from .sites import Site, address, contents, fails, succeeds
 from .test_losses import PICKLE, copies, lose
 
@@ -154,3 +154,17 @@ def test_consent_does_not_replace_a_backup_that_has_the_previous_revision(single
              '--lost-blobs')
     site.back_up('--full')
     assert site.restored('--lost-blobs')[1][1] == PICKLE
+
+
+def test_a_storage_that_is_down_may_have_the_lost_record(tmp_path: Path) -> None:
+    with Cluster(storages=2, replicas=1, admin=True, mysql=()) as cluster:
+        site = Site(cluster, tmp_path)
+        site.commit({0: b'root 1', 1: b'data'})
+        lose(site, 'oid = 1', by=ROT)
+        cluster.storages[1].kill()
+        site.commit({2: b'later'})
+        assert 'may have that data' in site.back_up('--lost-blobs')
+        cluster.start()
+        wait_for(lambda: not site.state_at(time.time()).outdated, 'the storage has caught up')
+        site.back_up('--full')
+        assert site.restored().keys() == {0, 1, 2}
