@@ -148,7 +148,7 @@ class RestoreJob:
                 if isinstance(destination, ClusterSide):
                     destination.stays_incomplete = True
                     self.notify('the restore will count as unfinished. ' + ACCEPT)
-            elif directory.ends_incomplete and not self.options.at:
+            elif directory.ends_incomplete:
                 self.notify('later backups have incomplete data: --list shows them')
             elif len(directory.branches) > 1 and is_default:
                 self.notify('that is the newest of %d branches: --list shows the others'

@@ -151,6 +151,10 @@ def test_an_interrupted_copy_by_an_application(site: Site, goes_live: bool) -> N
         site.pack()
     if goes_live:
         site.commit({1: b'an order'})
+        assert not reason(site)
+        assert 'has not finished' in site.cluster.ask(ResumePolicies(False, None)).message
+        site.cluster.ask(ResumePolicies(False, None, True))
+        assert not site.cluster.describe().jobs
     else:
         with closing(FileStorage(path)) as source:
             site.storage.copyTransactionsFrom(source)

@@ -2,10 +2,10 @@
 from ....cluster.durations import period_words
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.blob_settings import is_by_operator, suspension_text
-from ....cluster.table.incomplete import REASONS, is_partial
+from ....cluster.table.incomplete import ACCEPT, REASONS, is_partial
 from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY
 from ....protocol.packets import ResumePolicies
-from ....protocol.types import NodeKind, Policies
+from ....protocol.types import Incomplete, NodeKind, Policies
 from ...announcements import ordered
 from ..parts import MasterWithServing
 
@@ -18,6 +18,8 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     master.check_no_change()
     table = master.tables.newest
     incomplete = master.serving.completeness.reason
+    if not incomplete and master.imports.has_unfinished_migration():
+        incomplete = Incomplete.MIGRATION       # the site is live, and only the warning is left
     accepts = packet.accepts_data and is_partial(incomplete)
     if not accepts:
         master.serving.completeness.check_resumption()
@@ -31,6 +33,8 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
         master.check_writable()
     text = 'after resuming, ' + effects if changes else 'there is nothing to resume'
     rest = '; ' + suspension_text(policies.blobs) if policies.blobs.suspended else ''
+    if incomplete is Incomplete.MIGRATION and not accepts:
+        rest += '; %s. %s' % (REASONS[incomplete], ACCEPT)
     # Another truncation or takeover has the same words, but not the same timeline.
     plan = '%s %s' % (master.tables.history_of(table).hex(), effects)
     if packet.dry_run or not changes:
