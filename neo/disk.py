@@ -14,6 +14,7 @@ from stat import S_ISLNK
 
 AnyPath = str | os.PathLike[str]
 ROOT = 0
+PR_SET_PDEATHSIG, PR_GET_PDEATHSIG = 1, 2
 _libc = ctypes.CDLL(None)
 
 
@@ -99,6 +100,8 @@ def _try_as_owner(path: AnyPath) -> Iterator[tuple[int, str]]:
     """Give this thread the ids of the parent directory.  Yield its descriptor, since the owner may
     be unable to reach it by its path, and the name in it.  If the name exists or the owner may not
     create it, the caller continues after the block, as root."""
+    death_signal = ctypes.c_int()       # a change of ids clears it
+    _libc.prctl(PR_GET_PDEATHSIG, ctypes.byref(death_signal))
     directory = os.open(_parent(path), os.O_PATH | os.O_DIRECTORY)
     try:
         owner = os.fstat(directory)
@@ -112,4 +115,5 @@ def _try_as_owner(path: AnyPath) -> Iterator[tuple[int, str]]:
     finally:
         _libc.setfsuid(ROOT)
         _libc.setfsgid(os.getegid())
+        _libc.prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(death_signal.value))
         os.close(directory)

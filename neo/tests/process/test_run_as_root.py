@@ -1,12 +1,15 @@
 """What root creates in the directory of another user belongs to that user."""
+import ctypes
 import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 import ZODB
 from ZODB.blob import Blob
 
-from ...disk import open_as_owner
+from ...disk import PR_GET_PDEATHSIG, PR_SET_PDEATHSIG, open_as_owner
 from ...runtime.daemon.statefile import StateFile
 from ...standby.rescue import rescue
 from ..commands import run_command
@@ -92,3 +95,15 @@ def test_root_keeps_its_own_files_links_and_rights(home):
     for name in 'old', 'link', 'new':
         open(home / name, 'a', opener=open_as_owner).close()
     assert sorted(of_others(home)) == ['link', 'new', 'old']
+
+
+def test_a_process_still_ends_with_its_parent(home):
+    def create():                       # in a thread, since the signal is set per thread
+        prctl = ctypes.CDLL(None).prctl
+        prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
+        open(home / 'new', 'w', opener=open_as_owner).close()
+        found = ctypes.c_int()
+        prctl(PR_GET_PDEATHSIG, ctypes.byref(found))
+        return found.value
+    with ThreadPoolExecutor() as pool:
+        assert pool.submit(create).result() == signal.SIGTERM
