@@ -125,11 +125,12 @@ class MysqlEngine(SqlEngine):
             statement.head + ' ' + ', '.join([statement.row] * len(rows)),
             [value for row in rows for value in row])
 
-    def _change(self):
-        self._space.make_room()         # files grow long before the commit
-        super()._change()
+    def _move(self, pending, tid, amount):
+        self._space.make_room()         # the disk may have filled since `_begin`
+        return super()._move(pending, tid, amount)
 
     def _begin(self):
+        self._space.make_room()         # files grow long before the commit
         self._server.write('BEGIN')
         self._check_current()
 
