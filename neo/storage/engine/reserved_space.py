@@ -134,17 +134,11 @@ class Reserve:
         self._lent += size
         self._resize(self.size - size)
 
-    def is_depleted(self) -> bool:
-        """Return whether the file system lacks space that `take_back` wants."""
-        return self._owed() > self._left()
-
-    def _owed(self) -> int:
-        return min(self._lent, min(self.kept, MINIMUM) + self._log + self._file - self.size)
-
     def take_back(self) -> None:
         """Reserve again what was released for a write, and is still free."""
         if self._lent:
-            size = min(self._owed(), self._left())
+            wanted = min(self.kept, MINIMUM) + self._log + self._file
+            size = min(self._lent, wanted - self.size, self._left())
             self._lent = 0
             if size > 0:
                 self._grow(self.size + size)

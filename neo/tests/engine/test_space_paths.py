@@ -126,3 +126,25 @@ def test_a_commit_beyond_its_estimate_is_repeated(disk: SmallDisk, shared: bool,
         assert engine.index_deferred == (load == 'begins')
         build_index(engine)
         assert engine.get('unpromised') == value and len(all_records(engine)[0]) == 2
+
+
+def test_a_commit_without_changes_writes_nothing(disk: SmallDisk) -> None:
+    with opened(disk) as engine:
+        add(engine, 1, 1, [], [record(1)])
+        engine.commit()
+        free = disk.free()
+        engine.raise_told(engine.told())
+        engine.commit()
+        assert disk.free() == free
+
+
+def test_the_log_keeps_its_space_if_the_reserve_is_lost(disk: SmallDisk) -> None:
+    with opened(disk) as engine:
+        engine.put('x', bytes(9 * MiB))
+        engine.commit()
+        for number in range(10):
+            engine.put('x', number)
+            engine._space.make_room()
+            disk.fill()                 # in the middle of the commit
+            engine.commit()
+        assert engine.space().reserved == 0

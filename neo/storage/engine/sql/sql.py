@@ -117,7 +117,7 @@ class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
             if self.index_deferred or self._run_size:
                 self._commit_load()
             has_news = self._locks.changes or self._objects != self._journaled
-            if has_news or self._journals_every_commit:
+            if has_news or (self._journals_every_commit and self._written):
                 self._write_journal()
             self._space.make_room()
             self._end()

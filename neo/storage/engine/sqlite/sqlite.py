@@ -409,7 +409,7 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
             self._files.mark(self._watermark, self._locks.number)
         if self._touches_large:
             self._after_commit()
-        if self._space.is_short and (self._log_size() > MARGIN or self._space.is_depleted()):
+        if self._space.is_short and self._log_size() > MARGIN:
             self._cut_log()             # it would keep the space of the reserve
         self._choose_spilling()
         # `turn` allows for a page of the oid index per record, which a bulk load does not write.
