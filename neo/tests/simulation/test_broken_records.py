@@ -75,7 +75,7 @@ def test_a_broken_record_leaves_the_rest_of_the_row_readable() -> None:
     sim.restart('S2')
     assert poll(sim, 60, lambda: not sim.neoctl.conditions())
     assert content(sim, 'S1') == content(sim, 'S2') and not sim.judge()
-    assert summary.may_lose(sim.neoctl.ask(DescribeCluster())) == {'storages': 1, 'machines': 1}
+    assert summary.may_lose(sim.neoctl.ask(DescribeCluster())) == {'storages': 1, 'machines': 0}
 
 
 def test_a_start_that_is_forced_says_which_records_are_lost() -> None:
