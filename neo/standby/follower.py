@@ -139,7 +139,8 @@ class Follower:
                 raise RequestRefused(DRILL_THERE % self._there.name)
             self._start(here, there, answer.dry_run, ends_drill=answer.ends_drill)
         elif self._agree(here, there) and self._apply_pack(here, there):
-            if there.last > here.last and (there.table.restoring or not here.last):
+            may_be_partial = there.table.restoring or there.table.follows or not here.last
+            if there.last > here.last and may_be_partial:
                 self._watch.relay(at_once=True)     # first mark what may be a part of the data
             self._hold(here, here.last)
             self._skip_oids(here, there)

@@ -1,15 +1,20 @@
 """Two sites of which one has only a part of the data."""
 # ruff: noqa: F811
+from collections.abc import Iterator
+from random import Random
 from typing import Any
 
 import pytest
 
 from neo.client.core.primary_requests import Question
 from neo.protocol.packets import AdoptFacts
-from neo.simulation.sites import Site
+from neo.simulation.simulation import Simulation
+from neo.simulation.sites import SimulatedHost, Site
+from neo.standby.follower import Follower
 
 from ..simulation.test_following import described, write
 from . import advised
+from .following import Simulated
 from .sites import Pair, apart, pair  # noqa: F401
 
 
@@ -108,3 +113,33 @@ def test_a_standby_learns_of_a_restore_before_it_copies_any_of_it(pair: Pair) ->
     assert pair.run_for(30, lambda: transactions.last_told > kept)
     pair.lose(pair.a)
     assert 'upstream cluster has only a part' in pair.lyon.refused('takeover')
+
+
+@pytest.fixture
+def chained(pair: Pair) -> Iterator[Site]:
+    """A standby of the standby."""
+    sim = Simulation('1c', storages=1, replicas=0, masters=1, beside=pair.a.sim, site='c')
+    site = Site(sim.start(), 'c', Random(1))
+    host = SimulatedHost('1c', sim, pair.b.sim, Follower)
+    host.start()
+    Simulated(sim)('standby')
+    pair.run_for(3)
+    yield site
+    host.kill()
+
+
+def test_a_chained_standby_learns_of_a_restore_first_too(pair: Pair, chained: Site) -> None:
+    kept = described(chained).last_tid
+    pair.cut_line()
+    mark_restore(pair.a, True)
+    write(pair.a)
+    pair.heal()
+    transactions = chained.sim.primary().serving.transactions
+    assert pair.run_for(30, lambda: transactions.last_told > kept)
+    pair.lose(pair.b)
+    neoctl = Simulated(chained.sim)
+    assert 'upstream cluster has only a part' in neoctl.refused('takeover')
+    pair.restart(pair.b)
+    mark_restore(pair.a, False)
+    pair.run_for(6)
+    assert not neoctl.problems()
