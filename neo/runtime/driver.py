@@ -237,7 +237,7 @@ class Driver:
         take_turn(node, [(began, slice)], node.commit, self._do)
         self._flush_all()
         self._slices.took(name, began, clock.now(), name in node.background,
-                          node.background_share)
+                          node.background_share, node.slice_limit)
 
     def _send(self, effect):
         connection = self._connections.get(effect.connection)

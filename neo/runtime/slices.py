@@ -26,9 +26,10 @@ class Slices:
     def amount(self, name):
         return self._amounts.get(name, limits.SLICE_FIRST)
 
-    def took(self, name, began, ended, goes_on, share=limits.SLICE_SHARE):
+    def took(self, name, began, ended, goes_on, share=limits.SLICE_SHARE, limit=limits.SLICE_MOST):
         """A slice has been given; `goes_on` if more of that work is left.  While there is always
-        something else to do, slices get this `share` of the time."""
+        something else to do, slices get this `share` of the time.  The node did at most `limit`
+        units, so the time says nothing about more."""
         took = ended - began
         self._share_at = ended + min(took, limits.SLICE_LONG) * (1 - share) / share
         if not goes_on:
@@ -36,7 +37,7 @@ class Slices:
             self._amounts.pop(name, None)
             self._overheads.pop(name, None)
             return
-        amount = self.amount(name)
+        amount = min(self.amount(name), limit)
         overhead = took if amount == 1 else min(took, self._overheads.get(name, 0.0))
         self._overheads[name] = overhead
         # Neither one lucky slice nor one fsync that took long decides alone.

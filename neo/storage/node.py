@@ -284,6 +284,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
     def slice(self, name, amount):
         """Do background work, but no more between two commits than fits on the disk."""
         affordable = self.engine.affordable(max(amount, FEWEST_ROWS + 1))
+        self.slice_limit = affordable
         self._work(name, min(amount, affordable))
         if affordable <= FEWEST_ROWS and self.engine.changed:
             self.durable()

@@ -101,6 +101,7 @@ class Node:
     topology = ''                           # the label of its machine
     handlers = {}
     background_share = limits.SLICE_SHARE   # of the time, while there is always something to do
+    slice_limit = limits.SLICE_MOST         # the last slice did no more units, whatever its amount
     protection = Protection.UNKNOWN         # of its connections: told by who runs it …
     meter: Any = None                       # … as is what measures its process, for reports only
     condition = ''                          # of a master or admin: what is wrong with it, in words

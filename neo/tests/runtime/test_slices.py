@@ -150,6 +150,14 @@ def test_an_idle_loop_works_till_nothing_is_left():
     assert not node.background and node.committed == len(node.given)
 
 
+def test_the_amount_does_not_grow_while_the_node_limits_its_slices():
+    node = Worker({'work': 10 ** 9}, cost=0)
+    node.slice_limit = 20
+    with running(node):
+        until(lambda: len(node.given) > 10)
+    assert max(amount for _name, amount in node.given[1:]) <= 40
+
+
 def test_its_share_under_load_and_no_more():
     node = Worker({'work': 10 ** 9})
     driver = Driver(Records())

@@ -46,6 +46,7 @@ def test_revisions_that_are_spread_over_all_pages(script: Any, disk: SmallDisk) 
     fill_and_pack(script, disk, 201)
     report = told(script)[-1]
     assert report.done == 1000 and report.removed >= 6000
+    assert script.node.slice_limit < 1000
 
 
 def test_it_waits_for_the_space_that_undos_need(script: Any, disk: SmallDisk) -> None:
