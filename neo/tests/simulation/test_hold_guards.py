@@ -61,5 +61,5 @@ def test_resume_is_refused_after_a_restore_during_its_question(monkeypatch):
     for stream in 'stdin', 'stdout', 'stderr':
         monkeypatch.setattr(sys, stream, Terminal())
     with pytest.raises(NoAnswer, match='changed meanwhile'):
-        run(Namespace(command='resume', yes=False, dry_run=False), admins)
+        run(Namespace(command='resume', yes=False, dry_run=False, accept_data=False), admins)
     assert desk.table.policies.suspended
