@@ -20,7 +20,7 @@ FAULTS = 'kill_daemons stop_daemons freeze_daemons kill_client'
 PARTIAL = ('abandon_restore abandon_migration abandon_first_copy abandon_drill restore_in_drill'
            ' abandon_failback abandon_switchover abandon_pack abandon_finalization'
            ' abandon_full_backup rot_before_full_backup move_in_two_passes move_by_snapshot'
-           ' unpack_old_copy fill_disks outgrow_disk')
+           ' unpack_old_copy fill_disks outgrow_disk lose_half_restored_site')
 
 DEFAULT = Preset()
 PRESETS = {

@@ -161,6 +161,34 @@ def restore_in_drill(life: Life) -> None:
         life.live, life.other = new, old
 
 
+@operation(1, when=follows, then='follow commit pack')
+def lose_half_restored_site(life: Life) -> None:
+    """Force its standby to take over, and restore the backup there."""
+    old, new = life.sites
+    backup = new_backup(life)
+    restore = 'neobackup', '--restore', *backup.place
+    with back_to_ok(life):
+        work(life, BACKLOG)
+        whole = old.head
+        life.must('neobackup', *nightly(old, backup))
+        _truncate_all(old)
+        abandon(life, start_in_small_steps(life, *restore, *old.address),
+                _reaches_part(life, old, whole))
+        has_same_part = poll(lambda: new.last_tid() == old.last_tid() != whole.tid, NEWS, .05)
+        old.cluster.kill()
+        new.wait()
+        new.must('takeover', '--force')
+        new.disconnect()
+        new.upstream = None
+        old.replace()
+        life.live, life.other = new, old
+        if has_same_part:
+            try_partial(life, new, new_backup(life))
+        _truncate_all(new)
+        life.must(*restore, *new.address)
+        new.head = new.imported = whole
+
+
 @operation(1, when=follows, then='switchover takeover')
 def abandon_failback(life: Life) -> None:
     """Empty the fenced site after a takeover, and lose the link before it becomes a standby."""
