@@ -148,12 +148,18 @@ class TwoSites:
             failure = old.ask(START)[1]
             if failure is None:
                 break
-            if 'replicate from scratch' in failure:
+            # If both were promoted while they were empty, the old site looks like a drill.
+            shares_nothing = 'the only copy' in failure and self._was_promoted_empty()
+            if 'replicate from scratch' in failure or shares_nothing:
                 old.order(Truncate(0))
                 old.world.counts['copies made anew'] += 1
                 break
             self.run_for(1)
         return old.order(START)
+
+    def _was_promoted_empty(self) -> bool:
+        primary = self.serving.sim.primary()
+        return primary is not None and primary.tables.in_force.upstream.whole == 0
 
     def accept_data(self) -> None:
         """Make do with what the serving site had when its promotion was forced."""
