@@ -196,6 +196,9 @@ def run(options, cluster):
 
 
 def interrupt(number, frame):
+    # `make` passes on a signal that its whole process group has received already.
+    for other in SIGNALS:
+        signal.signal(other, lambda *_: None)
     raise Interrupted(number)
 
 
