@@ -1,14 +1,100 @@
-"""Confirmation before an irreversible action."""
+"""The guard of all destructive commands (docs/design/operators.md, "The guard")."""
+import os
+import select
+import signal
 import sys
+import termios
+import tty
 from argparse import Namespace
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from typing import Literal
 
 from ..cluster.durations import period_words
 from ..cluster.formatting import printable
 from ..cluster.monitoring.summary import Nothing
 
+COUNTDOWN = 10                  # seconds
+UNCHANGED = 'nothing was changed'
+Unasked = Literal['count down', 'refuse', 'proceed']
+
+
+class Declined(Exception):
+    """The guard has stopped a command before it changed anything."""
+
+
+def guard(options: Namespace, cluster: str, loss: str, question: str | None = None,
+          unasked: Unasked = 'count down') -> None:
+    """Name the cluster and the loss on stderr, and return if the command may continue.
+
+    Without -y, ask the `question` on a terminal.  If there is no question or no terminal, do what
+    `unasked` says.  Raise Declined or KeyboardInterrupt.  The caller handles -n before, and
+    checks afterwards that the loss is still the same.
+    """
+    text = '\n'.join(map(printable, ('Cluster %s: %s' % (cluster, loss)).split('\n')))
+    if question and not options.yes and is_terminal():
+        print(text, file=sys.stderr)
+        if not confirmed(question):
+            raise Declined(UNCHANGED)
+    elif options.yes or unasked == 'proceed':
+        with suppress(OSError):
+            print(text, file=sys.stderr, flush=True)
+    elif unasked == 'refuse':
+        raise Declined('%s. Nothing was changed: add -y to accept that' % text)
+    else:
+        count_down(text)
+
 
 def is_terminal() -> bool:
     return all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
+
+
+def confirmed(question: str) -> bool:
+    try:
+        return input(question + ' (yes/no) ').strip().lower() in ('y', 'yes')
+    except EOFError:
+        print()
+        return False
+
+
+def count_down(text: str, wait: Callable[..., tuple[object, ...]] = select.select) -> None:
+    """Write `text`, then a line each second.  Raise Declined or KeyboardInterrupt."""
+    try:
+        with ExitStack() as cleanup:
+            keyboard = _watch_keyboard(cleanup)
+            key = 'any key' if keyboard else 'Ctrl-C'
+            print(text, file=sys.stderr)
+            for left in range(COUNTDOWN, 0, -1):
+                print('Continuing in %d s: press %s to cancel (-y skips this wait)' % (left, key),
+                      file=sys.stderr, flush=True)
+                if any(wait(keyboard, [], [], 1)):
+                    raise Declined(UNCHANGED)
+            # Only a write reveals that the SSH connection was closed during the last second.
+            print('Continuing now', file=sys.stderr, flush=True)
+    except (OSError, termios.error) as error:
+        raise Declined('%s: %s' % (UNCHANGED, error)) from error
+    except KeyboardInterrupt:
+        raise KeyboardInterrupt(UNCHANGED) from None
+
+
+def _watch_keyboard(cleanup: ExitStack) -> list[int]:
+    """Return the descriptor that any key makes readable, if the standard input is a terminal."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTTOU])   # it stops a background job
+    cleanup.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)
+    if not sys.stdin.isatty():
+        return []
+    terminal = sys.stdin.fileno()
+    with suppress(OSError):             # only the controlling terminal has background jobs
+        if os.tcgetpgrp(terminal) != os.getpgrp():
+            return []
+    # By default, these signals would leave the terminal without echo.
+    for number in signal.SIGHUP, signal.SIGTERM, signal.SIGQUIT, signal.SIGTSTP:
+        if signal.getsignal(number) == signal.SIG_DFL:
+            cleanup.callback(signal.signal, number, signal.SIG_DFL)
+            signal.signal(number, signal.default_int_handler)
+    cleanup.callback(termios.tcsetattr, terminal, termios.TCSAFLUSH, termios.tcgetattr(terminal))
+    tty.setcbreak(terminal, termios.TCSANOW)    # a key that was pressed earlier counts too
+    return [terminal]
 
 
 def asks(options: Namespace) -> bool:
@@ -20,14 +106,6 @@ def confirm_plan(plan: str, question: str) -> None:
     print('neoctl: ' + printable(plan), file=sys.stderr)
     if not confirmed(question):
         raise Nothing('nothing was changed')
-
-
-def confirmed(question: str) -> bool:
-    try:
-        return input(question + ' (yes/no) ').strip().lower() in ('y', 'yes')
-    except EOFError:
-        print()
-        return False
 
 
 def confirm_minutes(options: Namespace) -> None:

@@ -21,7 +21,7 @@ from ..ctl.help import arrange_help
 from ..procedures import finalize, holds, keep_history, sites
 from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, settings_of,
                                            tls_files)
-from ..procedures.confirmation import confirm_minutes, confirmed, is_terminal
+from ..procedures.confirmation import Declined, confirm_minutes, confirmed, is_terminal
 from ..procedures.masters import change
 from ..procedures.waiting import wait
 from ..protocol.limits import WAIT_TIMEOUT
@@ -350,7 +350,7 @@ def execute(arguments, admins=Admins):
             options.command, partial(run, admins=admins))(options)
         sys.stdout.flush()
         return status or 0
-    except (NotAvailable, UsageError, *ProtectionError, Nothing, NoAnswer) as e:
+    except (NotAvailable, UsageError, *ProtectionError, Nothing, NoAnswer, Declined) as e:
         why = options.settings.explained(str(e)) if 'settings' in options else str(e)
         if getattr(options, 'check', False):
             return not_known(options, why)
