@@ -7,6 +7,7 @@ from ..cluster.formatting import size_text
 from ..cluster.monitoring.summary import Data
 from ..cluster.table.blob_settings import CLUSTER, exact_size, parse_endpoint, parse_size, parse_url
 from ..protocol.types import NO_BUCKETS
+from .effects import HARMLESS, declare
 from .policies import value_words
 from .show import count
 
@@ -30,7 +31,8 @@ def _typed(parse: Callable[[str], T]) -> Callable[[str], T]:
 
 
 def add_set(what: Any, add: Add) -> None:
-    sub = add(what, 'blob-store', None, 'where new blobs go: to an S3 bucket, or into the cluster')
+    sub = add(what, 'blob-store', None, 'where new blobs go: to an S3 bucket, or into the cluster',
+              HARMLESS)
     sub.add_argument('store', metavar='s3://BUCKET/PREFIX|' + CLUSTER,
                      type=_typed(lambda text: None if text == CLUSTER else parse_url(text)),
                      help='an empty prefix that only this cluster will use')
@@ -48,12 +50,12 @@ def add_set(what: Any, add: Add) -> None:
 
 def add_commands(what: Any, add: Add, number: Callable[[str], int]) -> None:
     sub = add(what, 'move', None, 'move existing blobs to where `blob-store` says, while'
-              ' applications keep running. After an interruption, run it again')
+              ' applications keep running. After an interruption, run it again', HARMLESS)
     sub.add_argument('-n', '--dry-run', action='store_true', help='only show what would move')
     sub.add_argument('--rate', type=number, metavar='MB/s', default=RATE,
                      help='average rate; 0 means no limit (default: %d)' % RATE)
     sub = add(what, 'check', None, 'find objects that are missing from the buckets, or have the'
-              ' wrong size')
+              ' wrong size', HARMLESS)
     sub.add_argument('--contents', action='store_true', help='also download and verify all objects')
     sub = add(what, 'forget', None, 'declare a prefix gone for good, so that the cluster, backups'
               ' and migrations stop contacting it. This deletes nothing')
@@ -64,8 +66,7 @@ def add_commands(what: Any, add: Add, number: Callable[[str], int]) -> None:
     sub.add_argument('--undo', action='store_true', help='use the prefix again')
     sub.add_argument('--force', action='store_true', help='take errors of the store or of the'
                      ' credentials as a sign that it is gone')
-    sub.add_argument('-n', '--dry-run', action='store_true', help='only count the affected blobs')
-    sub.add_argument('-y', '--yes', action='store_true', help='do not ask for confirmation')
+    declare(sub, 'access to the blobs in that prefix', 'only count the affected blobs')
 
 
 # -- output ---------------------------------------------------------------------------------------

@@ -17,6 +17,7 @@ from ..protocol.packets import (AddStorages, Check, DescribeCluster, Drill, Drop
                                 Truncate, Tweak)
 from ..protocol.types import ClusterState, MAX_TID, NodeKind
 from . import awaited, blob_deletion, blobs, policies, show
+from .effects import HARMLESS, declare
 from .tids import tid, tid_to_keep
 
 DIGITS = 9                      # of a number: of a row, or of copies
@@ -307,11 +308,13 @@ def add_commands(parser, parent):
     has the options that are accepted after a command as well.  Return the subparsers."""
     commands = parser.add_subparsers(metavar='COMMAND', dest='command')
 
-    def add(to, name, make, help=None):
+    def add(to, name, make, help, destroys=None):
         listed = {'help': help} if help else {}     # else it is known, and not shown
         sub = to.add_parser(name, description=help, parents=[parent], allow_abbrev=False,
                             **listed)
         sub.set_defaults(make=make)
+        if destroys is not None:
+            declare(sub, destroys)
         return sub
 
     def group(name, help):
@@ -321,12 +324,13 @@ def add_commands(parser, parent):
     sub = add(commands, 'start', _start, 'create a new cluster from the connected storages')
     sub.add_argument('--force', action='store_true', help='start an existing cluster without the'
                      ' nodes that it is waiting for. Data that only they hold is lost, and they can'
-                     ' rejoin only with empty databases. The command first shows what will be lost,'
-                     ' and asks for confirmation on a terminal')
-    _add_care(sub, 'only show what would be lost by --force')
+                     ' rejoin only with empty databases')
+    declare(sub, 'with --force, what only the missing nodes have',
+            'only show what would be lost by --force')
     prints = group('print', 'show the state of the cluster')
     _add_print(prints, add)
-    add(commands, 'watch', None, 'show a live view of the summary and the nodes until Ctrl-C')
+    add(commands, 'watch', None, 'show a live view of the summary and the nodes until Ctrl-C',
+        HARMLESS)
     _add_top(commands, add)
     sets = group('set', 'change the cluster')
     _add_set(sets, add)
@@ -340,48 +344,43 @@ def add_commands(parser, parent):
     blobs.add_commands(buckets, add, number)
     blob_deletion.add_commands(buckets, add, message)
     _add_cert(group('cert', 'create, revoke and list TLS certificates. Needs no cluster'))
-    add(commands, 'flush_log', _flush_log)      # known, so that the refusal says why
+    add(commands, 'flush_log', _flush_log, None,
+        HARMLESS)      # known, so that the refusal says why
     add(commands, 'stop', lambda options: order(ClusterState.STOPPING),
-        'finish running commits, then stop all nodes')
+        'finish running commits, then stop all nodes', HARMLESS)
     sub = add(commands, 'may-stop', _may_stop, 'exit with 0 if this node can safely be stopped now,'
-              ' otherwise with 1 and the reason')
+              ' otherwise with 1 and the reason', HARMLESS)
     sub.add_argument('node', type=node, metavar='NODE')
     return commands
 
 
-def _add_care(sub, shows):
-    """For what can't be undone."""
-    either = sub.add_mutually_exclusive_group()
-    either.add_argument('-n', '--dry-run', action='store_true', help=shows)
-    either.add_argument('-y', '--yes', action='store_true', help='do not ask for confirmation')
-
-
 def _add_print(what, add):
-    add(what, 'cluster', _print('cluster'), 'the state of the cluster')
+    add(what, 'cluster', _print('cluster'), 'the state of the cluster', HARMLESS)
     sub = add(what, 'node', _print_node,
               'one line per node: id | kind | address | state | name | topology | database |'
-              ' condition')
+              ' condition', HARMLESS)
     sub.add_argument('type', nargs='?', metavar='TYPE', type=str.lower, choices=KINDS,
                      help=' or '.join(KINDS))
     sub = add(what, 'pt', _print_pt, 'the partition table, one line per storage: U up to date, O'
-              ' out of date, F feeding, C corrupted')
+              ' out of date, F feeding, C corrupted', HARMLESS)
     sub.add_argument('min', nargs='?', type=number, metavar='MIN', default=0, help='first'
                      ' partition')
     sub.add_argument('max', nargs='?', type=number, metavar='MAX', help='last partition')
     sub.add_argument('node', nargs='?', type=node, metavar='NODE', help='this storage only')
     add(what, 'pack', _print('pack'), 'the time up to which the history was packed, and the'
-        ' progress of each storage')
+        ' progress of each storage', HARMLESS)
     add(what, 'blobs', None, 'where new blobs go, the owner and the pins of each bucket, and the'
-        ' state of deletion')
+        ' state of deletion', HARMLESS)
     add(what, 'holds', None, 'each standby and backup, what it keeps from being removed, and until'
-        ' when')
-    add(what, 'ids', _print('ids'), 'the last oid and the last tid')
-    add(what, 'primary', _print('primary'), 'the id of the primary master')
+        ' when', HARMLESS)
+    add(what, 'ids', _print('ids'), 'the last oid and the last tid', HARMLESS)
+    add(what, 'primary', _print('primary'), 'the id of the primary master', HARMLESS)
     sub = add(what, 'rescued', None, 'the transactions that were saved on this machine before the'
-              ' cluster became a standby. Needs no cluster')
+              ' cluster became a standby. Needs no cluster', HARMLESS)
     sub.add_argument('directory', nargs='?', metavar='DIR', help='default: the `rescue-dir` of the'
                      ' configuration')
-    sub = add(what, 'summary', _print_summary, 'the cluster state, fault tolerance and problems')
+    sub = add(what, 'summary', _print_summary, 'the cluster state, fault tolerance and problems',
+              HARMLESS)
     sub.add_argument('--check', action='store_true', help='print one line for monitoring, and exit'
                      ' with 0 if the cluster is healthy, 1 if it needs attention, 2 if it is not'
                      ' serving, 3 if no admin node responds or the command line is wrong')
@@ -389,7 +388,7 @@ def _add_print(what, add):
 
 def _add_top(commands, add):
     sub = add(commands, 'top', None, 'show which classes and transactions use the most space, and'
-              ' which objects conflict most. Reads all records at background priority')
+              ' which objects conflict most. Reads all records at background priority', HARMLESS)
     sub.add_argument('topic', nargs='?', choices=('classes', 'transactions', 'conflicts'),
                      help='show only these (default: all three). `conflicts` reads no records')
     either = sub.add_mutually_exclusive_group()
@@ -404,22 +403,25 @@ def _add_top(commands, add):
 def _add_set(what, add):
     sub = add(what, 'cluster', _set_cluster, 'start (RUNNING) or stop (STOPPING) the cluster')
     sub.add_argument('state', type=cluster_state, metavar=STATES)
-    _add_care(sub, 'only show what becoming a standby would remove')
-    sub = add(what, 'primary', _set_primary, 'make this master the primary. No commit fails')
+    declare(sub, 'with STARTING_BACKUP, the same as `standby`',
+            'only show what becoming a standby would remove')
+    sub = add(what, 'primary', _set_primary, 'make this master the primary. No commit fails',
+              HARMLESS)
     sub.add_argument('node', type=node, metavar='NODE')
     sub = add(what, 'replicas', _set_replicas, 'the number of extra copies of each partition; run'
               ' `tweak` afterwards to create or remove copies')
     sub.add_argument('replicas', type=number, metavar='N')
+    declare(sub, 'copies, if the number is lowered')
     sub = add(what, 'pack-gc', _set_pack_gc, 'whether packs remove unreferenced objects. Set'
               ' `false` if other databases refer to objects of this one')
     sub.add_argument('collects', type=boolean, metavar='true|false')
+    declare(sub, 'unreferenced objects, if it is turned on')
     sub = add(what, 'pack-metadata', _set_pack_metadata, 'whether packs remove the metadata (user,'
               ' description) of transactions that have no record left')
     sub.add_argument('prunes', type=boolean, metavar='true|false')
+    declare(sub, 'transaction metadata, if it is turned on')
     for name, help in policies.HELP.items():
-        sub = add(what, name, _set_policy, help)
-        if name == policies.KEEP_HISTORY:
-            _add_care(sub, 'only show what would be lost')
+        sub = add(what, name, _set_policy, help, policies.DESTROYS[name])
         policies.add_value(sub, name)
     blobs.add_set(what, add)
     blob_deletion.add_set(what, add, message)
@@ -427,25 +429,26 @@ def _add_set(what, add):
 
 def _add_changes(commands, add):
     sub = add(commands, 'add', _add, 'add PENDING storages to the cluster. They are empty until'
-              ' `tweak` assigns them partitions. `add master HOST[:PORT]` adds a running master')
+              ' `tweak` assigns them partitions. `add master HOST[:PORT]` adds a running master',
+              HARMLESS)
     sub.add_argument('nodes', nargs='+', type=node, metavar='NODE',
                      help='id or name of a storage, or: all, or: master HOST[:PORT]')
     sub.add_argument('--replace', type=node, metavar='MASTER',
                      help='drop this master once the new one has joined')
     sub.add_argument('-n', '--dry-run', action='store_true', help='only check the new master')
     sub = add(commands, 'tweak', _tweak, 'rebalance the partitions over the running storages, and'
-              ' create missing copies. Storages that are down keep their partitions')
+              ' create missing copies. Storages that are down keep their partitions', HARMLESS)
     sub.add_argument('-n', '--dry-run', action='store_true', help='only show what would change')
     # As scripts of the former release empty a storage: the next tweak may give it rows again.
     sub.add_argument('nodes', nargs='*', type=node, metavar='NODE', help=argparse.SUPPRESS)
     sub = add(commands, 'drain', _drain, 'prepare a node for stopping, and wait until it is ready.'
               ' A storage moves its partitions to other storages and stays in the cluster. A'
-              ' primary master hands over to another master')
+              ' primary master hands over to another master', HARMLESS)
     sub.add_argument('node', type=node, metavar='NODE')
     sub.add_argument('--cancel', action='store_true', help='allow this storage to hold partitions'
                      ' again')
     sub = add(commands, 'maintenance', _maintenance, 'announce work on a storage, master, machine'
-              ' or zone: meanwhile its copies are not rebuilt, and it raises no alerts')
+              ' or zone: meanwhile its copies are not rebuilt, and it raises no alerts', HARMLESS)
     sub.add_argument('target', type=node, metavar='NODE|MACHINE',
                      help='id or name of a node, a `topology` label or its zone, or a host')
     either = sub.add_mutually_exclusive_group()
@@ -462,8 +465,8 @@ def _add_changes(commands, add):
                         ' copies until you run `tweak`')
     either.add_argument('--cancel', action='store_true', help='stop dropping this storage, and'
                         ' keep it')
-    either.add_argument('-n', '--dry-run', action='store_true', help='only check whether this'
-                        ' master can be dropped')
+    declare(sub, "a storage's copies, with --now or if it is down",
+            'only show what would be lost, or whether a master can be dropped')
     sub = add(commands, 'check', _check, 'compare the copies of partitions in the background, and'
               ' repair those that differ from the copy on NODE, or else from the majority. All'
               ' transactions are compared, or those from MIN_TID to MAX_TID. `check :` also runs'
@@ -471,61 +474,62 @@ def _add_changes(commands, add):
     sub.add_argument('arguments', nargs='*', type=_check_argument, metavar='PARTITIONS',
                      default=[(None, None)], help='[PARTITION]:[NODE]… [MIN_TID [MAX_TID]]; `:`'
                      ' means all partitions, and is the default')
+    declare(sub, 'with NODE, the records that differ from its copy')
     sub = add(commands, 'truncate', _truncate, 'roll the cluster back to a tid, permanently'
-              ' removing all later transactions. Asks for confirmation on a terminal')
-    _add_care(sub, 'only show how many transactions would be removed')
+              ' removing all later transactions')
+    declare(sub, 'all later transactions', 'only show how many transactions would be removed')
     sub.add_argument('tid', nargs='+', metavar='TID', help='0x…, tid:N, a UNIX timestamp or a date:'
                      ' "2026-12-31 14:30" (UTC), "2026-12-31 14:30 +01:00"; 0x0 removes everything')
     sub = add(commands, 'release', _release, 'let automatic packs pass a backup or a standby that'
               ' is no longer used')
     sub.add_argument('holder', type=node, metavar='backup|KEY',
                      help='`backup`, or the id of a backup directory or a standby in `print holds`')
+    declare(sub, 'history that the holder has not copied')
     sub = add(commands, 'finalize', lambda options: message(Finalize(options.dry_run)),
-              'end an upgrade: enable the formats of this release, and give up the downgrade. Asks'
-              ' for confirmation on a terminal')
-    _add_care(sub, 'only check that it is possible, and show what it enables')
+              'end an upgrade: enable the formats of this release, and give up the downgrade')
+    declare(sub, 'the ability to downgrade',
+            'only check that it is possible, and show what it enables')
     add(commands, 'shrink', _shrink, 'return unused space of the databases to the file systems,'
-        ' in the background. Useful after a pack')
+        ' in the background. Useful after a pack', HARMLESS)
     sub = add(commands, 'kill', _kill, 'stop a storage or an admin node, or disconnect a client to'
-              ' release its locks')
+              ' release its locks', HARMLESS)
     sub.add_argument('node', type=node, metavar='NODE')
 
 
 def _add_sites(commands, add):
     sub = add(commands, 'standby', _set_cluster, 'make this cluster a read-only standby of the'
-              ' other site. Asks for confirmation on a terminal before it removes transactions')
+              ' other site')
     sub.set_defaults(state=ClusterState.STARTING_BACKUP)
-    _add_care(sub, 'only show what would be removed')
+    declare(sub, 'transactions that only this site has', 'only show what would be removed')
     sub = add(commands, 'drill', lambda options: message(Drill(options.end, options.dry_run)),
-              'let this standby accept writes for a trial, while the other site stays active. Asks'
-              ' for confirmation on a terminal')
+              'let this standby accept writes for a trial, while the other site stays active')
     sub.add_argument('--end', action='store_true', help="save the drill's commits in `rescue-dir`,"
                      ' remove them, and replicate again')
-    _add_care(sub, 'only show what would happen')
+    declare(sub, "with --end, the drill's commits", 'only show what would happen')
     sub = add(commands, 'switchover', lambda options: message(Switchover(options.dry_run, None)),
               'swap the roles of the active site and its standby, on either of them. Nothing is'
-              ' lost, and writes pause for a few seconds. Asks for confirmation on a terminal')
-    _add_care(sub, 'only check that a switchover is possible')
+              ' lost, and writes pause for a few seconds')
+    declare(sub, "the active site's role, but no data", 'only check that a switchover is possible')
     sub = add(commands, 'takeover', lambda options: message(Takeover(options.dry_run)),
-              'make this cluster the active site because the other one is lost, and fence that one.'
-              ' Asks for confirmation on a terminal')
+              'make this cluster the active site because the other one is lost, and fence that one')
     sub.add_argument('--force', action='store_true',
                      help='take over even if the data is incomplete, or if'
                      ' transactions that must be removed cannot be saved quickly')
-    _add_care(sub, 'only show what this cluster has and lacks')
+    declare(sub, 'transactions that were not replicated',
+            'only show what this cluster has and lacks')
 
 
 def _add_holds(commands, add):
     sub = add(commands, 'retire', None, 'end the holds and pins of a standby or backup that is no'
-              ' longer used. Asks for confirmation on a terminal')
+              ' longer used')
     sub.add_argument('holder', type=node, metavar='NAME', help='its name or id in `print holds`')
     sub.add_argument('--force', action='store_true', help='even if it was heard from recently')
-    _add_care(sub, 'only show what would end')
+    declare(sub, 'history and blobs that only the holder needs', 'only show what would end')
     sub = add(commands, 'resume', None, 'end the suspensions that a restore, a truncation or a'
-              ' takeover began. Asks for confirmation on a terminal')
+              ' takeover began')
     sub.add_argument('--accept-data', action='store_true', help='also accept incomplete data as it'
                      ' is, after an unfinished restore or migration, or a forced takeover')
-    _add_care(sub, 'only show what may then be deleted')
+    declare(sub, 'what the suspended policies remove', 'only show what may then be deleted')
 
 
 def _add_pack(commands, add):
@@ -535,11 +539,10 @@ def _add_pack(commands, add):
     sub.add_argument('--days', type=days, metavar='N', default=0,
                      help='keep changes of the last N days: they can still be undone (default: 0,'
                      ' which removes the whole history)')
-    either = sub.add_mutually_exclusive_group()
-    either.add_argument('-n', '--dry-run', action='store_true',
-                        help='only show how many objects are unreferenced')
-    either.add_argument('--no-gc', action='store_false', dest='gc',
-                        help='remove old revisions only, which is much faster')
+    sub.add_argument('--no-gc', action='store_false', dest='gc',
+                     help='remove old revisions only, which is much faster')
+    declare(sub, 'history that a `keep-history` other than `all` keeps',
+            'only show how far back undo would reach, and how many objects are unreferenced')
 
 
 def _add_cert(what):

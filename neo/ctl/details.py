@@ -85,8 +85,7 @@ DETAILS = {
         and `:S2` is all partitions on S2. Tids are written as for `truncate`. `print summary` shows
         the progress and the result. Refused while another manual check runs.""",
     'set keep-history': """Before it shortens that time or resumes a suspended policy, it shows what
-        could no longer be undone, and how backups and standbys are affected. It asks for
-        confirmation on a terminal, but not in a script.""",
+        could no longer be undone, and how backups and standbys are affected.""",
     'pack': """With mounted databases, first set `pack-gc` to `false`. The command waits for all
         running storages. If `keep-history` has kept less than `--days`, unreferenced objects stay.
         Refused while a pack to a different time runs.""",
@@ -101,7 +100,7 @@ DETAILS = {
         within a day, and a backup or pin within 60 hours. NAME can also be a pin or a backup's
         path. Removing a pin needs the bucket's credentials; a site's pin stays while another
         cluster owns the prefix.""",
-    'release': """Unlike `retire`, it does not ask, and leaves the pins. The most recent backup
+    'release': """Unlike `retire`, it leaves the pins. The most recent backup
         keeps its hold until `release backup`.""",
     'truncate': """Refused while a pack runs. Except for 0x0, TID must be between the first and the
         last transaction, and not in packed history.""",

@@ -63,4 +63,6 @@ def arrange_help(parser: argparse.ArgumentParser) -> None:
                 summary = verb + ' ' + summary      # it continues the name of the command
             command.description = ('%s%s.\n\n%s' % (
                 summary[0].upper(), summary[1:], DETAILS.get(name, ''))).strip()
+            if destroys := command.get_default('destroys'):
+                command.description += '\n\nDestructive. At risk: %s.' % destroys
             command.formatter_class = Paragraphs

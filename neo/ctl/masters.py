@@ -27,8 +27,6 @@ def request(options: Namespace, description: DescribeCluster.Answer) -> ChangeMa
         if options.now or options.cancel:
             raise ValueError('--now and --cancel are for storages: a master is dropped at once')
         return ChangeMasters(None, _address(options.node, description), options.dry_run)
-    elif options.dry_run:
-        raise ValueError('-n is for masters')
     return None
 
 

@@ -8,6 +8,7 @@ from ..cluster.monitoring.summary import Data
 from ..cluster.table.policies import (BLOB_GRACE, CHECK_EVERY, COLLECT_EVERY, KEEP_HISTORY,
                                       POLICIES, REBUILD_AFTER)
 from ..protocol.limits import LONGEST_MAINTENANCE
+from .effects import HARMLESS
 
 HELP = {
     REBUILD_AFTER: 'how long a storage may stay away before its copies are rebuilt on others',
@@ -15,6 +16,9 @@ HELP = {
     KEEP_HISTORY: 'how long old revisions are kept before the cluster removes them; 0 keeps none',
     COLLECT_EVERY: 'how often the cluster removes objects that have been unreferenced for a day',
 }
+DESTROYS = {REBUILD_AFTER: HARMLESS, CHECK_EVERY: HARMLESS,
+            KEEP_HISTORY: 'old revisions, if the time is shortened',
+            COLLECT_EVERY: 'unreferenced objects, if it is turned on'}
 LABELS = {REBUILD_AFTER: 'rebuild', CHECK_EVERY: 'check', KEEP_HISTORY: 'history',
           COLLECT_EVERY: 'garbage', BLOB_GRACE: 'bucket'}
 DELETING = KEEP_HISTORY, COLLECT_EVERY, BLOB_GRACE      # a value that is too short costs data
@@ -33,8 +37,6 @@ def add_duration(parser: argparse.ArgumentParser, name: str, parse: Callable[[st
             options.ambiguity = ambiguity(text) if name in DELETING else None
 
     parser.add_argument('seconds', action=Duration, metavar=metavar, help=help)
-    if name in DELETING and name != KEEP_HISTORY:       # which has -y together with -n
-        parser.add_argument('-y', '--yes', action='store_true', help='do not ask for confirmation')
 
 
 def add_value(parser: argparse.ArgumentParser, name: str) -> None:

@@ -1,15 +1,20 @@
 """How neoctl reaches the cluster: admin node addresses and credentials."""
+import sys
 import time
 from argparse import Namespace
+from collections.abc import Iterable
 from typing import Any
 
-from ..cluster.addresses import advertisable, parse
+from ..cluster.addresses import advertisable, parse, readable
+from ..cluster.formatting import printable
+from ..cluster.quotes_and_comments import plain
 from ..configuration import option_values
 from ..configuration.client_options import LOOPBACK, admins, connection_settings
 from ..configuration.option_sources import (CREDENTIALS, SECRET, TLS, Setting, Settings,
-                                            command_line, host_of)
-from ..configuration.options import ADMIN, BIND
-from ..runtime.ask import TIMEOUT, NoAnswer, ask, choose
+                                            command_line, environment, host_of)
+from ..configuration.options import ADMIN, BIND, UsageError
+from ..protocol.packets import DescribeCluster
+from ..runtime.ask import TIMEOUT, ask, choose
 from ..runtime.security.protection import Protection, protection
 from ..runtime.security.tls import Certificates
 
@@ -56,31 +61,71 @@ def admin_protection(options: Namespace) -> Protection:
     return secured
 
 
+def cluster_names(options: Namespace) -> tuple[Setting | None, set[Setting]]:
+    """Return the cluster name that an admin node must have, and those that it should have."""
+    settings = settings_of(options)
+    layers = settings, environment(['cluster'], settings.host.text)
+    names = {layer['cluster'] for layer in layers if 'cluster' in layer and layer['cluster'].text}
+    if options.file is None or options.address is not None:
+        return None, names
+    return next((name for name in names if not name.is_variable), None), names
+
+
 class Admins:
     """A callable that sends a request and returns the answer, or raises NoAnswer.  It uses an
     address that responds, and chooses again after a failure.  `timeout` limits all requests
-    together; if it is None, each has TIMEOUT."""
+    together; if it is None, each has TIMEOUT.
 
-    def __init__(self, addresses: list[tuple[str, int]], timeout: float | None,
-                 certificates: Any) -> None:
-        self._addresses, self._certificates = addresses, certificates
+    It raises UsageError rather than use another cluster than the `required` one, by default the
+    first that it sees.  It warns about each `expected` name that differs."""
+
+    def __init__(self, addresses: list[tuple[str, int]], timeout: float | None, certificates: Any,
+                 required: Setting | None = None, expected: Iterable[Setting] = ()) -> None:
+        self._addresses, self._certificates = list(addresses), certificates
         self.until = None if timeout is None else time.monotonic() + timeout
         self._chosen: tuple[str, int] | None = None
         self._least_timeout = .1
+        self._required = required
+        self._expected = sorted(expected)
 
     def __call__(self, request: Any) -> Any:
+        is_description = type(request) is DescribeCluster
+        must_check = self._required or self._expected or len(self._addresses) > 1
+        if self._chosen is None and must_check and not is_description:
+            self(DescribeCluster())     # only this answer has the cluster name
         if self._chosen is None and len(self._addresses) > 1:
             self._chosen = choose(self._addresses, self._timeout(), self._certificates)
-        try:
-            answer = ask(self._chosen or self._addresses[0], request, self._timeout(),
-                         self._certificates)
-        except NoAnswer:
-            self._chosen = None
-            raise
+        address = self._chosen or self._addresses[0]
+        self._chosen = None
+        answer = ask(address, request, self._timeout(), self._certificates)
+        if is_description and not self._admit(address, answer.cluster):
+            return self(request)
+        self._chosen = address
         self._least_timeout = LAST_REQUEST
         return answer
+
+    def _admit(self, address: tuple[str, int], cluster: str) -> bool:
+        """Return whether to use this admin node.  If not, forget its address."""
+        self._required = self._required or Setting(cluster, 'where this command began')
+        if refusal := _mismatch(address, cluster, self._required):
+            if len(self._addresses) == 1:
+                raise UsageError(refusal + ': correct the address, or give one with -a')
+            print('neoctl: warning: %s, and is not used' % refusal, file=sys.stderr)
+            self._addresses.remove(address)
+            return False
+        while self._expected:
+            if warning := _mismatch(address, cluster, self._expected.pop()):
+                print('neoctl: warning: ' + warning, file=sys.stderr)
+        return True
 
     def _timeout(self) -> float:
         if self.until is None:
             return TIMEOUT
         return max(self._least_timeout, round(self.until - time.monotonic(), 1))
+
+
+def _mismatch(address: tuple[str, int], cluster: str, name: Setting) -> str:
+    if cluster in (name.text, plain(name.text)):
+        return ''
+    return printable('the admin node at %s belongs to cluster %s, not to %s (%s)' % (
+        readable(address), cluster, name.text, name.source))

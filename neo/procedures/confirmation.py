@@ -10,7 +10,6 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from typing import Literal
 
-from ..cluster.durations import period_words
 from ..cluster.formatting import printable
 from ..cluster.monitoring.summary import Nothing
 
@@ -97,22 +96,8 @@ def _watch_keyboard(cleanup: ExitStack) -> list[int]:
     return [terminal]
 
 
-def asks(options: Namespace) -> bool:
-    return not options.yes and not getattr(options, 'dry_run', False) and is_terminal()
-
-
 def confirm_plan(plan: str, question: str) -> None:
     """Raise Nothing if the operator declines."""
     print('neoctl: ' + printable(plan), file=sys.stderr)
     if not confirmed(question):
-        raise Nothing('nothing was changed')
-
-
-def confirm_minutes(options: Namespace) -> None:
-    """Warn about a duration that may be meant as months.  On a terminal, ask, and raise Nothing if
-    the operator declines."""
-    if getattr(options, 'ambiguity', None) is None:
-        return
-    print('neoctl: ' + options.ambiguity, file=sys.stderr)
-    if asks(options) and not confirmed('Do you mean %s?' % period_words(options.seconds)):
         raise Nothing('nothing was changed')

@@ -12,7 +12,7 @@ from ..protocol.packets import (DescribeCluster, DescribeHolds, ResumePolicies, 
                                 SetDeletion)
 from ..protocol.types import HolderInfo, HoldKind, Policies
 from .admin_connection import Admins
-from .confirmation import asks, confirm_plan
+from .consent import confirm
 from .waiting import answer_when_ready
 
 if TYPE_CHECKING:               # only a cluster with buckets needs the client
@@ -103,8 +103,9 @@ def _line(data: Data) -> str:
 # -- retire ---------------------------------------------------------------------------------------
 def _retire(options: Namespace, answers: Admins) -> str:
     holder = _choose(options, answers)
-    if asks(options):
-        confirm_plan(_retirement(holder, options, answers, dry_run=True), 'Retire it?')
+    if not (options.yes or options.dry_run):
+        confirm(options, answers, lambda _: _retirement(holder, options, answers, dry_run=True),
+                'Retire it?', 'count down' if holder.info.until or holder.pins else 'proceed')
         confirmed, holder = holder, _choose(options, answers)
         if holder.identity != confirmed.identity:
             raise Nothing('the holds have changed meanwhile: repeat the command')
@@ -167,10 +168,10 @@ def _retirement(holder: Holder, options: Namespace, answers: Admins, dry_run: bo
 # -- resume ---------------------------------------------------------------------------------------
 def _resume(options: Namespace, answers: Admins) -> str:
     confirmed = None
-    if asks(options):
+    if not (options.yes or options.dry_run):
         plan = answer_when_ready(answers, ResumePolicies(True, None, options.accept_data))
         if plan.changes:
-            confirm_plan(plan.message, 'Resume?')
+            confirm(options, answers, lambda _: plan.message, 'Resume?')
         confirmed = plan.plan
     request = ResumePolicies(options.dry_run, confirmed, options.accept_data)
     return str(answer_when_ready(answers, request).message)

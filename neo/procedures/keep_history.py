@@ -11,11 +11,13 @@ from typing import Any
 from ..cluster.formatting import printable
 from ..cluster.ids import moment, time_of, utc
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
-from ..ctl.show import Nothing, count
+from ..ctl.show import count
 from ..protocol.packets import DescribeCluster, PlanHistory
 from ..protocol.types import ClusterState, Policies
 from ..runtime.ask import NoAnswer, NotReady
-from .confirmation import confirmed, is_terminal
+from .admin_connection import Admins
+from .confirmation import is_terminal
+from .consent import confirm
 
 POLICY = POLICIES[KEEP_HISTORY]
 AGAIN = .5                      # seconds between two attempts during an automatic pack
@@ -80,11 +82,13 @@ def _is_shorter(description: DescribeCluster.Answer, seconds: int | None) -> boo
     return seconds is not None and (kept is None or seconds < kept)
 
 
-def is_meant(options: Namespace, ask: Ask, tls: dict[str, Any]) -> bool:
-    """Return whether to change the setting.  Raises Nothing if the operator declines."""
+def is_meant(options: Namespace, ask: Admins, tls: dict[str, Any]) -> bool:
+    """Return whether to change the setting.  Raises Declined."""
     from .truncation import COUNTED
     as_json = getattr(options, 'json', False)
     asks = not options.yes and is_terminal()
+    kept = POLICY.words(options.seconds)
+    text = 'with keep-history %s, all older revisions would be removed' % kept
     description = ask(DescribeCluster())
     try:
         loss = Loss(ask, description, options, tls, None if options.dry_run else COUNTED)
@@ -92,15 +96,16 @@ def is_meant(options: Namespace, ask: Ask, tls: dict[str, Any]) -> bool:
         if asks or options.dry_run:
             raise
         print('Cannot show what will be lost: %s' % printable(str(error)), file=sys.stderr)
+        confirm(options, ask, lambda _: text)
         return True
     if options.dry_run:
         print(json.dumps(loss.data()) if as_json else '\n'.join(loss.lines()))
         return False
     if loss.is_shorter:
         print('\n'.join(['%s%s.' % (line[0].upper(), line[1:]) for line in loss.lines()]),
-              file=sys.stderr if as_json else sys.stdout)
-        if asks and not confirmed('Set keep-history to %s?' % POLICY.words(options.seconds)):
-            raise Nothing('nothing was changed')
+              file=sys.stderr if as_json else sys.stdout, flush=True)
+        confirm(options, ask, lambda _: text, 'Set keep-history to %s?' % kept,
+                'count down' if loss.number else 'proceed')
     return True
 
 

@@ -12,7 +12,7 @@ from ..ctl.switchover import Switched
 from ..protocol.packets import Drill, Switchover, Takeover
 from ..runtime.ask import NotReady
 from .admin_connection import Admins
-from .confirmation import asks, confirm_plan
+from .consent import confirm, confirm_plan
 from .waiting import REPEAT, answer_when_ready, wait
 
 
@@ -32,22 +32,22 @@ def after_rescue(promote: Callable[[], Any], until: float | None) -> Any:
 
 
 def run(options: Namespace, answers: Admins) -> Any:
-    """Carry out the command, and return the answer to show.  On a terminal, ask first."""
+    """Carry out the command, and return the answer to show."""
     if options.command == 'drill':
-        if asks(options) and (plan := answer_when_ready(answers, Drill(options.end, True))).changes:
-            confirm_plan(plan.message, 'End the drill?' if options.end else 'Begin the drill?')
+        if options.end:
+            confirm_plan(options, answers, Drill(True, True), 'End the drill?')
+        else:
+            confirm_plan(options, answers, Drill(False, True), 'Begin the drill?', 'proceed')
         drill = Drill(options.end, options.dry_run)
         return after_rescue(lambda: answer_when_ready(answers, drill), answers.until)
     if options.command == 'takeover':
-        if asks(options) and (plan := answers(Takeover(True, not options.force))).changes:
-            confirm_plan(plan.message, 'Take over?')
+        confirm_plan(options, answers, Takeover(True, not options.force), 'Take over?', 'proceed')
         takeover = Takeover(options.dry_run, not options.force)
         return after_rescue(lambda: answers(takeover), answers.until)
     plan = answer_when_ready(answers, Switchover(True, None))
     if options.dry_run:
         return plan
-    if asks(options):
-        confirm_plan(plan.message, 'Switch over?')
+    confirm(options, answers, lambda _: plan.message, 'Switch over?', 'proceed')
     answer = answers(Switchover(False, plan.epoch))
     awaited = Switched(answer.epoch, answer.promotes, time.monotonic)
     wait(answers, awaited, answers.until)

@@ -9,14 +9,14 @@ from ZODB.utils import p64, u64
 
 from ..client.tool_storages import WorkerStorage
 from ..cluster.addresses import readable
-from ..cluster.formatting import printable
 from ..cluster.ids import moment, tid_text
+from ..cluster.table.partition_table import PartitionTable
 from ..cluster.table.timelines import PACKED
 from ..ctl.show import Nothing, count
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeKind
 from ..runtime.ask import NoAnswer
-from .confirmation import confirmed
+from .confirmation import is_terminal
 
 COUNTED = 100_000               # limit before a confirmation: the operator is waiting
 
@@ -86,23 +86,24 @@ def as_options(tls: dict[str, str | None]) -> list[str]:
             for part in ('--' + name.replace('_', '-'), file)]
 
 
-def is_confirmed(description: DescribeCluster.Answer, tid: int, timeout: float,
-             tls: dict[str, str | None]) -> bool:
-    cluster = description.cluster
+def loss_of(description: DescribeCluster.Answer, tid: int, timeout: float,
+            tls: dict[str, str | None]) -> str:
+    """Describe what a truncation removes.  Return '' if the primary will remove nothing."""
+    # Unless the primary has answered, `protocols` is empty, and `last_tid` is 0.
+    if description.state == ClusterState.RUNNING and description.protocols and description.table:
+        table = PartitionTable.unpack(description.table)
+        if 0 < tid < table.packed or tid >= description.last_tid and table.whole is None:
+            return ''
+    text = 'all %s will be permanently removed.' % (
+        'transactions after ' + tid_text(tid) if tid else 'data')
+    if description.last_tid:
+        text += ' The last transaction is %s.' % tid_text(description.last_tid)
+    if not is_terminal():               # a script may be unable to reach the storages
+        return text
     try:
-        found = Survey(description, tid, timeout, tls, COUNTED)
+        found = Survey(description, tid, timeout, tls, COUNTED).lines()[0]
     except NoAnswer as error:
-        what = 'The last transaction is %s. Cannot count the transactions to remove: %s' % (
-            tid_text(description.last_tid), error)
-    else:
-        if not found.number:
-            return True                 # and the answer will say so
-        what = '%s will be permanently removed, from %s to %s.' % (
-            found.amount().capitalize(), tid_text(found.first), tid_text(found.last))
-    print('Cluster %s will be rolled back to %s.' % (
-        printable(cluster), tid_text(tid) if tid else 'the beginning: everything is removed'))
-    print(printable(what))
-    print('To be able to restore them, first make a copy:\n  %s' % join([
+        found = 'cannot count the transactions to remove: %s' % error
+    return '%s\n%s\nTo be able to restore them, first make a copy:\n  %s' % (text, found, join([
         'neomigrate', '-s', masters(description), '-d', 'before-truncate.fs', '-b',
-        'before-truncate.blobs', '-c', cluster, *as_options(tls)]))
-    return confirmed('Remove them?')
+        'before-truncate.blobs', '-c', description.cluster, *as_options(tls)]))

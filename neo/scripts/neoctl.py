@@ -15,17 +15,18 @@ from ..configuration.client_options import CTL_FILE, check_config, print_hints
 from ..configuration.option_sources import CHECK_CONFIG, CREDENTIALS
 from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError, seconds,
                                      tls_options, typed)
-from ..ctl import completion, masters, top
+from ..ctl import completion, losses, masters, top
 from ..ctl.commands import Command, Misused, NotAvailable, add_commands, message, named, names_nodes
 from ..ctl.help import arrange_help
-from ..procedures import finalize, holds, keep_history, sites
-from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, settings_of,
-                                           tls_files)
-from ..procedures.confirmation import Declined, confirm_minutes, confirmed, is_terminal
+from ..procedures import holds, keep_history, sites
+from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, cluster_names,
+                                           settings_of, tls_files)
+from ..procedures.confirmation import Declined
+from ..procedures.consent import CHANGED, confirm, confirm_minutes, confirm_plan
 from ..procedures.masters import change
-from ..procedures.waiting import wait
+from ..procedures.waiting import answer_when_ready, wait
 from ..protocol.limits import WAIT_TIMEOUT
-from ..protocol.packets import DescribeCluster, ForceStart, PlanFollowing, PlanForcedStart
+from ..protocol.packets import DescribeCluster, Finalize, ForceStart, PlanFollowing, PlanForcedStart
 from ..protocol.types import ClusterState, Policies
 from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.security.protection import ProtectionError
@@ -157,53 +158,54 @@ def set_up(options):
     commands.run(options)
 
 
+# -- destructive commands: each function returns whether to continue, or raises Declined ----------
 def truncates(options, tid, answers, tls):
-    """Is it to be done?  Else it was shown what it would do; raises Nothing if it is not meant."""
     from ..procedures import truncation
-    if not options.dry_run and (options.yes or not is_terminal()):
-        return True
-    description = answers(DescribeCluster())
-    if not options.dry_run:
-        if not truncation.is_confirmed(description, tid, options.timeout, tls):
-            raise Nothing('nothing was removed')
-        return True
-    found = truncation.Survey(description, tid, options.timeout, tls)
-    if getattr(options, 'json', False):
-        print(json_text(found.data()))
-    else:
-        print('\n'.join(map(printable, found.lines())))
-    return False
+    if options.dry_run:
+        found = truncation.Survey(answers(DescribeCluster()), tid, options.timeout, tls)
+        if getattr(options, 'json', False):
+            print(json_text(found.data()))
+        else:
+            print('\n'.join(map(printable, found.lines())))
+    survey = partial(truncation.loss_of, tid=tid, timeout=options.timeout, tls=tls)
+    confirm(options, answers, survey, 'Remove them?')
+    return not options.dry_run
 
 
 def forces(options, answers):
-    """Is the start to be forced?  It is said before what is lost; raises Nothing if that is not
-    meant."""
-    losses = answers(PlanForcedStart())
+    plan = answers(PlanForcedStart())
     if options.dry_run:
-        show(options, message(PlanForcedStart()), losses)
-        return False
-    print('neoctl: ' + printable(losses.message), file=sys.stderr)
-    if not options.yes and is_terminal() and not confirmed('Start without the missing nodes?'):
-        raise Nothing('nothing was changed')
-    return True
+        show(options, message(PlanForcedStart()), plan)
+    elif options.yes:
+        print('neoctl: ' + printable(plan.message), file=sys.stderr)
+    else:
+        confirm(options, answers, lambda _: plan.message, 'Start without the missing nodes?')
+        if answers(PlanForcedStart()).message != plan.message:
+            raise Declined(CHANGED)
+    return not options.dry_run
 
 
 def follows(options, answers):
-    """Return whether to send STARTING_BACKUP.  On a terminal, ask before it removes transactions,
-    and raise Nothing if the operator declines."""
-    if not options.dry_run and (options.yes or not is_terminal()):
-        return True
-    plan = answers(PlanFollowing(refuses_drill=options.command == 'standby'))
+    def survey(description):
+        plan = answers(request)
+        return plan.message if plan.removes else ''
+    request = PlanFollowing(refuses_drill=options.command == 'standby')
     if options.dry_run:
-        show(options, message(PlanFollowing()), plan)
-        return False
-    if plan.removes:
-        print('neoctl: ' + printable(plan.message), file=sys.stderr)
-        if not confirmed('Remove the transactions that only this cluster has?'):
-            raise Nothing('nothing was changed')
-    return True
+        show(options, message(request), answers(request))
+    confirm(options, answers, survey, 'Remove the transactions that only this cluster has?')
+    return not options.dry_run
 
 
+def accepts_loss(options, answers):
+    survey = partial(losses.loss_of, options)
+    if options.dry_run:
+        text = survey(answers(DescribeCluster())) or 'nothing would be lost'
+        report(options, {'message': text}, [text], 0)
+    confirm(options, answers, survey)
+    return not options.dry_run
+
+
+# -- running a command ----------------------------------------------------------------------------
 def changes_masters(options, description, answers):
     """Carry out `add` or `drop` if it is about a master, and return whether it is."""
     try:
@@ -237,7 +239,8 @@ def run(options, admins=Admins):
     if options.check_config:
         admin_addresses(options)
         return check_config('neoctl', settings_of(options), tls, {'admin': BIND[ADMIN]})
-    answers = admins(admin_addresses(options), options.timeout, admin_protection(options))
+    answers = admins(admin_addresses(options), options.timeout, admin_protection(options),
+                     *cluster_names(options))
     options.wait_timeout = options.timeout or WAIT_TIMEOUT
     options.timeout = options.timeout or TIMEOUT
     if options.command == 'pack':
@@ -246,13 +249,11 @@ def run(options, admins=Admins):
         return show_top(options, answers, tls)
     if (options.command, getattr(options, 'what', None)) in BLOB_COMMANDS:
         return use_buckets(options, answers, tls)
-    if options.command == 'blobs' and options.what == 'unpin':
-        from ..procedures.blobs.unpinning import unpin
-        text = unpin(options, answers)
-        return report(options, {'message': text}, [text], 0)
-    if options.command == 'blobs' and options.what == 'resume':
-        from ..procedures.blobs.resuming import resume
-        text = resume(options, answers)
+    if options.command == 'blobs' and options.what in ('unpin', 'resume'):
+        from ..procedures.blobs import resuming, unpinning
+        if not accepts_loss(options, answers):
+            return 0
+        text = {'unpin': unpinning.unpin, 'resume': resuming.resume}[options.what](options, answers)
         return report(options, {'message': text}, [text], 0)
     if options.command == 'blobs' and options.what == 'forget':
         from ..procedures.blobs.forgetting import forget
@@ -268,10 +269,14 @@ def run(options, admins=Admins):
             return 0
         named(options, description)
     command = options.make(options)
+    confirm_minutes(options)
+    if losses.name_of(options) in losses.COMMANDS and not accepts_loss(options, answers):
+        return 0
     if options.command in ('drill', 'switchover', 'takeover'):
         return show(options, command, sites.run(options, answers))
     if options.command == 'finalize':
-        return show(options, command, finalize.run(options, answers))
+        confirm_plan(options, answers, Finalize(True), 'Finalize?')
+        return show(options, command, answer_when_ready(answers, command.request))
     if options.command == 'check':
         return check_all(options, command.request, answers, tls)
     if options.command == 'truncate' and not truncates(
@@ -285,7 +290,6 @@ def run(options, admins=Admins):
     if getattr(options, 'state', None) == ClusterState.STOPPING_BACKUP:
         return show(options, command,
                     sites.after_rescue(lambda: answers(command.request), answers.until))
-    confirm_minutes(options)
     if getattr(options, 'what', None) == KEEP_HISTORY and not keep_history.is_meant(
             options, answers, tls):
         return 0

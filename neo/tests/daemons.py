@@ -15,6 +15,7 @@ from ..cluster.placement import MODULO
 from ..local.cluster import LocalCluster
 from ..local.process import Process, poll
 from ..protocol.packets import SetPackMetadata, SetPolicy
+from .consenting import with_yes
 from .databases import EVERYTHING, server
 from .forkserver import Fork
 from .needs import CLUSTER, need
@@ -154,6 +155,8 @@ class Cluster(LocalCluster):
     def ctl(self, *arguments):
         """What neoctl prints, and its exit status."""
         name = 'ctl%d' % len(self.others)
+        if name in getattr(self.here.spawn, 'upgraded', [name]):    # older releases do not wait
+            arguments = with_yes(*arguments)
         process = self.process(name, 'neo.scripts.neoctl', '-a', self.admin_port, *arguments)
         status = process.wait()
         return process.log().strip(), status

@@ -24,7 +24,7 @@ from neo.local.cluster import LocalCluster
 from neo.local.process import poll
 
 WRITERS = 4
-POLICIES = 'keep-history 0 -y', 'collect-every 1s', 'pack-metadata true', 'check-every 1s'
+POLICIES = 'keep-history 0 -y', 'collect-every 1s -y', 'pack-metadata true', 'check-every 1s'
 
 
 def opened(sites: list[LocalCluster]) -> Any:

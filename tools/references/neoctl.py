@@ -60,8 +60,11 @@ def pages() -> dict[str, str]:
     index = [wrapped('- %s: %s' % (task, ', '.join([
         '[%s](#%s)' % (name, name.replace(' ', '-')) for name in names])), '    ')
         for task, names in TASKS.items()]
-    parts = [INTRODUCTION, '\n'.join(index), wrapped(root.epilog), OPTIONS,
-             explained(arguments(root))]
+    destructive = ['[%s](#%s)' % (name, name.replace(' ', '-')) for name in sorted(parsers)
+                   if parsers[name].get_default('destroys')]
+    parts = [INTRODUCTION, '\n'.join(index), wrapped(root.epilog), '## Destructive commands',
+             'These go through [the guard](../operations.md#cancel-a-destructive-command):',
+             '\n'.join(['- ' + link for link in destructive]), OPTIONS, explained(arguments(root))]
     for task, names in TASKS.items():
         parts.append('## ' + task)
         for name in names:

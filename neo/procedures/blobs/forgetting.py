@@ -17,7 +17,7 @@ from ...ctl.blobs import loss_text
 from ...protocol.packets import DescribeCluster, ForgetBucket
 from ...protocol.types import BlobSettings, Bucket
 from ..admin_connection import Admins
-from ..confirmation import asks, confirm_plan
+from ..consent import confirm
 from .blob_commands import Result, connected, counter, loss_data, settings_of, translated
 
 SAMPLE = 32                     # objects of which one must be readable
@@ -36,8 +36,8 @@ def forget(options: Namespace, answers: Admins, tls: dict[str, Any]) -> Result:
     lines = ['the cluster has %s there' % loss_text(found)]
     if not options.undo and bucket not in forgotten_buckets(settings):
         lines.insert(0, _why_gone(options, bucket, loss))
-        if asks(options):
-            confirm_plan('; '.join(lines), 'Is it gone for good?')
+        if not (options.yes or options.dry_run):
+            confirm(options, answers, lambda _: '; '.join(lines), 'Is it gone for good?')
             _why_gone(options, bucket, loss)        # the store may be back by now
     text = answers(ForgetBucket(bucket, options.undo, options.dry_run)).message
     return {**found, 'dry_run': options.dry_run, 'message': text}, [*lines, text], 0

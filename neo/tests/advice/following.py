@@ -21,6 +21,7 @@ from neo.protocol.packets import DescribeCluster, PlanHistory
 from neo.runtime.ask import TIMEOUT, NoAnswer, NotReady, succeeded
 from neo.scripts.neoctl import execute
 
+from ..consenting import with_yes
 from ..master.conversation import CLUSTER, write_all
 from ..script.driven import Driven, Party
 from .offline import offline
@@ -49,9 +50,10 @@ class Neoctl:
 
     def run(self, *words: str, terminal: io.StringIO | None = None) -> Result:
         output = terminal or io.StringIO()
+        typed = list(words) if terminal else with_yes(*words)
         with offline(), redirect_stdout(output), redirect_stderr(output):
             try:
-                status = execute(list(words), lambda _, timeout, tls: _Admins(self, timeout))
+                status = execute(typed, lambda _, timeout, *more: _Admins(self, timeout))
             except SystemExit as leaving:
                 status = leaving.code
         return Result(status, output.getvalue().strip())

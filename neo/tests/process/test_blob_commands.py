@@ -31,6 +31,7 @@ from ...standby.rescued import MISSING_BLOBS, rescues
 from .. import bucket_faults as faults
 from ..backup.sites import Site, address, succeeds
 from ..buckets import new_prefix, server
+from ..consenting import with_yes
 from ..daemons import DEADLINE, Cluster, sync_with_primary
 
 LARGE = bytes(range(256)) * (BLOB_CHUNK // 100)
@@ -43,7 +44,7 @@ class Operator(Site):
         self._capsys = capsys
 
     def ctl(self, *words: str, status: int = 0) -> str:
-        found = neoctl.main(['-a', str(self.cluster.admin_port), *words])
+        found = neoctl.main(['-a', str(self.cluster.admin_port), *with_yes(*words)])
         said = ''.join(self._capsys.readouterr())
         assert found == status, said
         return said

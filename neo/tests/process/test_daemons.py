@@ -26,6 +26,7 @@ from neo.local.process import Process
 from neo.storage.engine import open_engine
 
 from ..commands import run_command
+from ..consenting import with_yes
 from ..daemons import wait_for
 from ..forkserver import Fork
 
@@ -217,7 +218,7 @@ def cluster(tmp_path):
 @pytest.fixture
 def ctl(run, cluster):
     def ctl(*arguments):
-        done = run('neoctl', '-a', cluster.admin_port, *arguments)
+        done = run('neoctl', '-a', cluster.admin_port, *with_yes(*arguments))
         return done.stdout if done.returncode == 0 else one_line(done, 'neoctl')
     return ctl
 

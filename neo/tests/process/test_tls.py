@@ -111,7 +111,8 @@ def test_a_monitor_looks_and_does_nothing_else(cluster: Any, folder: Path, capsy
     neoctl.main([*general, 'print', 'summary', '--check'])
     assert capsys.readouterr().out.startswith(('OK', 'WARNING'))
     before = cluster.describe().table
-    for typed in 'truncate -y 0x0', 'stop', 'set replicas 0', 'kill S1', 'check :', 'pack', 'top':
+    for typed in ('truncate -y 0x0', 'stop', 'set replicas 0 -y', 'kill S1', 'check :', 'pack',
+                  'top'):
         assert neoctl.main([*general, *typed.split()]) == 1
         assert 'a monitor' in capsys.readouterr().err.splitlines()[-1]
     with pytest.raises(ClusterRefused, match='this is that of a monitor'):

@@ -20,6 +20,7 @@ from neo.local.cluster import LocalCluster
 from neo.local.process import poll
 from neo.scripts.neoctl import main
 from ..commands import Command, run_command
+from ..consenting import with_yes
 from ..forkserver import Fork
 from .terminal import on_a_terminal
 
@@ -41,7 +42,7 @@ def db(cluster):
 
 def neoctl(cluster, *arguments):
     """`(exit status, what it says)`"""
-    done = run_command('neoctl', '-a', cluster.admin_port, *arguments)
+    done = run_command('neoctl', '-a', cluster.admin_port, *with_yes(*arguments))
     return done.returncode, done.stdout + done.stderr
 
 
@@ -144,7 +145,7 @@ def test_what_would_go_is_shown_and_asked_for(cluster, db):
     assert status == 1 and 'neoctl truncate 0x0' in said
     for answer in b'no\n', b'\n', b'\4':
         status, said = on_a_terminal(cluster, answer, 'truncate', hex(kept))
-        assert status == 1 and 'nothing was removed' in said
+        assert status == 1 and 'nothing was changed' in said
         assert tid_text(kept) in said and tid_text(removed[1]) in said and 'neomigrate -s' in said
     assert reads(db, a=3)
     status, said = on_a_terminal(cluster, b'yes\n', 'truncate', hex(removed[0]))
@@ -191,7 +192,7 @@ def test_it_is_done_though_all_are_killed_meanwhile(cluster, db):
     kept = committed(db, root, a=1)
     committed(db, root, a=2, b=2)
     transaction.abort()
-    process = Command('neoctl', '-a', cluster.admin_port, 'truncate', 'tid:%d' % kept)
+    process = Command('neoctl', '-a', cluster.admin_port, 'truncate', '-y', 'tid:%d' % kept)
     assert poll(lambda: not process.runs or 'RECOVERING' in (
         neoctl(cluster, 'print', 'cluster')[1]), 30, .01)
     cluster.kill()

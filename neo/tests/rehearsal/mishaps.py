@@ -235,7 +235,7 @@ def growth(lab: Lab) -> None:
 
     # Nodes that were dropped are started again, and stay out.
     operator.refuses('ssh db2 neoctl uninstall', 'first run `neoctl set replicas 0` and')
-    operator.type(CTL + 'set replicas 0', CTL + 'drop S2')
+    operator.type(CTL + 'set replicas 0 -y', CTL + 'drop S2')
     db2.run('supervisorctl stop neo:storage_1')     # or it would exit during the next check
     operator.refuses('ssh db2 neoctl uninstall', 'first run `neoctl drop M2`')
     admin.run('cp -a neo-cluster early; neoctl init --remove db2 --master --out early')
