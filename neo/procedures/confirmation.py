@@ -66,14 +66,22 @@ def count_down(text: str, wait: Callable[..., tuple[object, ...]] = select.selec
             for left in range(COUNTDOWN, 0, -1):
                 print('Continuing in %d s: press %s to cancel (-y skips this wait)' % (left, key),
                       file=sys.stderr, flush=True)
-                if any(wait(keyboard, [], [], 1)):
+                if any(wait(keyboard, [], [], 1)) or _is_output_closed():
                     raise Declined(UNCHANGED)
-            # Only a write reveals that the SSH connection was closed during the last second.
+            # This write fails if the SSH connection was closed during the last second.
             print('Continuing now', file=sys.stderr, flush=True)
     except (OSError, termios.error) as error:
         raise Declined('%s: %s' % (UNCHANGED, error)) from error
     except KeyboardInterrupt:
         raise KeyboardInterrupt(UNCHANGED) from None
+
+
+def _is_output_closed() -> bool:
+    """On a shared SSH connection (ControlMaster), Ctrl-C closes stdout, but not stderr."""
+    poll = select.poll()
+    with suppress(OSError):             # the stream has no descriptor
+        poll.register(sys.stdout, select.POLLERR)
+    return bool(poll.poll(0))
 
 
 def _watch_keyboard(cleanup: ExitStack) -> list[int]:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from ...local.process import Process
+from ..consenting import with_yes
 from ..pages import text
 from ..servers.forwarding import forwarded
 from ..servers.s3_server import ADMINISTRATOR
@@ -110,7 +111,7 @@ class Kubernetes:
         commands = re.findall(r'^ *kubectl exec neo-0 -- neoctl (.*)', section, re.M)
         assert commands
         for command in commands:
-            self.neoctl(*[meant.get(word, word) for word in command.split()])
+            self.neoctl(*with_yes(*[meant.get(word, word) for word in command.split()]))
 
     def create(self, *pods: str) -> None:
         """Start pods at new addresses.  Their names are still missing, or lead to the old ones."""

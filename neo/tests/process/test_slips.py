@@ -9,6 +9,7 @@ from contextlib import closing, redirect_stderr
 import pytest
 import ZODB
 
+from neo.configuration.client_options import admins
 from neo.configuration.options import UsageError
 from neo.procedures.admin_connection import Admins
 from neo.protocol.packets import DescribeCluster, Truncate
@@ -86,7 +87,7 @@ def test_the_admin_node_of_another_cluster(tmp_path, capsys, monkeypatch):
         return status
     with Cluster(name='prod', admin=True, spawn=Releases(NEO_2_3)) as prod:
         file = tmp_path / 'staging.conf'
-        file.write_text('[DEFAULT]\ncluster = staging\n[admin]\nbind = %d\n' % prod.admin_port)
+        file.write_text('[DEFAULT]\ncluster = staging\n[admin]\nbind = %s\n' % prod.admin_port)
         for typed in 'truncate 0x0 -y', 'stop', 'pack', 'watch', 'takeover':
             assert neoctl('-f', file, *typed.split()) == 1
         assert neoctl('-f', file, 'print', 'summary', '--check') == 3
@@ -102,7 +103,7 @@ def test_the_admin_node_of_another_cluster(tmp_path, capsys, monkeypatch):
 def test_a_command_does_not_fail_over_to_another_cluster(prod):
     with Cluster(name='staging', admin=True) as staging:
         clusters = {'prod': prod, 'staging': staging}
-        ask = Admins([('127.0.0.1', it.admin_port) for it in clusters.values()], None, None)
+        ask = Admins(admins('%s %s' % (prod.admin_port, staging.admin_port)), None, None)
         clusters[ask(DescribeCluster()).cluster].kill()
         for _ in range(3):
             with pytest.raises((NoAnswer, UsageError)):

@@ -127,7 +127,7 @@ class Disaster:
         site.expect('db3', 'runuser -u neo -- env %s $(sed -n \'s/.*05:00"//p\''
                     ' /etc/supervisor/conf.d/neobackup-check.conf)' % WITH_AWS, 'equals cluster')
         site.expect('zope', '! neoctl restore -y 2>&1', "has the site's data")
-        site.on('db1', self._lab.manual.quoted(*RESTORE, 'neoctl resume'),
+        site.on('db1', self._lab.manual.quoted(*RESTORE, 'neoctl resume') + ' -y',
                 WITH_AWS + 'neoctl print holds')
         site.expect_ok()
 

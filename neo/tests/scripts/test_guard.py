@@ -4,7 +4,7 @@ import pty
 import select
 import sys
 import termios
-from contextlib import redirect_stderr, suppress
+from contextlib import redirect_stderr, redirect_stdout, suppress
 
 import pytest
 
@@ -23,7 +23,8 @@ def test_a_line_is_written_each_second_for_ten_seconds(capsys):
 
 
 @pytest.mark.parametrize('second', [1, 10])
-def test_a_connection_that_closes_cancels(second):
+@pytest.mark.parametrize('redirect', [redirect_stderr, redirect_stdout])
+def test_a_connection_that_closes_cancels(redirect, second):
     reading, writing = os.pipe()
     clock = iter(range(1, 11))
 
@@ -32,7 +33,7 @@ def test_a_connection_that_closes_cancels(second):
             os.close(reading)
         return ()
     stream = open(writing, 'w')
-    with redirect_stderr(stream), pytest.raises(Declined):
+    with redirect(stream), pytest.raises(Declined):
         count_down('all is lost', wait)
     with suppress(BrokenPipeError):
         stream.close()

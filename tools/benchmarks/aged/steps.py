@@ -19,6 +19,7 @@ from .database import SAMPLES, Contents, checksum, is_garbage
 from .meter import Meter
 
 from neo.client.Storage import Storage
+from neo.protocol.packets import DropStorage
 from neo.protocol.types import NodeState
 
 NAME = 'bench'
@@ -74,7 +75,7 @@ class Site:
         if len(cluster.storages) > 1:
             lost = cluster.storages.pop()
             lost.kill()
-            self._neoctl('drop', self._node(lost.name, NodeState.DOWN))
+            cluster.ask(DropStorage(self._node(lost.name, NodeState.DOWN)))
         new = cluster.daemon('neostorage', name, '--bind', LOOPBACK,
                              '--database', cluster.directory / (name + '.sqlite'))
         cluster.storages.append(new.start())
