@@ -22,6 +22,7 @@ from ...client.blobs.record import wrap_reference
 from ...client.blobs.upkeep.moving import Move
 from ...cluster.table.blob_settings import url_of
 from ...migrate.cluster import NEOSide
+from ...procedures.confirmation import is_terminal
 from ...procedures.blobs.probing import probe
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import Bucket
@@ -44,7 +45,8 @@ class Operator(Site):
         self._capsys = capsys
 
     def ctl(self, *words: str, status: int = 0) -> str:
-        found = neoctl.main(['-a', str(self.cluster.admin_port), *with_yes(*words)])
+        typed = words if is_terminal() else with_yes(*words)
+        found = neoctl.main(['-a', str(self.cluster.admin_port), *typed])
         said = ''.join(self._capsys.readouterr())
         assert found == status, said
         return said
