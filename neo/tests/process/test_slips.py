@@ -86,6 +86,7 @@ def test_the_admin_node_of_another_cluster(tmp_path, capsys, monkeypatch):
         assert 'belongs to cluster prod, not to staging' in ''.join(capsys.readouterr())
         return status
     with Cluster(name='prod', admin=True, spawn=Releases(NEO_2_3)) as prod:
+        prod.wait_running()
         file = tmp_path / 'staging.conf'
         file.write_text('[DEFAULT]\ncluster = staging\n[admin]\nbind = %s\n' % prod.admin_port)
         for typed in 'truncate 0x0 -y', 'stop', 'pack', 'watch', 'takeover':
@@ -102,8 +103,9 @@ def test_the_admin_node_of_another_cluster(tmp_path, capsys, monkeypatch):
 
 def test_a_command_does_not_fail_over_to_another_cluster(prod):
     with Cluster(name='staging', admin=True) as staging:
+        staging.wait_running()
         clusters = {'prod': prod, 'staging': staging}
-        ask = Admins(admins('%s %s' % (prod.admin_port, staging.admin_port)), None, None)
+        ask = Admins(admins('%s,%s' % (prod.admin_port, staging.admin_port)), None, None)
         clusters[ask(DescribeCluster()).cluster].kill()
         for _ in range(3):
             with pytest.raises((NoAnswer, UsageError)):
