@@ -327,11 +327,12 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         removes a referenced object, and a later pack removes the rest.
 
         With `gc`, return a Garbage: the number of objects, their bytes, and some of their oids.
-        With `dry_run`, only compute that result."""
+        With `dry_run`, only compute that result.  A pack overrides `keep-history`, and warns."""
         if not dry_run:
             self._check_writable()
         self._restoring.settle()
-        garbage = self._packing.run(pack_time, referencesf, gc is None or gc, dry_run)
+        warns = self._client_kind == ClientKind.APPLICATION and not dry_run
+        garbage = self._packing.run(pack_time, referencesf, gc is None or gc, dry_run, warns)
         if not dry_run:
             self._blobs.folder.forget_known()
         return garbage

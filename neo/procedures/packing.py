@@ -1,24 +1,32 @@
 """`neoctl pack`: for who has no application that packs."""
 import logging
+import math
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 
 from ZODB.POSException import StorageError
 from ZODB.serialize import referencesf
 
+from ..client.packing.pack import DAY
 from ..client.tool_storages import WorkerStorage
+from ..cluster.ids import moment, time_of
+from ..protocol.limits import CLOCK_TOLERANCE
+from ..protocol.packets import DescribeCluster, PlanHistory
 from ..runtime.ask import NoAnswer
+from .admin_connection import Admins
+from .consent import confirm
 from .truncation import masters
 
-DAY = 86400
 COUNTED = 'blob chunks count as objects, but the bytes exclude the contents of blobs'
 READ_BY_PEOPLE = logging.Formatter('%(message)s')
+UNPACKED = 'the first transaction'
 
 
-def pack(description, timeout, days, gc, dry_run, tls):
-    """Pack the cluster of this answer to DescribeCluster; says on stderr how it goes.  Gives what
-    `Storage.pack` gives; raises Nothing and NoAnswer.  `tls` are further arguments for it."""
+def pack(options, answers, tls):
+    """Pack the cluster, with progress on stderr, and return `(JSON data, lines)`.  Raises Nothing,
+    NoAnswer or Declined.  `tls` are further arguments of the storage."""
+    description = answers(DescribeCluster())
     addresses = masters(description)
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(READ_BY_PEOPLE)
@@ -26,29 +34,45 @@ def pack(description, timeout, days, gc, dry_run, tls):
     logger.setLevel(logging.INFO)
     logger.addHandler(handler)
     try:
-        with closing(WorkerStorage(addresses, description.cluster, wait_timeout=timeout,
+        with closing(WorkerStorage(addresses, description.cluster, wait_timeout=options.timeout,
                                    **tls)) as storage:
-            garbage = storage.pack(time.time() - days * DAY, referencesf, gc, dry_run)
+            seconds = time.time() - options.days * DAY      # the countdown must not move it
+            before, after = map(moment, storage._packing.limits(seconds))
+            loss = storage._packing.loss(seconds, 'use --days %s', _kept_since(storage, answers))
+            if loss and not storage.isReadOnly():
+                confirm(options, answers, lambda _: loss)
+            garbage = storage.pack(seconds, referencesf, options.gc, options.dry_run)
         if garbage is not None and garbage.objects:
             logger.info(COUNTED)
-        return garbage
     except StorageError as error:
         raise NoAnswer(error) from error
     finally:
         logger.removeHandler(handler)
+    data = {} if garbage is None else garbage._asdict()
+    output = lines(garbage, options.dry_run)
+    if options.dry_run:
+        data.update(undo_before=before, undo_after=after, warning=loss or None)
+        output.append('undo reaches back to %s, and after this pack to %s'
+                      % (before or UNPACKED, after or UNPACKED))
+        if loss:
+            output.append(loss)
+    return data, output
+
+
+def _kept_since(storage: WorkerStorage, answers: Admins) -> float:
+    """Ask the primary where the kept history begins: this machine's clock may be ahead."""
+    if kept := storage._history.table().policies.keep_history:
+        with suppress(NoAnswer):
+            return time_of(answers(PlanHistory(kept)).upto) + CLOCK_TOLERANCE
+    return math.inf
 
 
 def lines(garbage, dry_run):
     """What is printed at the end."""
     if garbage is None:
-        return ['packed']
+        return [] if dry_run else ['packed']
     if not dry_run:
         return ['packed: %d unreferenced objects removed, %d bytes' % garbage[:2]]
     return ['%d objects are unreferenced, %d bytes%s' % (
         *garbage[:2], ', such as ' * bool(garbage.oids) + ' '.join(
             ['%#x' % oid for oid in garbage.oids]))]
-
-
-def data(garbage):
-    """The same for programs."""
-    return {} if garbage is None else garbage._asdict()

@@ -1,10 +1,12 @@
 """`Storage.pack`."""
 import logging
+import math
 import threading
 import time
 from contextlib import closing, suppress
 from functools import partial
 
+from ...cluster.durations import period_words
 from ...cluster.ids import tid_at, tid_text, time_of, utc
 from ...cluster.table.timelines import binding, is_removed
 from ...protocol.limits import CLOCK_TOLERANCE
@@ -19,6 +21,8 @@ from .deletions import is_of_pack
 UNKNOWN_AGE = ('pack: unreferenced objects are kept: keep-history has removed the history up to %s,'
                ' so this pack cannot spare those that were unlinked after the requested time. To'
                ' remove them, pack with no more days than keep-history, or set collect-every')
+DAY = 86400
+ROUNDING = 1e-5                 # the relative error of a number of days with six digits
 
 
 class Packer:
@@ -48,8 +52,8 @@ class Packer:
         else:
             self._access.call(Client.attempt, KeepGarbage(False))
 
-    def run(self, seconds, referencesf, gc, dry_run):
-        """See `Storage.pack`."""
+    def run(self, seconds, referencesf, gc, dry_run, warns=False):
+        """See `Storage.pack`.  With `warns`, log what it removes despite keep-history."""
         mine = threading.Lock()
         with mine:                      # an interrupt can come anywhere, and it is left
             with self._lock:
@@ -57,12 +61,36 @@ class Packer:
                     raise NEOStorageError('this storage is already being packed')
                 self._latest = mine
             with self._access.hold(0):
+                if warns and (loss := self.loss(seconds, 'pack with days=%s')):
+                    self._log(logging.WARNING, loss)
                 return self._run(seconds, referencesf, gc, dry_run)
 
-    def _run(self, seconds, referencesf, gc, dry_run):
+    def limits(self, seconds: float) -> tuple[int, int]:
+        """Return the tids up to which the history is packed before and after this pack."""
         last, packed = self._access.run(Client.sync), self._history.table().packed
         # What a former pack has removed can't be kept any more.
-        tid = max(min(tid_at(seconds), last), packed)
+        return packed, max(min(tid_at(seconds), last), packed)
+
+    def loss(self, seconds: float, remedy: str, kept_since: float = math.inf) -> str:
+        """Describe what this pack removes although keep-history keeps it, or return ''.  `remedy`
+        gets the right number of days.  `kept_since` is a Unix time by the cluster's clock."""
+        packed, tid = self.limits(seconds)
+        kept = self._history.table().policies.keep_history      # even while it is suspended
+        if not kept:
+            return ''
+        now = time.time()
+        age = max(kept, now - kept_since)
+        start = max(packed, tid_at(max(0, now - age + kept * ROUNDING)))
+        with suppress(BrokenData):
+            if tid <= start or all(map(is_of_pack, self._history.stored_metadata(
+                    start + 1, tid + 1))):
+                return ''
+        days = '%.10g' % (math.ceil(age * 10_000 / DAY) / 10_000)
+        return ('this pack removes the history up to %s, although keep-history is %s. To keep that'
+                ' much, %s' % (utc(time_of(tid)), period_words(kept), remedy % days))
+
+    def _run(self, seconds, referencesf, gc, dry_run):
+        packed, tid = self.limits(seconds)
         self._say('%s the history up to %s' % (
             'scanning' if dry_run else 'packing', tid_text(tid)) if tid
             else 'nothing to pack: there is no transaction yet')
