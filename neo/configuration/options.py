@@ -10,6 +10,7 @@ from ..cluster.addresses import advertisable, parse, parse_list, readable
 from ..cluster.placement import MODULO, RUNS
 from ..cluster.quotes_and_comments import plain
 from ..cluster.table.cluster_version import CURRENT, PREVIOUS
+from ..ctl.effects import HARMLESS, declare
 from ..protocol import limits
 from ..runtime.security.tls import ONLY, STAGES
 from ..storage.engine import ADAPTERS
@@ -207,6 +208,9 @@ def options_of(daemon):
 
 
 # -- command line ---------------------------------------------------------------------------
+DESTROYS = {MASTER: HARMLESS, STORAGE: 'with --reset, its database', ADMIN: HARMLESS}
+
+
 def parser_of(daemon, description):
     parser = Parser(prog=daemon, description=description, allow_abbrev=False)
     parser.add_argument('-f', '--file', metavar='FILE', help='configuration file')
@@ -216,6 +220,7 @@ def parser_of(daemon, description):
     sources.add_hostname(parser.add_argument)
     for option in options_of(daemon):
         option.add_to(parser, daemon)
+    declare(parser, DESTROYS[daemon], 'with --reset: only show what would be deleted')
     parser.add_argument('--check-config', action='store_true',
                         help=sources.CHECK_CONFIG)
     parser.add_argument('--version', action='version', version='%(prog)s ' + __version__)

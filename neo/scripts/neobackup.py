@@ -19,7 +19,7 @@ from ..backup.medium.interface import Medium
 from ..backup.medium.local import LocalMedium
 from ..backup.retention.clock import ClockGuard
 from ..backup.retention.expiry import expire, state_of_backup
-from ..backup.retention.preview import Preview
+from ..backup.retention.preview import Preview, expiring
 from ..backup.saving.appending import Copying
 from ..backup.source.source import Source, State
 from ..backup.store.branches import choose
@@ -33,12 +33,14 @@ from ..backup.verifying.referenced import ReferencedBlobs
 from ..client.exception import ClusterRefused, ClusterUnavailable, NEOStorageError, RequestRefused
 from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.addresses import parse_list, readable
+from ..cluster.durations import period_words
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
 from ..disk import precreate_as_owner
 from ..migrate.migration import Interrupted
 from ..migrate.progress import MB, Progress
 from ..migrate.sides import MigrationError, reason
+from ..procedures.confirmation import Declined, guard
 from ..runtime.system import journal
 from .arguments import keep_private
 from .backup_options import (COMPARE, EXPIRE_WITH_CLUSTER, oid, parse, parser, show_config,
@@ -182,6 +184,8 @@ class Command:
                             options.keep, options.full, self.share, self.inform,
                             options.trust_clock)
                      ) as backup, self.closed_on_stop(backup):
+            if options.keep and not options.follow:     # a daemon's start is never delayed
+                self.guard_expiry(directory, backup.copying.read_state())
             self.stop.listen()
             backup.copying.may_lack_blobs = options.lost_blobs
             if not directory.branches:
@@ -223,6 +227,8 @@ class Command:
             self.own_state(directory)
         with writing(directory.path), directory.reading() if is_preview else directory.expiring():
             state = self.own_state(directory) if has_cluster else state_of_backup(directory, keep)
+            if not is_preview and self.guard_expiry(directory, state) and has_cluster:
+                state = self.own_state(directory)
             if is_preview or state.incomplete or directory.ends_incomplete:
                 return self.preview(directory, state)
             self.stop.listen()
@@ -236,11 +242,27 @@ class Command:
         print('%s keeps the points from %s' % (printable(directory.path), tid_text(oldest)))
         return 0
 
+    def guard_expiry(self, directory: Directory, state: State) -> bool:
+        """Return whether anything expires.  Raises Declined."""
+        keep = self.options.keep
+        lost = expiring(directory, state, keep)
+        if not lost or not directory.may_remove or self.objection(directory, state):
+            return False
+        assert directory.any_file is not None
+        guard(self.options, directory.any_file.cluster, 'keeping %s removes %s from %s' % (
+            period_words(keep), ', '.join(lost), directory.path))
+        return True
+
+    def objection(self, directory: Directory, state: State) -> str | None:
+        """Return why nothing may expire."""
+        if state.incomplete or directory.ends_incomplete:
+            return 'nothing expires until the cluster has all of its data, and is backed up'
+        clock = ClockGuard(directory, self.options.keep, self.options.trust_clock)
+        return clock.objection(state.time)
+
     def preview(self, directory: Directory, state: State) -> int:
         keep = self.options.keep
-        objection = ClockGuard(directory, keep, self.options.trust_clock).objection(state.time)
-        if state.incomplete or directory.ends_incomplete:
-            objection = 'nothing expires until the cluster has all of its data, and is backed up'
+        objection = self.objection(directory, state)
         for line in [objection] if objection else Preview(directory, state, keep).lines():
             print(line, flush=True)
         return 0
@@ -336,7 +358,8 @@ def main(arguments: list[str] | None = None) -> int:
             handlers=[handler], level=logging.INFO if options.verbose else logging.WARNING,
             format='%(asctime)s %(levelname)s %(name)s: %(message)s')
         return command.run(job)
-    except (MigrationError, POSError, TransientError, LockError, OSError, ValueError) as error:
+    except (MigrationError, POSError, TransientError, LockError, OSError, ValueError,
+            Declined) as error:
         command.notify('the FileStorage is in use: ' * isinstance(error, LockError)
                        + options.settings.explained(reason(error)), logging.ERROR)
         return INTERRUPTED if command.stop.asked else 1

@@ -27,6 +27,7 @@ from ..configuration.client_options import (add_client_options, check_config, co
 from ..configuration.option_sources import CREDENTIALS
 from ..configuration.option_values import boolean, path
 from ..configuration.options import Parser, UsageError
+from ..ctl.effects import HARMLESS, declare
 from ..disk import precreate_as_owner
 from ..migrate.filestorage import FileSide, NewFileSide
 from ..migrate.following import Following
@@ -58,6 +59,7 @@ def parser():
                     ' it, with its full history or without.',
                     epilog=EXAMPLE, formatter_class=argparse.RawDescriptionHelpFormatter,
                     allow_abbrev=False)
+    declare(result, HARMLESS)           # it only appends, and only to its own copy
     result.add_argument('-s', '--source', help='a FileStorage, a URI, or the masters of a cluster'
                         ' (default: those of -f); it is never modified')
     result.add_argument('-d', '--destination', help='specified like the source; must be empty, or'

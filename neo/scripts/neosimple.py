@@ -18,6 +18,7 @@ from ..configuration.option_sources import CREDENTIALS, NEOSIMPLE_CERT, variable
 from ..configuration.options import (ADMIN_PORT, MASTER_PORT, Parser, UsageError, cluster_name,
                                      integer, typed)
 from ..ctl.commands import AUTHORITY_LIFETIME, LIFETIME
+from ..ctl.effects import HARMLESS, declare
 from ..ctl.show import count
 from ..local import commands
 from ..local.cluster import LocalCluster
@@ -43,6 +44,7 @@ def parser():
                     description='Run a complete NEO cluster on this machine, in the foreground. If'
                     ' COMMAND is given, run it with NEO_MASTERS and NEO_CLUSTER set, then stop the'
                     ' cluster and exit with the command\'s status.')
+    declare(result, HARMLESS)
     result.add_argument('--storages', type=number(1, 100), default=2, metavar='N',
                         help='number of storages (default: %(default)s)')
     result.add_argument('--replicas', type=number(0, limits.MAX_REPLICAS), metavar='N',

@@ -6,6 +6,7 @@ import sys
 from ..configuration import advertising
 from ..configuration.conf_syntax import read_password
 from ..configuration.options import STORAGE, UsageError, ask, default_database
+from ..procedures.confirmation import Declined, guard
 from ..runtime.readers.supervisor import NoSupervisor, Supervisor
 from ..storage import engine
 from ..storage.engine.interface import EngineError
@@ -16,6 +17,8 @@ from .daemon.lifecycle import run_daemon
 
 
 def check(options):
+    if options.arguments.dry_run and not options.reset:
+        raise UsageError('--dry-run is an option of --reset: use --check-config')
     advertising.check_reachable(options)
     if options.database is None:
         if '/' in options.cluster + options.name:
@@ -38,9 +41,28 @@ def check(options):
     if options.check_config and not options.reset:
         engine.check_complete(options.adapter, options.database)
     if resetting:
-        engine.reset(options.adapter, options.database)
-        print('neostorage: reset complete: no database remains at %s' % shown)
+        return reset(options, shown, cluster)
+
+
+def reset(options, shown: str, cluster: str | None) -> int:
+    """Delete the database, which has this cluster name.  Return the exit status."""
+    exists = engine.reset(options.adapter, options.database, dry_run=True)
+    loss = 'the database at %s would be deleted, with all its data' % shown
+    if cluster is None:
+        loss += '. It has no readable cluster name, and may belong to another cluster'
+    if options.arguments.dry_run:
+        print('Cluster %s: %s' % (options.cluster, loss if exists else 'no database at ' + shown))
         return 0
+    if exists and not options.arguments.yes:
+        try:
+            guard(options.arguments, options.cluster, loss)
+        except Declined as error:
+            raise EngineError(str(error))
+        if _cluster_of(options, True) not in (cluster, options.cluster):
+            raise EngineError('%s has changed meanwhile, and was not deleted' % shown)
+    engine.reset(options.adapter, options.database)
+    print('neostorage: reset complete: no database remains at %s' % shown)
+    return 0
 
 
 def use_password_file(options):

@@ -35,6 +35,7 @@ from ..migrate.migration import Interrupted
 from ..migrate.progress import Progress
 from ..migrate.sides import reason
 from ..migrate.without_history import check_has_history
+from ..procedures.confirmation import guard
 from ..protocol.types import MAX_TID
 from .backup_options import with_point
 from .neomigrate import Stop, writing
@@ -262,6 +263,9 @@ class RestoreJob:
             if self.options.dry_run:
                 result = '%s would be restored' % objects
             else:
+                if restore.wanted[self.options.object].exists:
+                    guard(self.options, cluster.name, 'object %#x would be overwritten from a'
+                          ' backup of cluster %s' % (self.options.object, branch.files[0].cluster))
                 result = '%s restored by transaction %s' % (objects, tid_text(restore.commit()))
             print(result + self.report_losses('this restore'))
         return 0

@@ -2,6 +2,7 @@
 import json
 import os
 import shlex
+import sys
 from argparse import Namespace
 
 from ..configuration.conf_syntax import UsageError
@@ -13,6 +14,9 @@ def run(options: Namespace) -> None:
     if options.command != 'init' and getattr(options, 'json', False):
         raise UsageError('%s has no JSON output: its exit status says whether it succeeded'
                          % options.command)
+    if options.command != 'restore' and (options.file or options.address):
+        print('neoctl: warning: -f and -a do not choose the cluster for %s, and are ignored'
+              % options.command, file=sys.stderr)
     try:
         {'init': init, 'deploy': deploy, 'restore': restore, 'install': install,
          'uninstall': uninstall}[options.command](options)
@@ -67,7 +71,7 @@ def install(options: Namespace) -> None:
 def uninstall(options: Namespace) -> None:
     from .install.uninstall import uninstall
     with changing_machine():
-        uninstall(options.dry_run, options.force)
+        uninstall(options)
 
 
 def _is_alone() -> bool:

@@ -125,7 +125,7 @@ def increments(count: int) -> Figures:
             connection.root()['time'] = time.time()
         before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
         run(sys.executable, ROOT / 'neobackup', path, '-m', peer.address, '-c', 'bench',
-            '--keep', '%dd' % KEEP)
+            '--keep', '%dd' % KEEP, '-y')
         return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
 
     with NEO() as peer, closing(ZODB.DB(Storage(peer.address, 'bench'))) as db, (

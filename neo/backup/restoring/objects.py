@@ -58,6 +58,7 @@ class ObjectRestore:
         self._pruned = 0                # of the cluster
         self.wanted: dict[int, Wanted] = {}
         self.lost: list[int] = []
+        self._referenced: list[int] = []        # objects that the cluster still has
 
     def plan(self, oid: int) -> None:
         """Find the objects to restore.  This reads the whole backup to index the references."""
@@ -137,6 +138,7 @@ class ObjectRestore:
             if created and serial != z64:
                 self._check_identity(oid, created, name)
             if exists and oid != first:
+                self._referenced.append(oid)
                 continue
             if tid is None and oid == first:
                 raise BackupError('there was no object %#x at %s' % (oid, tid_text(self._point)))
@@ -211,6 +213,10 @@ class ObjectRestore:
         transaction = TransactionMetaData(USER, 'restore object %#x as of %s' % (
             next(iter(self.wanted)), tid_text(self._point)))
         records = list(self._records())         # before anything is locked
+        for oid in self._referenced:
+            _, exists = self._present(oid)
+            if not exists:
+                raise BackupError('object %#x was removed meanwhile: repeat this command' % oid)
         serials = {oid: wanted.serial or self._corrupt_serial(oid)
                    for oid, wanted in self.wanted.items()}
         storage.tpc_begin(transaction)

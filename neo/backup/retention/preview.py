@@ -19,6 +19,24 @@ from .survey import Survey
 from .unused_contents import Named, is_in_doubt
 
 
+def expiring(directory: Directory, state: State, keep: float) -> list[str]:
+    """Name what would expire now, without reading any file."""
+    current = directory.current
+    if current is None:
+        return []
+    expired = expired_copies(directory, state, keep)
+    lost = ['full backup %d' % copy for copy in sorted({branch.copy for branch in expired})]
+    if not current.problem and all(branch in expired or branch.copy == current.copy
+                                   for branch in directory.branches):
+        for files, _ in dead_ends(directory, current, state, keep):
+            if files[0].name.branch not in [branch.number for branch in expired]:
+                lost.append('the end of branch %d' % files[0].name.branch)
+        horizon = find_horizon(directory, current, state, keep)
+        if is_due(directory, current, horizon, state, keep):
+            lost.append('the points before ' + tid_text(horizon.facts.whole_from))
+    return lost
+
+
 class Preview:
     """Works on a directory that is locked for reading.  Dates assume that commits continue."""
 

@@ -10,7 +10,8 @@ from ...cluster.ids import tid_text
 from ...cluster.monitoring.health import is_restoring
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration.conf_syntax import UsageError
-from ...procedures.admin_connection import Admins, admin_addresses, admin_protection, tls_files
+from ...procedures.admin_connection import (Admins, admin_addresses, admin_protection,
+                                            cluster_names, tls_files)
 from ...procedures.truncation import masters
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeKind
@@ -27,7 +28,8 @@ class Recovery:
     """The state of the cluster that neoctl's `options` name, at one time."""
 
     def __init__(self, options: Namespace, generations: Generations) -> None:
-        self._answers = Admins(admin_addresses(options), None, admin_protection(options))
+        self._answers = Admins(admin_addresses(options), None, admin_protection(options),
+                               *cluster_names(options))
         self._written = generations.written
         self._describe()
         self.own = generations.of(self._found.cluster_id)

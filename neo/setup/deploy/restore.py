@@ -6,11 +6,13 @@ from functools import partial
 from pathlib import Path
 
 from ...configuration.conf_syntax import UsageError
-from ...procedures.confirmation import confirm_plan, is_terminal
+from ...procedures.confirmation import guard
 from ..bundles import sites, writing
+from ..bundles.layout import ADMIN
 from ..changes import changing_machine, read_json
 from ..grammar import OUT
 from ..install import bucket_backup
+from ..install.configuration import options_of
 from ..install.machine import RECORD
 from .ssh import Connection
 
@@ -23,7 +25,8 @@ def restore(options: Namespace) -> None:
         _over_ssh(out, options)
     elif options.directory is None and read_json(RECORD).get(bucket_backup.COMMAND):
         with changing_machine():
-            _with_consent(partial(bucket_backup.restore, read_json(RECORD)), options)
+            _with_consent(partial(bucket_backup.restore, read_json(RECORD)), options,
+                          options_of(ADMIN).cluster)
     else:
         raise UsageError('%s has no cluster: give the directory of the bundles with --dir, or run'
                          " this command on the backup's machine" % out)
@@ -38,10 +41,11 @@ def _over_ssh(out: Path, options: Namespace) -> None:
         if facts['id'] != layout.id or facts['serial'] < layout.serial:
             raise UsageError('%s does not have its current bundle: first run `%s`'
                              % (machine.host, writing.deploy_command(out)))
-        _with_consent(partial(machine.ask, 'restore'), options)
+        _with_consent(partial(machine.ask, 'restore'), options, layout.name)
 
 
-def _with_consent(attempt: Callable[[list[str]], str | None], options: Namespace) -> None:
+def _with_consent(attempt: Callable[[list[str]], str | None], options: Namespace,
+                  cluster: str) -> None:
     """The job goes ahead only if the risk is still the one that was accepted."""
     values = {'--at': options.at, '--branch': options.branch, '--from': options.source}
     flags = {'--dry-run': options.dry_run, '--lost-blobs': options.lost_blobs}
@@ -51,12 +55,7 @@ def _with_consent(attempt: Callable[[list[str]], str | None], options: Namespace
     risk = attempt(arguments)
     if risk is None:
         return
-    if options.yes:
-        print(risk, flush=True)
-    elif is_terminal():
-        confirm_plan(risk, 'Restore?')
-    else:
-        raise UsageError('%s. Nothing was changed: add -y to accept that' % risk)
+    guard(options, cluster, risk, 'Restore?', unasked='refuse')
     if attempt([*arguments, '--accepted=' + risk]):
         raise UsageError('the cluster has changed meanwhile: stop the applications, and repeat this'
                          ' command')

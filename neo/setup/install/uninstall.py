@@ -2,7 +2,9 @@
 import json
 import os
 import shutil
+from argparse import Namespace
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
@@ -11,7 +13,9 @@ from typing import Any
 from ...cluster.addresses import parse_list
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
+from ...procedures.confirmation import guard
 from ...protocol.types import NodeKind
+from ...runtime.security.protection import ProtectionError
 from ...runtime.security.tls import Certificates
 from ..bundles.config_files import CURRENT, ETC, NEO_CONF, RELEASES, tls_paths
 from ..bundles.layout import ADMIN, MASTER, STORAGE
@@ -29,7 +33,7 @@ FORCE = 'or add --force'
 Steps = list[tuple[str, Callable[[], object]]]
 
 
-def uninstall(dry_run: bool, force: bool) -> None:
+def uninstall(options: Namespace) -> None:
     record = read_json(RECORD)
     if not record and os.path.lexists(NEO_CONF):
         raise UsageError('%s is not from a bundle: stop its nodes, and remove their services by'
@@ -37,13 +41,15 @@ def uninstall(dry_run: bool, force: bool) -> None:
     steps: Steps = []
     if record.get('nodes'):
         manager = service_manager()
-        if not force:
+        if not options.force:
             _check_unneeded(record['host'], manager.further_storages())
+        elif not (options.yes or options.dry_run):
+            _guard_if_needed(options, record['host'], manager)
         steps += _services(record, manager)
     steps += _programs()
     for description, action in steps:
-        print(('would ' if dry_run else '') + description, flush=True)
-        if not dry_run:
+        print(('would ' if options.dry_run else '') + description, flush=True)
+        if not options.dry_run:
             action()
     if not steps:
         print('this machine has no services or programs of NEO')
@@ -52,6 +58,16 @@ def uninstall(dry_run: bool, force: bool) -> None:
     for what, path in kept:
         if os.path.exists(path):
             print('kept: %s in %s' % (what, path))
+
+
+def _guard_if_needed(options: Namespace, host: str, manager: Manager) -> None:
+    cluster = 'of ' + host              # --force must work with a damaged configuration too
+    with suppress(UsageError, OSError, ValueError, *ProtectionError):
+        cluster = options_of(STORAGE).cluster
+        _check_unneeded(host, manager.further_storages())
+        return
+    guard(options, cluster, 'the nodes of %s would be removed, although the cluster may need them.'
+          ' Their data stays on disk' % host)
 
 
 def _check_unneeded(host: str, further_storages: list[str]) -> None:

@@ -58,6 +58,7 @@ def public(adapter: str | None, database: str) -> tuple[str, str | None]:
     return _module(adapter, database).public(database)
 
 
-def reset(adapter: str | None, database: str) -> None:
-    """Delete the database, if it is one of ours and nobody uses it; else raises EngineError."""
-    _module(adapter, database).reset(database)
+def reset(adapter: str | None, database: str, dry_run: bool = False) -> bool:
+    """Delete the database, if it is one of ours and nobody uses it; else raises EngineError.
+    Return whether any of it existed.  A `dry_run` may not notice that it is in use."""
+    return _module(adapter, database).reset(database, dry_run)

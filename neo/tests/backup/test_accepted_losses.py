@@ -58,7 +58,7 @@ def test_life_continues_after_a_loss(single: Site, harm: str, tmp_path: Path) ->
         succeeds(tmp_path / 'of the other', *address(other))
 
     if 'record' in harm:
-        command = '--restore', site.folder, *address(site.cluster), '--object', '0x1'
+        command = '--restore', site.folder, *address(site.cluster), '-y', '--object', '0x1'
         assert '--lost-blobs' in fails(*command, '--at', hex(tid))
         assert listed in succeeds(*command, '--at', hex(tid), '--lost-blobs')
     if 'blob' in harm:
@@ -150,7 +150,8 @@ def test_consent_does_not_replace_a_backup_that_has_the_previous_revision(single
     site.back_up('--lost-blobs')
     site.storage.pack(time.time() + 1, None, gc=False)
     assert 'was discarded' in fails(site.folder, *address(site.cluster), '--full')
-    succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1', '--at', hex(tid),
+    succeeds('--restore', site.folder, *address(site.cluster), '-y', '--object', '0x1',
+             '--at', hex(tid),
              '--lost-blobs')
     site.back_up('--full')
     assert site.restored('--lost-blobs')[1][1] == PICKLE

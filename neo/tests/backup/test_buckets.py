@@ -248,7 +248,7 @@ def test_referenced_blobs_are_pinned_found_and_verified(single: Site, store: Sto
         assert 'transaction %#018x: blob 0x1 is only referenced' % first in fails(
             '--check', site.folder)
         succeeds('--check', site.folder, *location)
-        succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1', '--at',
+        succeeds('--restore', site.folder, *address(site.cluster), '-y', '--object', '0x1', '--at',
                  hex(first), *location)
     assert site.contents()[1][2] == b'first'
 

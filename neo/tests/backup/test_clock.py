@@ -86,7 +86,7 @@ def test_the_cluster_and_the_backup_share_a_wrong_clock(site: Site) -> None:
         (tid_at(time.time() + clock.offset), ' ', b'', b'', b'', [(0, b'later', None)])]]))
 
     def back_up(*options: str) -> str:
-        arguments = [site.folder, *address(site.cluster), '--keep', '90d', *options]
+        arguments = [site.folder, *address(site.cluster), '--keep', '90d', '-y', *options]
         run = Process('backup', 'neo.scripts.neobackup', arguments,
                       Path(mkdtemp(dir=site.directory)), clock.spawn)
         run.start()

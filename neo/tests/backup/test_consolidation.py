@@ -121,7 +121,8 @@ def test_the_command_consolidates_and_an_object_that_the_cluster_has_lost_stays(
         monkeypatch.setattr('neo.backup.retention.merging.LONG_GRACE', 0)
     assert len(site.files()) == 1 and 'removed 1 old blob,' in site.said[-1]
     assert site.restored() == {0: (last, b'root 1', None), 1: (first, PICKLE, None)}
-    succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1', '--at', hex(last))
+    succeeds('--restore', site.folder, *address(site.cluster), '-y', '--object', '0x1',
+             '--at', hex(last))
     site.storage.sync()
     assert site.contents()[1][1] == PICKLE
 

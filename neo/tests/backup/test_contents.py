@@ -221,6 +221,7 @@ def test_an_object_is_restored_without_reading_other_blobs(site: Site) -> None:
     site.commit({}, {1: b'later'})
     site.back_up()
     path_of(site, b'other').unlink()
-    succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1', '--at', hex(tid))
+    succeeds('--restore', site.folder, *address(site.cluster), '-y', '--object', '0x1',
+             '--at', hex(tid))
     site.storage.sync()
     assert site.contents()[1][2] == b'wanted'

@@ -172,7 +172,8 @@ def test_an_oid_that_was_given_out_again_is_not_restored(site: Site) -> None:
     site.back_up()
     site.truncate(kept)
     site.commit({1: b'order'})
-    restore = '--restore', site.folder, *address(site.cluster), '--at', hex(removed), '--object'
+    restore = ('--restore', site.folder, *address(site.cluster), '--at', hex(removed), '-y',
+               '--object')
     assert 'has reused oid 0x1 for another object' in fails(*restore, '0x1')
     for _ in range(2):
         succeeds(*restore, '0x2')

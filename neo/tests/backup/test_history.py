@@ -258,7 +258,7 @@ def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
     assert u64(site.storage.new_oid()) == oid
     site.commit({oid: b'another object'})
     assert 'a different database' in fails('--restore', site.folder, *address(cluster),
-                                       '--object', hex(oid), '--at', hex(lost))
+                                       '-y', '--object', hex(oid), '--at', hex(lost))
     assert 'starting a new full backup' in site.back_up()
     assert site.restored() == site.contents()
     assert site.restored('--at', hex(lost)) == then

@@ -89,7 +89,7 @@ def test_incomplete_data_can_be_compared_and_gives_objects(site: Site) -> None:
     said = succeeds('--check', site.folder, *address(site.cluster))
     assert 'INCOMPLETE DATA' in said and 'branch 2 equals' in said
     assert 'was incomplete' in succeeds('--restore', site.folder, *address(site.cluster),
-                                        '--object', '0x0', '--at', hex(tids[-1]))
+                                        '-y', '--object', '0x0', '--at', hex(tids[-1]))
 
 
 @pytest.mark.parametrize('empties', [False, True])

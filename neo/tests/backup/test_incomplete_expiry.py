@@ -8,7 +8,7 @@ WAITS = 'nothing expires until the cluster has all of its data'
 
 def test_an_expired_full_backup_stays_until_the_data_is_complete(single: Site) -> None:
     site = single
-    expire = '--expire', site.folder, '--keep', '1h'
+    expire = '--expire', site.folder, '--keep', '1h', '-y'
     site.commit({0: b'root'})
     site.back_up()
     oldest, = site.files()

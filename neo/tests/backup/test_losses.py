@@ -246,7 +246,7 @@ def test_a_full_backup_that_lacks_an_object_is_discarded_without_deleting(single
         succeeds('--check', site.folder)
         assert 'has lost object 0x1,' in fails(site.folder, *address(site.cluster), '--full')
         proxy.heal()
-        succeeds('--expire', '--keep', '90d', site.folder)
+        succeeds('--expire', '--keep', '90d', '-y', site.folder)
         assert copies(site) == {'0001'} and site.restored().keys() == {0, 1, 2}
 
 

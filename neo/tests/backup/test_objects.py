@@ -25,7 +25,7 @@ def test_what_is_gone_comes_back_and_the_rest_stays(site: Site) -> None:
         site.back_up()
         db.pack()
         last = db.lastTransaction()
-        restore = '--restore', site.folder, '--at', then, '--object'
+        restore = '--restore', site.folder, '--at', then, '-y', '--object'
         said = succeeds(*restore, oid, *address(site.cluster), '-n')
         assert 'ZODB.blob.Blob  recreated' in said and '3 objects would be restored' in said
         assert 'no object 0x99' in fails(*restore, '0x99', *address(site.cluster))
@@ -44,6 +44,6 @@ def test_an_object_of_a_transaction_that_was_truncated(site: Site) -> None:
     removed = site.commit({}, {1: b'blob'})
     site.back_up()
     site.truncate(kept)
-    succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1',
+    succeeds('--restore', site.folder, *address(site.cluster), '-y', '--object', '0x1',
              '--at', hex(removed))
     assert site.cluster.client().load(p64(1))[0] == BLOB

@@ -38,7 +38,7 @@ from .handmade import add, corrupt, on_disk, summary
 from .sites import Site, address, fails, run, succeeds
 
 PAGE = Path(__file__).parents[3] / 'docs/backups.md'
-EXPIRE = '--expire', '--keep', '90d'
+EXPIRE = '--expire', '--keep', '90d', '-y'
 
 
 def place_of(bucket: Bucket) -> tuple[str, ...]:

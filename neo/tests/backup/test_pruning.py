@@ -183,7 +183,7 @@ def test_one_object_is_restored_although_its_history_is_pruned(site: Site) -> No
     site.back_up()
     site.storage.pack(time.time() + 1, None, gc=False)
     assert first not in tids(site)
-    succeeds('--restore', site.folder, *address(site.cluster), '--object', '0x1', '--at',
+    succeeds('--restore', site.folder, *address(site.cluster), '-y', '--object', '0x1', '--at',
              hex(first))
     site.storage.sync()
     assert site.contents()[1][1] == PICKLE

@@ -266,7 +266,7 @@ def test_one_object_with_a_lost_blob(single: Site) -> None:
     site.back_up()
     site.commit({1: None}, {2: b'current'})
     path_of(site, b'lost').unlink()
-    command = '--restore', site.folder, *address(site.cluster), '--at', hex(first), '--object'
+    command = '--restore', site.folder, *address(site.cluster), '--at', hex(first), '-y', '--object'
     assert 'use --lost-blobs' in fails(*command, '0x1')
     for options in ['-n'], []:
         assert LOST % (1, first) in succeeds(*command, '0x1', '--lost-blobs', *options)
@@ -283,7 +283,7 @@ def test_one_object_that_the_cluster_had_without_its_file(single: Site) -> None:
     first = site.commit({0: PICKLE, 1: record, 2: record})
     site.back_up()
     last = site.commit({1: None}, {2: b'current'})
-    command = '--restore', site.folder, *address(site.cluster), '--at', hex(first), '--object'
+    command = '--restore', site.folder, *address(site.cluster), '--at', hex(first), '-y', '--object'
     assert 'is left unchanged' in fails(*command, '0x2')
     assert site.cluster.client().lastTransaction() == p64(last)
     assert LOST % (1, first) in succeeds(*command, '0x1')

@@ -218,7 +218,8 @@ def test_a_damaged_database_takes_no_copies():
         no_room = follow(advised(summary, 'persists, run `neoctl drop %s`'), status=1)
         follow(advised(no_room, 'without a copy (neoctl drop --now %s'))
         assert storage.wait() == 0
-        storage.start(*advised(summary, 'its database (`neostorage --reset`', 'replicator.py'))
+        storage.start(*advised(summary, 'its database (`neostorage --reset`', 'replicator.py'),
+                      '-y')
         assert storage.wait() == 0
         storage.start()
         wait_for(lambda: 'PENDING' in cluster.ctl('print', 'node')[0], 'it has joined')

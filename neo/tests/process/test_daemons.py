@@ -148,7 +148,7 @@ def test_a_database_in_use(run, tmp_path, free):
         line = one_line(run('neostorage', '-c', 'one', *storage), 'neostorage')
         assert 'is used by another process' in line
         assert 'is used by another process' in one_line(
-            run('neostorage', '-c', 'one', *storage, '--reset'), 'neostorage')
+            run('neostorage', '-c', 'one', *storage, '--reset', '-y'), 'neostorage')
 
 
 def test_reset(run, tmp_path):
@@ -158,7 +158,7 @@ def test_reset(run, tmp_path):
     assert (tmp_path / 'one-storage.sqlite').exists()
     assert run('neostorage', '-c', 'one', '--reset', '--check-config').returncode == 0
     assert (tmp_path / 'one-storage.sqlite').exists()
-    assert run('neostorage', '-c', 'one', '--reset').returncode == 0
+    assert run('neostorage', '-c', 'one', '--reset', '-y').returncode == 0
     assert os.listdir(tmp_path) == []
 
 

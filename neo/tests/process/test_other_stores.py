@@ -121,7 +121,7 @@ def test_backups(client: BucketClient, site: Operator, capsys: Any) -> None:
 
     site.pack()
     back_up('--full')
-    back_up_a_day_later(site, *backup, '--keep', '1h', '--trust-clock')
+    back_up_a_day_later(site, *backup, '--keep', '1h', '-y', '--trust-clock')
     assert expiring not in keys() and len(keys()) == 3
 
     client.delete([min(keys())])

@@ -13,7 +13,7 @@ import pytest
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.copying.facts import ClusterFacts
 from ...cluster.table.blob_settings import url_of
-from ...configuration.conf_syntax import UsageError
+from ...procedures.confirmation import Declined
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import NodeKind
 from ...scripts import neoctl
@@ -73,7 +73,7 @@ class Machines:
             return said.partition(RESULT)[2].strip() or None
 
         def main(words: list[str]) -> int:
-            _with_consent(attempt, neoctl.parser().parse_args(words))
+            _with_consent(attempt, neoctl.parser().parse_args(words), 'test')
             return 0
 
         self.stop_applications()
@@ -286,7 +286,7 @@ def test_a_new_cluster_in_real_use_is_not_emptied(machines: Machines) -> None:
     assert not machines.cluster.ctl(*advised(said, 'discard them, run `neoctl truncate 0x0`'))[1]
     machines.cluster.wait_running()
     machines.application().commit({0: b'empty'})
-    with pytest.raises(UsageError, match='add -y'):
+    with pytest.raises(Declined, match='add -y'):
         machines.restore()
     machines.restore('-y')
     assert machines.contents()[0][1] == b'a trial'

@@ -257,7 +257,7 @@ def growth(lab: Lab) -> None:
         expect('The cluster main is RUNNING' in output, output)
         summary = neoctl(advised(output, 'To see its state: neoctl print summary'))
         operator.sees('ssh db2 ' + summary, 'RUNNING')
-        operator.type('ssh db2 neoctl uninstall --force')
+        operator.type('ssh db2 neoctl uninstall --force -y')
 
     # An application's environment has no pip.
     admin.run('python3 -m venv --without-pip /opt/app')

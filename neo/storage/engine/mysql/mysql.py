@@ -419,12 +419,14 @@ def check(database, engine, wait):
     return _with_server(database, wait, look)
 
 
-def reset(database):
+def reset(database, dry_run=False):
     def drop(server):
         _lock(server)
-        if _version_of(_tables(server)) is not None or not _is_there(server):
+        exists = _version_of(_tables(server)) is not None or _is_there(server)
+        if not dry_run:
             _drop(server, [*schema.TABLES, *SPACE_TABLES])
-    _with_server(database, 0, drop)
+        return exists
+    return _with_server(database, 0, drop)
 
 
 def _with_server(database, wait, function):

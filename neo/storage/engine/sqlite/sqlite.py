@@ -600,7 +600,7 @@ def _peek(path, name):
         connection.close()
 
 
-def reset(database):
+def reset(database, dry_run=False):
     """Whatever its state; a file that is not there or is empty is no error."""
     path, _ = parse(database)
     large = LargeDirectory(path)
@@ -608,19 +608,24 @@ def reset(database):
         for aside in left_behind(path) if large.numbers() else ():
             raise EngineError('nothing was deleted, because %s needs the large values in %s. Delete'
                               ' that file first, or move both away' % (aside, large.path))
-        if os.path.exists(path) and os.path.getsize(path):
+        has_file = os.path.exists(path) and os.path.getsize(path)
+        if has_file and ids_of(path)[0] != APPLICATION_ID:
+            raise EngineError('%s is not a NEO database, and was not deleted' % path)
+        exists = bool(has_file or large.numbers() or os.path.exists(path + '-wal'))
+        if dry_run:
+            return exists
+        if has_file:
             _delete(path)
         large.delete()
         for suffix in ('', '-wal', '-journal', '-shm', '-reserve'):
             if os.path.exists(path + suffix):
                 os.unlink(path + suffix)
+        return exists
     except (sqlite3.Error, OSError) as error:
         raise _explain(path, error) from error
 
 
 def _delete(path):
-    if ids_of(path)[0] != APPLICATION_ID:
-        raise EngineError('%s is not a NEO database, and was not deleted' % path)
     connection = sqlite3.connect(uri_of(path), uri=True, timeout=_wait_for_readers(path),
                                  isolation_level=None)
     try:

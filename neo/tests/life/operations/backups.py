@@ -133,7 +133,7 @@ def full_backup(life: Life) -> None:
 
 @operation(1.5, when=lambda life: program(), then='back_up_off_site damage_backup restore')
 def back_up_off_site(life: Life) -> None:
-    options = life.rnd.choice([(), (), ('--full',), ('--keep', '%dd' % KEEP)])
+    options = life.rnd.choice([(), (), ('--full',), ('--keep', '%dd' % KEEP, '-y')])
     _back_up(life, life.live, *options, off_site=True)
 
 
@@ -225,7 +225,7 @@ def _expire(life: Life, *options: str) -> None:
         life.one_of(['pack'])
         life.one_of(['full_backup'])
     before = {version for _, version in backup.points()}
-    _back_up(life, life.live, '--keep', '%dd' % KEEP, *options)
+    _back_up(life, life.live, '--keep', '%dd' % KEEP, '-y', *options)
     lost = [version for version in before - {version for _, version in backup.points()}
             if version.time > life.clock.now() - KEEP * DAY]
     if lost and len(life.wrong_clocks) < 2:
@@ -385,7 +385,8 @@ def restore_object(life: Life) -> None:
     at = '--at', hex(version.tid), '--branch', branch
     then = restored(life, backup, *at).objects
     oid = life.rnd.choice(sorted(references(site.head.objects[0])[name] for name in FOLDERS))
-    if life.command('neobackup', '--restore', *backup.place, *site.address, '--object', hex(oid),
+    if life.command('neobackup', '--restore', *backup.place, *site.address, '-y',
+                    '--object', hex(oid),
                     *at)[1]:
         return
     with closing(site.client(read_only=True)) as storage:

@@ -160,7 +160,7 @@ def outgrow_disk(life: Life) -> None:
             life.say('the disk is enlarged, and filled after the vote of a large transaction')
             disk.resize(LARGE)
             records.rewrite(.25, after_vote=lambda: _leave(disk, 0))
-        pack = life.start('neoctl', '-a', site.cluster.admin_port, 'pack', '--no-gc')
+        pack = life.start('neoctl', '-a', site.cluster.admin_port, 'pack', '--no-gc', '-y')
         poll(lambda: site.cluster.check() or not pack.runs, 2 * DEADLINE, .1)
         if pack.wait():
             raise Violation('refused', pack.tail())

@@ -57,7 +57,7 @@ def new_backup(life: Life) -> Backup:
 
 def nightly(site: Site, backup: Backup) -> list[str]:
     """Return the arguments of a timer's neobackup."""
-    return [*backup.place, *site.address, '--background-share', '100', '--keep', '%dd' % KEEP]
+    return [*backup.place, *site.address, '--background-share', '100', '--keep', '%dd' % KEEP, '-y']
 
 
 def check_latest(life: Life, backup: Backup, expected: Version) -> None:
