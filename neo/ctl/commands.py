@@ -549,6 +549,7 @@ def _add_cert(what):
     """They ask no admin node, so that its address is refused."""
     def add(name, help):
         sub = what.add_parser(name, help=help, description=help, allow_abbrev=False)
+        declare(sub, HARMLESS)          # any certificate can be issued again
         sub.add_argument('--json', action='store_true', default=argparse.SUPPRESS,
                          help='print JSON')
         sub.add_argument('--dir', dest='directory', metavar='DIR', default=CERTIFICATES,

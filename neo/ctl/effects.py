@@ -10,5 +10,6 @@ def declare(parser: ArgumentParser, destroys: str,
     -n with the help `shows`.  It must call `confirmation.guard` before it destroys anything."""
     parser.set_defaults(destroys=destroys)
     if destroys:
-        parser.add_argument('-n', '--dry-run', action='store_true', help=shows)
+        short = {'-n'} - parser._option_string_actions.keys()   # for daemons, -n is the name
+        parser.add_argument(*short, '--dry-run', action='store_true', help=shows)
         parser.add_argument('-y', '--yes', action='store_true', help='do not ask or count down')

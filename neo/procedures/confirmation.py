@@ -11,7 +11,6 @@ from contextlib import ExitStack, suppress
 from typing import Literal
 
 from ..cluster.formatting import printable
-from ..cluster.monitoring.summary import Nothing
 
 COUNTDOWN = 10                  # seconds
 UNCHANGED = 'nothing was changed'
@@ -102,10 +101,3 @@ def _watch_keyboard(cleanup: ExitStack) -> list[int]:
     cleanup.callback(termios.tcsetattr, terminal, termios.TCSAFLUSH, termios.tcgetattr(terminal))
     tty.setcbreak(terminal, termios.TCSANOW)    # a key that was pressed earlier counts too
     return [terminal]
-
-
-def confirm_plan(plan: str, question: str) -> None:
-    """Raise Nothing if the operator declines."""
-    print('neoctl: ' + printable(plan), file=sys.stderr)
-    if not confirmed(question):
-        raise Nothing('nothing was changed')

@@ -92,12 +92,11 @@ def add_general(parser, hidden=False):
 def pack(options, answers, tls):
     # Most commands need no client.
     from ..procedures import packing
-    garbage = packing.pack(answers(DescribeCluster()), options.timeout, options.days, options.gc,
-                           options.dry_run, tls)
+    data, lines = packing.pack(options, answers, tls)
     if getattr(options, 'json', False):
-        print(json_text(packing.data(garbage)))
+        print(json_text(data))
     else:
-        print('\n'.join(map(printable, packing.lines(garbage, options.dry_run))))
+        print('\n'.join(map(printable, lines)))
 
 
 def show_top(options, answers, tls):
