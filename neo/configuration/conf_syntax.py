@@ -13,10 +13,12 @@ from typing import NamedTuple
 
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain
+from ..cluster.table.policies import BLOB_GRACE, POLICIES
 from ..saved_files import text_bytes
 
 DEFAULT, INCLUDE = 'DEFAULT', 'include'
 NODE_SECTIONS = 'master', 'storage', 'admin'        # those that daemons read without --section
+STORED = *POLICIES, BLOB_GRACE, 'blob-store', 'pack-gc', 'pack-metadata'    # by the cluster
 MAX_PASSWORD = 4096             # bytes
 
 
@@ -104,6 +106,9 @@ def check_keys(file: str, section: str, keys: Collection[str], known: Collection
     """Raise UsageError if one of the keys is unknown."""
     for key in keys:
         if key not in known:
+            if key in STORED:
+                raise UsageError('%s: [%s] has %s, which the cluster stores itself: remove it, and'
+                                 ' run `neoctl set %s VALUE`' % (file, section, key, key))
             close = get_close_matches(key, known, 1)
             raise UsageError('%s: [%s] has the unknown key %r%s' % (
                 file, section, key, ''.join([': did you mean %s?' % name for name in close])))

@@ -18,6 +18,8 @@ RESERVED = re.compile(r'ca\.crt|(node|monitor)\.(crt|key)|(monitor|neoctl|local)
                       r'|installed\.json|clients|other-site|proposed|release|neo\.conf\.edited')
 # A running node does not need these keys: they apply to a new cluster, or the cluster stores them.
 INITIAL = 'masters', 'autostart', 'replicas', 'partitions', 'placement', 'cluster-version'
+# Tells the operator's values of those keys from generated ones, which a cluster may outgrow.
+CHOSEN = '# Chosen for a new cluster: '
 SITE = """\
 # Settings for all machines of the site; `neoctl deploy` applies them.
 # docs/reference/options.md lists the keys.
@@ -70,6 +72,8 @@ class Settings(NamedTuple):
         if not any(changes.values()):
             return text
         text = merged(text, changes)
+        if chosen := [key for values in changes.values() for key in values if key in INITIAL]:
+            text += CHOSEN + ' '.join(chosen) + '\n'
         with tempfile.TemporaryDirectory(prefix='neoctl-') as scratch:
             draft = Path(scratch, CONF)
             draft.write_bytes(text.encode())
@@ -88,6 +92,11 @@ class Settings(NamedTuple):
                for values in self.sections.values()):
             extras.append('pymysql')
         return extras
+
+
+def initial_keys(text: str) -> list[str]:
+    """Return the keys of INITIAL that a bundle's neo.conf has from the site's settings."""
+    return text.partition(CHOSEN)[2].partition('\n')[0].split()
 
 
 def _appended_sections(name: str, data: bytes) -> Sections:

@@ -5,13 +5,14 @@ import os
 import pwd
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from ... import __version__
 from ...configuration.conf_syntax import UsageError, one_line
-from ...protocol.types import NodeInfo, NodeKind
+from ...protocol.types import NodeInfo, NodeKind, NodeState
 from ...runtime.network.host_addresses import Address
 from ..bundles.backup_secrets import KEY
 from ..bundles.bundle import Bundle
@@ -26,6 +27,7 @@ from .joining import Joining
 from .peers import Peers
 from .release_switch import Programs
 from .services import JOBS, RUNNING, UNKNOWN, Supervisor, call, must, service_manager
+from .setting_changes import NodeSettings
 from .upgrade_and_downgrade import check_downgrade, check_upgrade, is_after_2_2
 
 RECORD, NEOCTL_CONF = ETC + '/installed.json', ETC + '/neoctl.conf'
@@ -87,6 +89,7 @@ class Machine:
         self._options = {name: options_of(name, scratch) for name in self._services
                          if name not in JOBS}
         self._check_release()
+        self._review_settings(scratch)
         self._plan_services()
 
     # -- checks ---------------------------------------------------------------------------------
@@ -164,6 +167,38 @@ class Machine:
         elif installed is None or not is_after_2_2(installed.version):
             check_upgrade(peers.admins(), peers.certificates)
 
+    def _review_settings(self, scratch: str) -> None:
+        """Refuse harmful settings, note those that change, and collect the `warnings`."""
+        record = self.changes.record
+        cluster = None if self._begins_cluster else self._peers.describe()
+        warnings = []
+        self._moved = []                # services whose data is in a new place
+        for name, options in self._options.items():
+            previous = recorded = record.get('started', {}).get(name, {}).get('values')
+            if recorded is None:
+                with suppress(UsageError):      # a new node has no section yet
+                    previous = restarts.values_of(options_of(name))
+            node = NodeSettings(name, options, previous)
+            node.check_files(self.changes.content)
+            may_be_empty = name in record['joining'] or self._is_dropped(name, cluster)
+            node.check_data(name in self.running, may_be_empty, recorded is not None)
+            if name in self.running:
+                node.check_reachable(self._layout, self._host, self._peers.certificates)
+            if node.moves:
+                self._moved.append(name)
+            self.changes.notes += node.differences()
+            warnings += node.warnings(isinstance(self._manager, Supervisor))
+            if cluster and cluster.table:
+                warnings += node.ignored_by(cluster, self._bundle.files[NEO_CONF].decode())
+        self.warnings = [text.replace(scratch, ETC) for text in dict.fromkeys(warnings)]
+        self.changes.notes += self.warnings
+
+    def _is_dropped(self, name: str, cluster: restarts.Description | None) -> bool:
+        if cluster is None or not restarts.serves(cluster):
+            return False
+        return not any(node.state == NodeState.DOWN or node.name == self._options[name].name
+                       for node in self._members([name], cluster))
+
     # -- the plan -------------------------------------------------------------------------------
     def _plan_retirement(self) -> None:
         """Plan to stop the master, if the bundle no longer has it."""
@@ -207,11 +242,17 @@ class Machine:
             elif path.startswith(self._manager.directories):
                 changes.file(path, data.replace(PROGRAMS.encode(), self._directory.encode()))
         site_files = {'%s/%s' % (ETC, name): data for name, data in self._bundle.settings.items()}
+        before = {path: changes.content(path)
+                  for path in sorted({*site_files, *changes.record.get('site files', ())})}
         for path, data in site_files.items():
             changes.file(path, data, 0o700 if data.startswith(b'#!') else 0o600, USER)
         for path in changes.record.get('site files', ()):
             if path not in site_files and path != '%s/%s' % (ETC, KEY):     # perhaps the last copy
                 changes.remove(path)
+        for path, data in before.items():
+            if changes.content(path) != data and not changes.is_first:
+                changes.notes.append('the site file %s %s' % (
+                    path, 'gets new content' if path in site_files else 'is removed'))
         changes.finally_record('site files', sorted(site_files))
         job = [self._directory + '/python', self._layout.backup_directory]
         changes.record[bucket_backup.COMMAND] = job if self._bundle.backs_up_to_bucket else None
@@ -230,7 +271,7 @@ class Machine:
         outdated = {name: why for name in self.running
                     if (why := restarts.reason(started.get(name), self._fingerprints[name]))}
         # From now on, these may be started with either the previous or the new files.
-        changes.record['started'] = {name: started[name] for name in self.running
+        changes.record['started'] = {name: self._fingerprints[name] for name in self.running
                                      if name not in outdated}
         self._stopped = [name for name in self._services if name not in self.running]
         for name in set(self._stopped) - {*JOBS}:
@@ -240,8 +281,9 @@ class Machine:
         if not self._mode.restarts:
             self._note_outdated(outdated)
         self._has_stopped = not self.restarted      # whether a rollback has to start nodes
+        if checked := [name for name in self._options if name in outdated or name in self._moved]:
+            changes.add('check the settings of the nodes', partial(self._check_settings, checked))
         if self.restarted:
-            changes.add('check the settings of the nodes', self._check_settings)
             why = 'new programs' if self._new_programs else outdated[self.restarted[0]]
             changes.add('stop %s (%s)' % (', '.join(self.restarted), why),
                         self._stop)
@@ -268,9 +310,9 @@ class Machine:
             changes.notes.append('supervisor restarts the other nodes of this machine when it gets'
                                  ' a master')
 
-    def _check_settings(self) -> None:
+    def _check_settings(self, services: list[str]) -> None:
         """Let the programs that will run look at the files, while the nodes are still running."""
-        for name in self._options.keys() & self.restarted:
+        for name in services:
             if problem := self._problem_of(name):
                 raise UsageError('the %s would not start: %s' % (name, problem))
 
@@ -356,6 +398,7 @@ class Machine:
         if why := self.obstacle(pause):
             return why
         self._may_pause = pause is not None
+        self.changes.shows_notes = False        # the plan has shown them
         restore_files = self.changes.snapshot()
         try:
             self.changes.apply(dry_run=False)
@@ -363,12 +406,16 @@ class Machine:
         except (UsageError, OSError) as error:
             if not self._mode.restarts or not self.changes.was_complete:
                 raise
-            print('restoring the previous state', flush=True)
+            print('restoring the previous state, because: %s' % error, flush=True)
             try:
                 self._roll_back(restore_files, pause)
             except (UsageError, OSError) as second:
                 raise UsageError('%s. Restoring the previous state failed too: %s'
                                  % (error, second))
+            if moved := [name for name in self._moved if self._manager.state(name) != RUNNING]:
+                raise UsageError('%s. The previous settings are back, and may name the old place of'
+                                 ' the data: leave the %s stopped until you repeat this command'
+                                 % (error, ' and the '.join(moved)))
             raise UsageError('%s. The machine is back in its previous state' % error)
         release_switch.confirm_switch()
         self.changes.record['started'].update(
@@ -394,6 +441,8 @@ class Machine:
         restore_files()
         self._manager.reload()
         known = [*read_json(RECORD)['nodes'], *self._manager.further_storages(), *self.restarted]
+        # A node that has moved must not return to its old files.
+        known = [name for name in known if name not in self._moved or name in self.running]
         self._starting = [name for name in self._starting if name in known]
         self._options = {name: options_of(name) for name in self._options if name in known}
         if self._starting:
@@ -415,7 +464,10 @@ class Machine:
             if why is None:
                 return
             if time.monotonic() > until:
-                raise UsageError('%g s after the start, %s' % (self._timeout, why))
+                logs = ['the %s last logged "%s"' % (name, self._manager.last_message(name))
+                        for name in returning if name not in JOBS]
+                raise UsageError('%g s after the start, %s'
+                                 % (self._timeout, '; '.join([why, *logs])))
             time.sleep(.3)
 
     def _await_node(self, name: str, address: Address) -> None:
@@ -424,10 +476,10 @@ class Machine:
             if address in self._peers.refusals:
                 raise UsageError(self._peers.refusals[address])
             if time.monotonic() > until or self._manager.has_failed(name):
-                problem = self._problem_of(name)
-                raise UsageError('the %s does not start%s. Correct that, and repeat this command'
-                                 % (name, ': ' + problem if problem else
-                                    '; see `%s`' % self._manager.log_command(name)))
+                problem = self._problem_of(name) or 'it last logged "%s"; see `%s`' % (
+                    self._manager.last_message(name), self._manager.log_command(name))
+                raise UsageError('the %s does not start: %s. Correct that, and repeat this command'
+                                 % (name, problem))
             time.sleep(.3)
 
     @property
@@ -454,6 +506,8 @@ def install(bundle: Bundle, mode: Mode, dry_run: bool, scratch: str) -> None:
     if dry_run:
         machine.changes.apply(dry_run)
         return
+    for note in machine.changes.notes:
+        print('note: ' + note, flush=True)
     machine.prepare()
     restarts.wait(lambda: machine.obstacle(pause) or Machine(bundle, mode, scratch).apply(pause),
                   mode.timeout or STOP_TIMEOUT, print)
@@ -465,3 +519,5 @@ def install(bundle: Bundle, mode: Mode, dry_run: bool, scratch: str) -> None:
         joining.report()
     if awaited := bucket_backup.probe(read_json(RECORD)):
         print(bucket_backup.restore_advice(awaited))
+    for warning in machine.warnings:
+        print('warning: ' + warning)

@@ -19,7 +19,10 @@ from ..bundles.layout import MASTER, MASTERS, STORAGE
 from ..bundles.settings import AWS, INITIAL
 
 Description = DescribeCluster.Answer
-Fingerprint = dict[str, str]    # what a service was started with: a checksum for each aspect
+Values = dict[str, str]         # the text of each key that is set
+# What a service was started with: a checksum for each aspect, and since NEO 2.4 its `values`.
+Fingerprint = dict[str, Any]
+ASPECTS = 'programs', 'service files', 'settings'
 Reader = Callable[[str], bytes]         # returns the content that a file will have
 # Keys that name a file which a node reads only once.  Its own certificate is reloaded.
 READ_ONCE = re.compile(r'.*-file|(upstream|smtp)-(ca|cert|key)')
@@ -31,24 +34,29 @@ def _checksum(value: object) -> str:
     return sha256(repr(value).encode()).hexdigest()[:16]
 
 
+def values_of(options: Any) -> Values:
+    return {key: setting.text for key, setting in sorted(options.settings.items())}
+
+
 def fingerprint(programs: str, service_files: list[str], options: Any, read: Reader) -> Fingerprint:
     """Summarize all that a service reads only when it starts.  A backup job has no `options`."""
     lines = [line for path in service_files for line in read(path).splitlines()
              if line.strip() and not line.startswith(b'#')]
-    values = {key: setting.text for key, setting in sorted(options.settings.items())
-              if key not in INITIAL} if options else {}
+    configured = values_of(options) if options else {}
+    values = {key: text for key, text in configured.items() if key not in INITIAL}
     files = [text for key, text in values.items() if READ_ONCE.fullmatch(key)]
+    files += re.findall(r'[?&]ssl-\w+=([^&]+)', values.get('database', ''))
     if options and options.daemon == 'neoadmin':
         files.append('%s/%s' % (ETC, AWS))
     return {'programs': _checksum(programs), 'service files': _checksum(lines),
-            'settings': _checksum((values, [*map(read, files)]))}
+            'settings': _checksum((values, [*map(read, files)])), 'values': configured}
 
 
 def reason(started: Fingerprint | None, wanted: Fingerprint) -> str | None:
     """Return why a running service has to restart, or None."""
     if started is None:
         return 'it may have been started with other programs or settings'
-    changed = [aspect for aspect in wanted if started.get(aspect) != wanted[aspect]]
+    changed = [aspect for aspect in ASPECTS if started.get(aspect) != wanted[aspect]]
     return 'new ' + ' and '.join(changed) if changed else None
 
 

@@ -104,6 +104,10 @@ class Systemd:
     def log_command(self, service: str) -> str:
         return 'journalctl -u ' + self._unit(service)
 
+    def last_message(self, service: str) -> str:
+        return one_line(call('journalctl', '--quiet', '--lines=1', '--output=cat',
+                             '_SYSTEMD_UNIT=%s.service' % self._unit(service)).stdout)
+
 
 class Supervisor:
     name = 'supervisor'
@@ -186,6 +190,13 @@ class Supervisor:
     def log_command(self, service: str) -> str:
         return 'supervisorctl tail %s stderr; tail /var/log/neo/%s.log' % (
             self._program(service), SECTIONS.get(service, service))
+
+    def last_message(self, service: str) -> str:
+        if self.state(service) == RUNNING:
+            log = call('tail', '/var/log/neo/%s.log' % SECTIONS.get(service, service))
+        else:
+            log = call('supervisorctl', 'tail', self._program(service), 'stderr')
+        return one_line(log.stdout.strip().rpartition('\n')[2])
 
 
 Manager = Systemd | Supervisor

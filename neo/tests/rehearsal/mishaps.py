@@ -88,6 +88,8 @@ def mishaps(lab: Lab) -> None:
     expect(modes == ['root:neo 640', 'neo:neo 600', 'neo:neo 700', ''], str(modes))
     operator.restarts('neoctl deploy', set())
     _change_settings(operator)
+    _slip_in_settings(operator)
+    _move_a_database(operator)
     _fail_and_interrupt(operator)
     _lose_a_machine(operator)
 
@@ -140,9 +142,49 @@ def _change_settings(operator: Operator) -> None:
     operator['db1'].run('grep mine@ /etc/neo/local.conf && ! grep mine@ /etc/neo/neo.conf')
 
 
+def _slip_in_settings(operator: Operator) -> None:
+    working = operator.admin.run('cat ' + SETTINGS)
+    operator.admin.write(SETTINGS, working + '[master]\nreplicas = 2\n')
+    operator.type('mv neo-cluster/settings/password .')
+    output = operator.restarts('neoctl deploy', set())
+    expect('replicas changes from 1 to 2' in output and 'password is removed' in output, output)
+    expect('neoctl set replicas 2' in output.splitlines()[-1], output)
+    operator.type('mv password neo-cluster/settings')
+
+    # Only the start shows that sshd has this port.
+    operator['db2'].run('/usr/sbin/sshd -h /etc/ssh/ssh_host_ed25519_key -p 8022 -o PidFile=none')
+    operator.admin.write(SETTINGS, working + '[admin on db2]\nhttp = 127.0.0.1:8022\n')
+    output = operator.type('! neoctl deploy db2')
+    expect(re.search('8022.* in use.*back in its previous state', output), output)
+    operator.admin.write(SETTINGS, working)
+
+
+def _move_a_database(operator: Operator) -> None:
+    db2 = operator['db2']
+    working = operator.admin.run('cat ' + SETTINGS)
+    setting = 'database = /srv/new/storage.sqlite\n'
+    db2.run('install -d -o neo /srv/new')
+    db2.write('/etc/neo/local.conf', '[storage_1]\n' + setting)
+    operator.refuses('neoctl deploy -n', 'db2: .*running with its data in another place')
+    db2.run('rm /etc/neo/local.conf; supervisorctl stop neo:storage_1')
+    operator.admin.write(SETTINGS, working + '[storage on db2]\n' + setting)
+    operator.refuses('neoctl deploy', 'db2: .*would start empty')
+    db2.run('mv /var/lib/neo/main/storage.sqlite* /srv/new')
+    operator.type('neoctl deploy')
+    operator.admin.write(SETTINGS, working)
+    operator.refuses('neoctl deploy', 'db2: .*running with its data in another place')
+
+    # Back again, by hand.
+    db2.run('supervisorctl stop neo:storage_1; mv /srv/new/* /var/lib/neo/main;'
+            ' sed -i s,/srv/new,/var/lib/neo/main, /etc/neo/neo.conf;'
+            ' supervisorctl start neo:storage_1')
+    operator.type('neoctl deploy')
+    operator.sees(CTL + 'print summary', 'any 1 storage, any 1 machine')
+
+
 def _fail_and_interrupt(operator: Operator) -> None:
     # Settings with which a storage cannot start are taken back before it is stopped.
-    operator.admin.write(SETTINGS, '[storage]\ndatabase = /srv/nowhere/storage.sqlite\n')
+    operator.admin.write(SETTINGS, '[storage]\ndatabase-password-file = /srv/nowhere\n')
     before = operator.pids()
     status, output = operator.admin.attempt('neoctl deploy')
     operator.lab.say(output)
@@ -223,7 +265,7 @@ def growth(lab: Lab) -> None:
 
     # An old copy of the directory is accepted. Its first run fails, and is repeated.
     admin.run('rm -r neo-cluster; mv old-copy neo-cluster')
-    admin.write(SETTINGS, '[storage]\ndatabase = /srv/nowhere/storage.sqlite\n')
+    admin.write(SETTINGS, '[storage]\ndatabase-password-file = /srv/nowhere\n')
     expect(admin.attempt('neoctl deploy -y --old-copy')[0] == 1, 'a wrong path was deployed')
     admin.write(SETTINGS, '[storage]\nreaders = 0\n')
     operator.type('neoctl deploy -y --old-copy')
