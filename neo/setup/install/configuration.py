@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from ...configuration import options
-from ...configuration.conf_syntax import UsageError, decoded, parse_sections
+from ...configuration.conf_syntax import DEFAULT, UsageError, decoded, parse_sections
 from ..bundles import settings
 from ..bundles.bundle import Bundle
 from ..bundles.config_files import ETC, EVERYWHERE, LOCAL_CONF, NEO_CONF, OTHER, SECTIONS
@@ -76,6 +76,7 @@ class Configuration:
                 changes.notes.append("neo.conf lacks the second site: copy upstream-* and"
                                      " rescue-dir from the bundle's version")
         else:
+            self._note_admin(changes.record.get('neo.conf', text), text)
             changes.finally_record('neo.conf', text)
         Path(scratch, 'neo.conf').write_bytes(text.encode())
         Path(scratch, 'local.conf').write_bytes(local.encode())
@@ -101,6 +102,12 @@ class Configuration:
             changes.notes.append('the edited neo.conf lacks these keys, which the bundle sets: '
                                  + settings.listed(lacking))
         return settings.merged(local, new)
+
+    def _note_admin(self, *texts: str) -> None:
+        """Note a change of the only key that no node reads."""
+        old, new = [_parsed(NEO_CONF, text)[DEFAULT].get('admin', '(not set)') for text in texts]
+        if old != new:
+            self._changes.notes.append('[DEFAULT] admin changes from %s to %s' % (old, new))
 
     def _note_overrides(self, own: Sections, wanted: Sections) -> None:
         overridden = {header: {key: value for key, value in values.items()
