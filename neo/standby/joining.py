@@ -57,7 +57,8 @@ class Joining:
                                  % (name, ELSEWHERE))
         if here.last and not fork and not began_empty:
             raise RequestRefused('this cluster is not empty, and shares no history with cluster %s.'
-                                 ' %s' % (name, RESYNC))
+                                 ' If this one has the data to keep, run this command there'
+                                 ' instead. %s' % (name, RESYNC))
         if here.last and not fork and not ends_drill:
             raise _only_copy(name)
         packed = has_own_collection(here, there, fork) or is_packed_beyond(self._here, here, fork)

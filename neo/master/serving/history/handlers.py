@@ -87,7 +87,11 @@ def set_pack_gc(master: MasterWithServing, peer: Peer, packet: SetPackGc, reques
     table, collects = master.tables.newest, packet.collects
     if collects and peer.kind == NodeKind.CLIENT:
         raise refused('only an operator can enable garbage collection: neoctl set pack-gc true')
-    answer = SetPackGc.Answer(COLLECTS if collects else KEEPS)
+    text = COLLECTS if collects else KEEPS
+    if table.follows and peer.kind == NodeKind.ADMIN:
+        text = ('this does not change cluster %s, whose packs this standby repeats: set it there'
+                ' too. Once this cluster is promoted, %s' % (table.upstream.cluster, text))
+    answer = SetPackGc.Answer(text)
     if collects == table.collects:
         master.answer(peer, request_id, answer)
         return
