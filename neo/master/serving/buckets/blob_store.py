@@ -3,9 +3,9 @@ from collections.abc import Callable
 from functools import partial
 
 from ....cluster.nodes.node import Peer, handles, refused
-from ....cluster.table.blob_settings import (FORGOTTEN, bucket_of, is_forgotten, location_of,
-                                             store_text, suspension_text, undo_advice, why_invalid,
-                                             with_round, with_suspension)
+from ....cluster.table.blob_settings import (FORGOTTEN, bucket_of, is_forgotten, live_buckets,
+                                             location_of, store_text, suspension_text, undo_advice,
+                                             why_invalid, with_round, with_suspension)
 from ....protocol.limits import MAX_BUCKETS
 from ....protocol.packets import ForgetBucket, SetBlobStore
 from ....protocol.types import MAX_ID, BlobSettings, Bucket, NodeKind
@@ -22,6 +22,8 @@ def _changed(before: BlobSettings, packet: SetBlobStore, new_id: NewId) -> tuple
         known = bucket_of(before, bucket.id)
         if known is None:
             buckets = (*buckets, bucket)
+            if live_buckets(before):
+                moved = '. It is not a copy: existing blobs still need their previous prefix'
         elif known != bucket:
             buckets = tuple([bucket if other is known else other for other in buckets])
             moved = '. Blobs that were in %s are now read from the new location' % (
