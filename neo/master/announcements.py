@@ -44,11 +44,15 @@ class Announcements:
     # -- what is said of a node -----------------------------------------------------------------
     def _info(self, id: str) -> NodeInfo:
         info = self._roster.completed(self._plain_info(id))
-        if id not in self.unreachable or info.state == NodeState.DOWN:
+        reach, text = Reach.OK, ''
+        if id in self.unreachable and info.state != NodeState.DOWN:
+            reach, text = self.unreachable[id]
+        text = self._members.refused.get(id, text)
+        if not text:
             return info
-        reach, text = self.unreachable[id]
         condition = '; '.join(filter(None, (text, info.condition)))
-        return info._replace(reach=reach, condition=as_reason(condition))
+        return info._replace(reach=reach, condition=as_reason(condition),
+                             refused=id in self._members.refused)
 
     def _plain_info(self, id: str) -> NodeInfo:
         kind = KINDS[id[0]]
@@ -182,6 +186,10 @@ class Announcements:
     def condition_changed(self, peer: Peer) -> None:
         """What is wrong with this node is another thing now: that is for the operator."""
         self._tell_admins(NodesChanged((self._info(peer.id),), ()), peer)
+
+    def refusals_changed(self) -> None:
+        ids = *self._master_ids(), *self._storages.all()
+        self._tell_admins(NodesChanged(tuple(map(self._info, ids)), ()))
 
     def set_unreachable(self, id: str, reach: Reach, text: str) -> None:
         """Notify the admin nodes of who cannot reach this storage, or this master."""

@@ -96,6 +96,7 @@ class Members:
         self.storages, self.admins, self.clients = {}, {}, {}       # the same, by kind
         self.of_kind = {STORAGE: self.storages, ADMIN: self.admins, CLIENT: self.clients}
         self.known = {}         # id -> Member
+        self.refused = {}       # id -> the condition of a node whose certificate its peers refuse
         self.last_heard = {}    # id of a storage that has gone -> when it was heard last
         # {identity: id}: what was given stays.
         self._owned = {kind: {} for kind in (MASTER, STORAGE)}

@@ -32,7 +32,7 @@ from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import NO_POLICIES, ClusterState, NodeKind
 from ..protocol.versions import OLDEST
-from . import admission, disconnections, site_watchers
+from . import admission, disconnections, refused_nodes, site_watchers
 from . import handlers as master_handlers
 from .acknowledged import SHARE, Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
@@ -176,6 +176,8 @@ class Master(MasterWithServing):
             self, members, tables, self.redirection, self.is_busy,
             on_failure=lambda reason: self.begin_again(reason, self.stand))
         self.stopping = Stopping(self, status, members, tables, self.is_busy, self.end_term)
+        self.refused_nodes = refused_nodes.RefusedNodes(
+            self, self.members, self.tables, self.voter, self.announcements, self.stand)
         self._timers = {
             STAND: self._stand_again, PATIENCE: self._look_at_term, GRACE: self.recovery.consider,
             CANVASS: self.election.timer, PENDING: self._look_at_pending, REMIND: status.remind,
@@ -241,6 +243,11 @@ class Master(MasterWithServing):
             self._timers[name]()
         elif self.serving is not None:
             self.serving.timers[name]()
+
+    def certificates_checked(self, trust, revoked):
+        self.refused_nodes.review(trust)
+        if not self.election.is_over:
+            self.refused_nodes.cut_off(revoked)
 
     def tell_condition(self):
         """It has changed."""
@@ -517,6 +524,6 @@ class Master(MasterWithServing):
     handlers = handler_table(
         master_handlers, site_watchers, vitals, leading_handlers, starting_handlers, commands,
         blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
-        retirement, resume,
+        retirement, resume, refused_nodes,
         reachability_handlers, reports, settings_handlers, facts, finalize, placeholders,
         sites_handlers, seeding)

@@ -23,8 +23,8 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session, Site,
                     SiteReport, SiteStatus, SlowOperation, Span, Spent, StorageActivity, StorageId,
                     StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Term, Text, Tid,
-                    Time, TombstoneSegment, Trail, Ttid, Undone, Unfinished, Unreached, Upstream,
-                    Uuid, Version, Vitals, VoterId)
+                    Time, TombstoneSegment, Trail, Trust, Ttid, Undone, Unfinished, Unreached,
+                    Upstream, Uuid, Version, Vitals, VoterId)
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -128,6 +128,12 @@ class ProtectionTold:
     """Report how the sender authenticates connections, and any problem with its certificate."""
     protection: ProtectionType
     condition: Text
+
+
+@packet(code=379, since=5, route='storage -> master, master -> master')
+class TrustChanged:
+    """Report the sender's certificate files, after connecting and whenever they change."""
+    trust: Trust
 
 
 @request(code=380, since=4, route='master -> client')

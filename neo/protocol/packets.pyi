@@ -10,7 +10,7 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, Bu
                     PinnedStandby, Policies, PolicyStatus, Record, RecordPosition, Revision,
                     RowCopy, RowDigest, RowTid, SentAlert, Site, SiteReport, SiteStatus,
                     SlowOperation, Span, Spent, StorageActivity, StoredMetadata, StoredRecord,
-                    Subtotal, Swept, Table, TableKey, TombstoneSegment, Undone, Unfinished,
+                    Subtotal, Swept, Table, TableKey, TombstoneSegment, Trust, Undone, Unfinished,
                     Unreached, Upstream, Vitals)
 
 @dataclass_transform()
@@ -90,6 +90,9 @@ class ConditionChanged(_Packet):
 class ProtectionTold(_Packet):
     protection: int
     condition: str
+
+class TrustChanged(_Packet):
+    trust: Trust
 
 class DescribeCertificate(_Packet):
     class Answer(_Packet):

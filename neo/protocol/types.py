@@ -299,16 +299,22 @@ NodeInfo = Struct('NodeInfo', """`topology` is the machine of a daemon, as far a
 `condition` describes the node's problem, if any, and `database` names a storage's backend.  The
 partitions in `broken` lack some records until they are repaired.  A client's `identity` acts as its
 credential, and is sent only to storages.  Unless `reach` is OK, `condition` begins with the peers
-that cannot reach the node.""",
+that cannot reach the node.  If peers have `refused` its certificate, it begins with that.""",
                   id=NodeId, kind=NodeKindType, address=Optional(Address),
                   state=NodeStateType, name=Label, topology=Machine, condition=Text,
                   database=Database, broken=Default(Rows, ()),
                   protection=Default(ProtectionType, 0), identity=Default(Optional(Uuid), None),
-                  reach=Default(ReachType, 0), disk=Default(Optional(DiskShortage), None))
+                  reach=Default(ReachType, 0), disk=Default(Optional(DiskShortage), None),
+                  refused=New(Bool, False, since=5))
 NodeProtocol = Struct('NodeProtocol', """The protocol `version` that a node or client speaks with
 the primary.""", id=NodeId, version=Count)
 Certificate = Struct('Certificate', """The common `name` of a TLS certificate, and when its validity
 starts and ends, in seconds since 1970.""", name=Label, start=Expiry, end=Expiry)
+Trust = Struct('Trust', """What a node would use for a new connection, as digests: its `certificate`
+and the `issuers` of its chain; the `authorities` in its ca.crt, and the certificates that these
+have `revoked`.  `is_current` says that the dates of the certificate and of its CA are valid.""",
+               certificate=Uuid, issuers=List(Uuid, limits.MAX_NODES), is_current=Bool,
+               authorities=List(Uuid, limits.MAX_NODES), revoked=List(Uuid, limits.MAX_NODES))
 Unreached = Struct('Unreached', storage=StorageId, reason=Text)
 Filling = Struct('Filling', """Replication progress of a storage: bytes copied, and seconds
 remaining (None: not known yet).""", storage=NodeId, bytes=Count, seconds=Optional(Count))

@@ -361,6 +361,7 @@ class NodeInfo(NamedTuple):
     identity: bytes | None = ...
     reach: int = ...
     disk: DiskShortage | None = ...
+    refused: bool = ...
 
 class NodeProtocol(NamedTuple):
     id: str
@@ -370,6 +371,13 @@ class Certificate(NamedTuple):
     name: str
     start: int
     end: int
+
+class Trust(NamedTuple):
+    certificate: bytes
+    issuers: tuple[bytes, ...]
+    is_current: bool
+    authorities: tuple[bytes, ...]
+    revoked: tuple[bytes, ...]
 
 class Unreached(NamedTuple):
     storage: str

@@ -188,6 +188,9 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         elif peer.kind == NodeKind.STORAGE:
             self.links.lost(self, peer, reason)
 
+    def follows(self, peer):
+        return peer is self.master
+
     def patience(self, peer):
         if peer.kind == NodeKind.MASTER:
             return self.masters.patience(peer)

@@ -100,7 +100,8 @@ def _has_reserve_with(description: DescribeCluster.Answer, ids: Collection[str])
     if not ids:
         return False
     table = PartitionTable.unpack(description.table)
-    running = {node.id: node for node in description.nodes if node.state == NodeState.RUNNING}
+    running = {node.id: node for node in description.nodes
+               if node.state == NodeState.RUNNING and not node.refused}
     return all(sum(id in ids or id in table.readable[partition] and id in running
                    and not is_damaged(running[id], partition) for id in cells) > 1
                for partition, cells in enumerate(table.rows))
@@ -162,8 +163,14 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     assert description.table is not None
     expected = {*in_maintenance(description),
                 *[pair.old for pair in Rebuild(*description.table.rebuild).replacements]}
+    refused = [node.id for node in description.nodes if node.refused]
+    expected.update(refused)
     down = [node for node in _down(description) if node.id not in expected]
     result = _restarts(description, {node.id for node in down}, expected)
+    if refused:
+        result.append('Give %s a valid certificate, and all nodes the same ca.crt: see'
+                      ' docs/security.md. If their machine was removed or stolen, drop them.'
+                      % ', '.join(refused))
     storages = [node.id for node in down if node.kind == STORAGE]
     if len(storages) > _replacements(found):
         rebuilds = found['policies'][REBUILD_AFTER]['seconds'] is not None
@@ -175,7 +182,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     cut_off = unreachable(description)
     result += ['Make %s reachable at its address%s.' % (
         id, ', or move the primary with `neoctl set primary MASTER`' * (id == description.primary))
-        for id in cut_off]
+        for id in cut_off if id not in refused]
     if found['storages_pending'] > _replacements(found):
         result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
     elif found['lacking']:
@@ -207,7 +214,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     if _is_behind(found):
         result.append('Check the upstream cluster and the network link to it. If it is permanently'
                       ' lost, run `neoctl takeover`.')
-    if not down and found['filling']:
+    if not down and not refused and found['filling']:
         result.append('Wait until all partitions are up to date before you stop another node.')
     return result
 

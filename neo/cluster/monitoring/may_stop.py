@@ -19,8 +19,18 @@ def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
         return None
     if not is_serving(description):
         return why_not_serving(description)
-    table = PartitionTable.unpack(description.table)
     running = {other for other, info in nodes.items() if info.state == NodeState.RUNNING}
+    refused = {other for other in running if nodes[other].refused} - {id}
+    why = _why_needed(description, id, running)
+    if why is None and refused and _why_needed(description, id, running - refused):
+        return 'without %s, the cluster would depend on nodes with refused certificates: %s' % (
+            id, ', '.join(sorted(refused, key=node_order)))
+    return why
+
+
+def _why_needed(description: DescribeCluster.Answer, id: str, running: set[str]) -> str | None:
+    nodes = {info.id: info for info in description.nodes}
+    table = PartitionTable.unpack(description.table)
     left = running - {id}
     alone = [partition for partition, cells in enumerate(table.readable) if id in cells
              and all(is_damaged(nodes[other], partition) for other in left & {*cells})]

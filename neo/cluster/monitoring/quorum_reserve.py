@@ -12,7 +12,8 @@ def quorum_reserve(description: DescribeCluster.Answer, table: PartitionTable,
                    domains: Mapping[str, str]) -> int:
     """Return how many failure domains can fail at once, whichever they are, and leave a master
     with enough voters.  `domains` has the domain of each node that may fail, by id."""
-    running = {node.id: node for node in description.nodes if node.state == NodeState.RUNNING}
+    running = {node.id: node for node in description.nodes
+               if node.state == NodeState.RUNNING and not node.refused}
     voters = table.voters()
     present = [id for id in voters if id in running]
     votes = Counter(domains[id] for id in present if id in domains)
@@ -27,7 +28,7 @@ def quorum_reserve(description: DescribeCluster.Answer, table: PartitionTable,
     if spare < 0:
         return 0
     with_master = {domains[id] for id, node in running.items() if node.kind == NodeKind.MASTER}
-    return min(reserve, 1 + _within(votes, spare), len(with_master) - 1)
+    return min(reserve, 1 + _within(votes, spare), max(0, len(with_master) - 1))
 
 
 def _within(votes: Counter[str], spare: int) -> int:

@@ -153,7 +153,8 @@ def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
              if info.kind == NodeKind.STORAGE and info.state == NodeState.RUNNING}
     table = PartitionTable.unpack(description.table)
     broken = {(partition, info.id) for info in description.nodes
-              for partition in (range(table.partitions) if lacks_files(info) else info.broken)}
+              for partition in (range(table.partitions) if lacks_files(info) or info.refused
+                                else info.broken)}
     storages, machines, zones = balance.may_lose(table, homes, broken)
     if storages < 0:
         return None

@@ -29,7 +29,8 @@ connection is gone, by the other side or by the network; not after an own `Close
 both sides are there, and speak otherwise: no packets, or with other certificates or secrets.""")
 Speaks = _slots('Speaks', 'connection', 'version', doc="""The other side speaks an earlier version
 of the protocol than this one: told before its first packet.""")
-Certified = _slots('Certified', 'connection', 'role', 'certificate', optional=['certificate'],
+Certified = _slots('Certified', 'connection', 'role', 'certificate', 'certificate_id',
+                   optional=['certificate', 'certificate_id'],
                    doc="""The other side has shown a Certificate, or a secret, with this role
 (neo/cluster/nodes/roles.py): told before its first packet.""")
 Progress = _slots('Progress', 'connection', doc="""Bytes have come, or gone where some had to wait,

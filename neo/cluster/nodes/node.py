@@ -159,6 +159,7 @@ class Node:
             peer = self.peers.get(event.connection)
             if peer is not None:
                 peer.role, peer.certificate = event.role, event.certificate
+                peer.certificate_id = event.certificate_id
                 fault = roles.why_not_be(event.role, peer.kind) if peer.outgoing else None
                 if fault is not None:
                     self.drop(peer, fault)
@@ -235,6 +236,17 @@ class Node:
     def patience(self, peer):
         """How long it may say nothing before it is given up, in seconds."""
         return limits.PEER_TIMEOUT
+
+    def certificates_checked(self, trust, revoked):
+        """Close the `revoked` peers.  The primary stays until another master has replaced it,
+        or it would continue without this node.  `trust` describes this node's files."""
+        for peer in revoked:
+            if not self.follows(peer):
+                self.drop(peer, 'its certificate is revoked')
+
+    def follows(self, peer):
+        """Return whether this peer is the primary, and this node one of its voters."""
+        return False
 
     def heard_again(self, peer):
         """`peer`, which was silent, is not any more."""

@@ -9,7 +9,8 @@ class Peer:
 
     __slots__ = ('connection', 'address', 'outgoing', 'kind', 'id', 'identified', 'introduced',
                  'since', 'heard', 'pinged', 'silent', 'requests', 'last_request', 'unanswered',
-                 'data', 'version', 'role', 'certificate', 'mismatch', 'local')
+                 'data', 'version', 'role', 'certificate', 'certificate_id', 'trust', 'mismatch',
+                 'local')
 
     def __init__(self, connection: int, address: Any, outgoing: bool, now: float) -> None:
         self.connection = connection
@@ -30,6 +31,8 @@ class Peer:
         self.version = PRESENT      # of the protocol, which is spoken with it
         self.role: Any = None       # of its certificate or secret; None: it has none
         self.certificate: Any = None        # its Certificate, with TLS
+        self.certificate_id: bytes | None = None        # as revocation lists name it
+        self.trust: Any = None      # the Trust that it has reported to this master
         self.mismatch: Any = None   # see events.Closed
         self.local = False          # an outgoing connection that stays on this machine
 

@@ -64,12 +64,18 @@ class Election(Context):
             if before:
                 node.set_timer(CANVASS, node.now + before * limits.CANVASS_DELAY)
                 return
-        if self._is_open():
+        if self._is_open() and not self._yields():
             for peer in members.reached().values():
                 node.ask(peer, Canvass(), self)
             self.consider()
         if node.phase == ClusterState.RECOVERING and not self._candidate.leads:
             self._later()
+
+    def _yields(self) -> bool:
+        """Return whether peers refuse this master's certificate, but not that of another one."""
+        refused = self._members.refused
+        return self._node.id in refused and any(
+            fellow.peer.id not in refused for fellow in self._members.fellows.reached())
 
     def _is_open(self) -> bool:
         return (self._node.phase == ClusterState.RECOVERING and not self.is_over

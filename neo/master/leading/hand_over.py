@@ -90,6 +90,8 @@ class HandOver(Context):
             return '%s is down: %s' % (name, fellow.trouble or 'it has not been reached yet')
         if peer.silent:
             return '%s does not answer' % name
+        if id in self._members.refused:
+            return '%s: %s' % (name, self._members.refused[id])
         if chosen and self._tables.in_force.masters and not fellow.durable:
             return '%s has no vote: start it with --state' % name
         return ''
@@ -100,6 +102,7 @@ class HandOver(Context):
         if not agree(there | staying, majority(self._tables.in_force.voters())):
             return []
         masters = [fellow.peer for fellow in self._members.fellows.reached()]
+        there -= self._members.refused.keys()
         return sorted([peer for peer in masters if peer.id in there],
                       key=lambda peer: not peer.data.durable)
 

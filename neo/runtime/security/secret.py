@@ -157,7 +157,7 @@ class Session:
         self._early: list[bytes] | None = []    # queued until both sides are authenticated
         self._came = b''
         self.role: str | None = None            # the peer's, once it is authenticated
-        self.certificate = None                 # a secret does not expire
+        self.certificate = self.certificate_id = None   # a secret does not expire
         self.fault: str | None = None           # why this connection is unusable
 
     seals = False                   # sealing is free

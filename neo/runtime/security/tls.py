@@ -46,10 +46,16 @@ class Certificates:
         self._files = tuple([os.path.abspath(file) for file in (ca, cert, key)])
         self._seen = self._stat_files()       # before they are read: they may be replaced meanwhile
         self._contexts = self._read()
-        self.role = role_among(validity.units(self._files[1]))      # of this process
+        self._parse()
         self.names: dict[str, str] = {}         # host -> what its certificate contains instead
         self._verified: tuple[Any, Certificate | None] = None, None     # with its `_stat_files`
         self._problem = ''              # the last problem logged about new files
+
+    def _parse(self) -> None:
+        ca, cert, _ = self._files
+        self.role = role_among(validity.units(cert))    # of this process
+        self.authorities = validity.read(ca)
+        self.chain = validity.read(cert)
 
     def _stat_files(self) -> list[tuple[int, int]]:
         try:
@@ -100,7 +106,7 @@ class Certificates:
             seen = self._stat_files()
             if seen != self._seen:
                 self._contexts, self._seen = self._read(), seen
-                self.role = role_among(validity.units(self._files[1]))
+                self._parse()
             self._problem = ''
         except (OSError, CertificateError) as error:
             # They may be in the middle of being replaced: the next connection tries again.
@@ -182,6 +188,7 @@ class Session:
         self._heard = False
         self.role: str | None = None            # the peer's, once its certificate is accepted
         self.certificate: Certificate | None = None     # likewise
+        self.certificate_id: bytes | None = None        # likewise
         self.fault: str | None = None           # why this connection is unusable
 
     def seal(self, data: Any) -> bytes:
@@ -249,6 +256,7 @@ class Session:
         try:
             shown = self._tls.getpeercert() or {}
             self.certificate, self.role = certificate_of(shown), role_of(shown)
+            self.certificate_id = validity.certificate_id(self._tls.getpeercert(True) or b'')
         except (ValueError, ssl.SSLError) as error:     # its CA may not have parsed it
             self.fault = 'cannot read the other side\'s certificate: %s' % error
             return
@@ -369,7 +377,8 @@ class Secured(Connection):
         happened, fault = super().happened(now)
         if not self._certified and self._session.role is not None:
             self._certified = True
-            certified = Certified(self.number, self._session.role, self._session.certificate)
+            certified = Certified(self.number, self._session.role, self._session.certificate,
+                                  self._session.certificate_id)
             happened.insert(0, (now, certified))
         if fault is None and not self.held:     # data received before the fault still counts
             fault = self._session.fault

@@ -1,7 +1,7 @@
-"""When the certificates and revocation lists in a PEM file expire, and when to warn of it.
+"""When the certificates and revocation lists in a PEM file expire, and what they revoke.
 
 The `ssl` module does not give the dates of revocation lists, and nodes run without `cryptography`,
-so the few fields are read from the DER here.  They are used for reports only: OpenSSL decides whom
+so the few fields are read from the DER here.  They never admit a peer: OpenSSL decides whom
 to trust.
 """
 import re
@@ -9,13 +9,18 @@ from base64 import b64decode
 from calendar import timegm
 from collections.abc import Iterator
 from contextlib import suppress
+from hashlib import sha256
 from typing import NamedTuple
 
 from ...cluster.monitoring import certificate_expiry
+from ...protocol.limits import MAX_NODES
+from ...protocol.types import Trust
 from ...saved_files import read_normalized
 
 PEM = re.compile(rb'-----BEGIN ((?:TRUSTED |X509 )?CERTIFICATE|X509 CRL)-----(.*?)-----END ', re.S)
 INTEGER, UTC_TIME, GENERALIZED_TIME, VERSION = 0x02, 0x17, 0x18, 0xa0      # DER tags
+SEQUENCE = 0x30
+KEY_COMPROMISE = bytes.fromhex('0603551d1504030a0101')  # DER: that reason for a revocation
 COMMON_NAME, UNIT = b'\x55\x04\x03', b'\x55\x04\x0b'    # OIDs 2.5.4.3 and 2.5.4.11
 
 
@@ -24,6 +29,9 @@ class Validity(NamedTuple):
     key: bytes | None           # DER: the public key of a certificate; None for a revocation list
     start: int
     end: int
+    issuer: bytes = b''         # DER, of a certificate
+    id: bytes = b''             # of a certificate: a digest of its issuer and serial number
+    revoked: dict[bytes, bool] = {}     # of a list: certificate id -> whether its key was stolen
 
     def is_due(self, now: float) -> bool:
         return certificate_expiry.is_due(self.start, self.end, now)
@@ -55,6 +63,38 @@ def warnings(ca: str, cert: str, now: float) -> list[str]:
                     for leaf in chain[:1] if leaf.is_due(now)]
 
 
+def trust(authorities: list[Validity], chain: list[Validity], now: float) -> Trust:
+    """Summarize the contents of a node's `ca` and `cert`."""
+    leaf = chain[0]
+    own = [item for item in authorities if item.name == leaf.issuer]
+    groups = [leaf], [item for item in own if item.key], [item for item in own if not item.key]
+    is_current = all(any(item.start <= now < item.end for item in group)
+                     for group in groups if group)
+    names = [_digest(item.name) for item in authorities if item.key]
+    revoked = [id for item in authorities for id in item.revoked]
+    return Trust(leaf.id, tuple(_digest(item.issuer) for item in chain), is_current,
+                 tuple(names[:MAX_NODES]), tuple(revoked[-MAX_NODES:]))
+
+
+def revocations(ca: str) -> dict[bytes, bool]:
+    """Return {certificate id: whether its key was stolen} of all lists in this file."""
+    return {id: is_stolen for item in read(ca) for id, is_stolen in item.revoked.items()}
+
+
+def certificate_id(der: bytes) -> bytes | None:
+    with suppress(ValueError, IndexError):
+        return next(_of_certificate(_signed_fields(der))).id
+    return None
+
+
+def _digest(data: bytes) -> bytes:
+    return sha256(data).digest()[:16]
+
+
+def _signed_fields(der: bytes) -> list[tuple[int, bytes]]:
+    return _elements(_elements(_elements(der)[0][1])[0][1])
+
+
 def units(cert: str) -> list[str]:
     """Return the organizational units of the first certificate in this file."""
     return [unit for leaf in read(cert)[:1] for unit in _attributes(leaf.name, UNIT)]
@@ -66,23 +106,30 @@ def read(path: str) -> list[Validity]:
     with suppress(OSError):
         for label, text in PEM.findall(read_normalized(path)):
             with suppress(ValueError, IndexError):
-                fields = _elements(_elements(_elements(b64decode(text))[0][1])[0][1])
+                fields = _signed_fields(b64decode(text))
                 found += _of_list(fields) if label == b'X509 CRL' else _of_certificate(fields)
     return found
 
 
 def _of_certificate(fields: list[tuple[int, bytes]]) -> Iterator[Validity]:
     """See TBSCertificate in RFC 5280."""
-    _serial, _algorithm, _issuer, dates, subject, key, *_ = fields[fields[0][0] == VERSION:]
+    serial, _algorithm, issuer, dates, subject, key, *_ = fields[fields[0][0] == VERSION:]
     start, end = _elements(dates[1])
-    yield Validity(subject[1], key[1], _seconds(*start), _seconds(*end))
+    yield Validity(subject[1], key[1], _seconds(*start), _seconds(*end), issuer[1],
+                   _digest(issuer[1] + serial[1]))
 
 
 def _of_list(fields: list[tuple[int, bytes]]) -> Iterator[Validity]:
     """See TBSCertList in RFC 5280.  A list without nextUpdate never expires."""
     _algorithm, issuer, start, *rest = fields[fields[0][0] == INTEGER:]
+    end = certificate_expiry.LAST_DATE
     if rest and rest[0][0] in (UTC_TIME, GENERALIZED_TIME):
-        yield Validity(issuer[1], None, _seconds(*start), _seconds(*rest[0]))
+        end = _seconds(*rest[0])
+    revoked = {}
+    for _, entry in _elements(dict(rest).get(SEQUENCE, b'')):
+        _, serial = _elements(entry)[0]
+        revoked[_digest(issuer[1] + serial)] = KEY_COMPROMISE in entry
+    yield Validity(issuer[1], None, _seconds(*start), end, revoked=revoked)
 
 
 def _common_name(name: bytes) -> str:

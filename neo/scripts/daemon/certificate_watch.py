@@ -1,10 +1,15 @@
-"""Warns, in the log and in the cluster status, before peers refuse a node's certificate."""
+"""Warns before peers refuse a node's certificate, and applies new certificate files."""
 import logging
+import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
-from ...cluster.nodes.node import Node
+from ...cluster.nodes import roles
+from ...cluster.nodes.node import Node, Peer
 from ...protocol.limits import MAX_MESSAGE
+from ...protocol.packets import TrustChanged
+from ...protocol.types import Trust
+from ...runtime.security import validity
 from ...runtime.security.secret import Secrets
 from ...runtime.security.tls import Certificates
 
@@ -13,6 +18,8 @@ if TYPE_CHECKING:
     from ...master.node import Master
 
 INTERVAL = 600.                 # seconds between checks
+RELOAD_INTERVAL = 1.            # seconds between looks for new files
+RELOAD = 'reload certificates'  # timer
 NAME = 'certificate'            # of the timer and of the condition
 
 
@@ -25,6 +32,28 @@ class CertificateWatch:
         self._secured, self._host, self._log = secured, host, log
         self._upstream, self._reported = upstream, ''
         node.set_timer(NAME, 0., self._check)
+        self._sent: dict[Peer, Trust] = {}      # to each master
+        node.set_timer(RELOAD, 0., self._reload)
+
+    def _reload(self, node: Node) -> None:
+        """Report the files to the masters, and have the node cut off revoked nodes."""
+        files = self._secured
+        if not isinstance(files, Certificates):
+            return
+        node.set_timer(RELOAD, node.now + RELOAD_INTERVAL, self._reload)
+        files.reload(self._log)
+        if not files.chain:
+            return
+        trust = validity.trust(files.authorities, files.chain, time.time())
+        masters = [peer for peer in node.peers.values() if peer.outgoing and peer.identified
+                   and (node.kind, peer.kind) in TrustChanged.routes]
+        for peer in masters:
+            if self._sent.get(peer) != trust:
+                node.send(peer, TrustChanged(trust))
+        self._sent = dict.fromkeys(masters, trust)
+        revoked = [peer for peer in node.peers.values() if peer.role in roles.NODES
+                   and any(peer.certificate_id in item.revoked for item in files.authorities)]
+        node.certificates_checked(trust, revoked)
 
     def _check(self, node: Node) -> None:
         node.set_timer(NAME, node.now + INTERVAL, self._check)

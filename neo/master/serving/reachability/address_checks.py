@@ -91,12 +91,13 @@ class AddressChecks:
         self._concluded.intersection_update(self._members.storages.values())
         serving = [peer for id, peer in self._members.storages.items()
                    if self._storages.is_ready(id) or peer in self._concluded]
+        accepted = [peer for peer in serving if peer.id not in self._members.refused]
         self._probes = {}
         for target in serving:
             known = before.get(target, {})
             probes = self._probes[target] = {
                 prober: known.get(prober) or Probe(self._answered)
-                for prober in _probers(target, serving)}
+                for prober in _probers(target, accepted)}
             for prober, probe in probes.items():
                 if is_quiet(node, target):
                     probe.excuse(node)

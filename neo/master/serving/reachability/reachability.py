@@ -325,6 +325,8 @@ class Reachability:
 
     def _report(self, id: str, reach: Reach, text: str) -> None:
         node = self._node
+        if text:
+            text = self._members.refused.get(id, text)
         # A semicolon separates the parts of a node's condition.
         text = text.replace(';', ',')[:limits.MAX_MESSAGE // 2]
         self._announcements.set_unreachable(id, reach, text)

@@ -1,0 +1,126 @@
+"""Three machines with a certificate and a ca.crt each, of which one is refused by the others."""
+import shutil
+from collections.abc import Iterator
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+from typing import Any
+
+import pytest
+import ZODB
+
+from neo.cluster.monitoring import health, summary
+from neo.cluster.monitoring.may_stop import why_not_stop
+from neo.procedures.certificates import init, issue, revoke
+from neo.protocol.types import NodeState
+
+from ..daemons import Cluster, wait_for
+from .copies import wait_complete
+
+NOW = datetime.now(timezone.utc)
+PAST = NOW - timedelta(10)
+MACHINES = 'db1', 'db2', 'db3'
+
+
+class Site(Cluster):
+
+    def __init__(self, ca: Path) -> None:
+        self.ca = ca
+        init(ca, 3650, False, PAST)
+        for machine in *MACHINES, 'admin':
+            issue(ca, machine, 'node', [], 365, False, NOW)
+            self.distribute(machine)
+        super().__init__(storages=3, masters=3, replicas=1, admin=True)
+
+    def distribute(self, machine: str) -> None:
+        shutil.copy(self.ca / 'ca.crt', self.ca / 'draft')
+        (self.ca / 'draft').replace(self.ca / (machine + '.ca'))
+
+    def daemon(self, command: str, name: str, *options: Any, machine: Any = None) -> Any:
+        path = str(self.ca / (name if name == 'admin' else 'db' + name[-1]))
+        self.tls = {'ca': path + '.ca', 'cert': path + '.crt', 'key': path + '.key'}
+        return super().daemon(command, name, *options, machine=machine)
+
+    def ids(self, machine: str) -> set[str]:
+        return {node.id for node in self.describe().nodes
+                if node.name in ('master' + machine[-1], 'storage' + machine[-1])}
+
+    def primary_first(self) -> list[str]:
+        return sorted(MACHINES, key=lambda name: self.describe().primary not in self.ids(name))
+
+    def wait_refused(self, ids: set[str], state: NodeState) -> Any:
+        def description() -> Any:
+            found = self.describe()
+            refused = {node.id for node in found.nodes if node.refused and node.state == state}
+            return health.is_serving(found) and refused == ids and found
+        return wait_for(description, '%s are refused' % ids)
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    with Site(tmp_path) as site:
+        wait_complete(site)
+        wait_for(lambda: len(site.describe().table.masters) == 3, 'all masters vote')
+        yield site
+
+
+def check_not_counted(found: Any, refused: set[str], reason: str) -> None:
+    assert summary.may_lose(found) == {'storages': 0, 'machines': 0}
+    for id in 'S1', 'S2', 'S3':
+        assert (why_not_stop(found, id) is None) == (id in refused)
+    status, text = health.check(found)
+    assert status == health.WARNING and reason in text and 'firewall' not in text
+    assert 'a valid certificate' in health.advice(found)[0]
+
+
+def test_one_machine_replaces_a_revoked_primary(site: Site) -> None:
+    stolen, first, _ = site.primary_first()
+    ids = site.ids(stolen)
+    db = ZODB.DB(site.client(**site.tls))
+    revoke(site.ca, stolen, NOW)
+    site.distribute(first)
+    found = site.wait_refused(ids, NodeState.DOWN)
+    check_not_counted(found, ids, 'revoked')
+    assert {storage['id'] for storage in summary.filling(found)} < ids
+    with db.transaction() as connection:
+        connection.root.value = 1
+    issue(site.ca, stolen, 'node', [], 365, True, NOW)
+    wait_complete(site)
+    site.wait_refused(set(), NodeState.RUNNING)
+
+
+def test_an_admin_node_leaves_a_revoked_primary(site: Site) -> None:
+    revoke(site.ca, site.primary_first()[0], NOW)
+    site.distribute('admin')
+    site.wait_log(site.admin, 'is closed: its certificate is revoked')
+
+
+def test_a_revocation_counts_before_the_primary_has_it(site: Site) -> None:
+    primary, first, stolen = site.primary_first()
+    ids = site.ids(stolen)
+    revoke(site.ca, stolen, NOW)
+    site.distribute(first)
+    check_not_counted(site.wait_refused(ids, NodeState.RUNNING), ids, 'revoked')
+    site.distribute(primary)
+    site.wait_refused(ids, NodeState.DOWN)
+
+
+def test_an_expired_machine_stays_but_is_not_elected(site: Site) -> None:
+    primary, expired, valid = site.primary_first()
+    ids = site.ids(expired)
+    successors = site.ids(valid)
+    issue(site.ca, expired, 'node', [], 1, True, PAST)
+    check_not_counted(site.wait_refused(ids, NodeState.RUNNING), ids, 'expired')
+    site.master_daemons[MACHINES.index(primary)].kill()
+    wait_for(lambda: summary.primary(site.describe()) in successors, 'the valid master leads')
+
+
+def test_a_primary_that_keeps_a_withdrawn_ca(site: Site) -> None:
+    primary, *others = site.primary_first()
+    ids = site.ids(primary)
+    for name in 'ca.crt', 'ca.key':
+        (site.ca / name).unlink()
+    init(site.ca, 3650, False, PAST)
+    for machine in others:
+        issue(site.ca, machine, 'node', [], 365, True, NOW)
+        site.distribute(machine)
+    check_not_counted(site.wait_refused(ids, NodeState.RUNNING), ids, 'its CA is not')
