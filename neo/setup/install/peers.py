@@ -4,19 +4,22 @@ import socket
 import time
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
-from ...cluster.addresses import readable
+from ...cluster.addresses import parse_list, readable
 from ...cluster.formatting import duration
-from ...configuration.conf_syntax import UsageError
+from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeKind
 from ...runtime.ask import NoAnswer, ask
 from ...runtime.network.host_addresses import Address
-from ...runtime.security.tls import Certificates
+from ...runtime.security.tls import Certificates, Session
 from ..bundles.bundle import Bundle
+from ..bundles.config_files import ETC
 from ..bundles.layout import ADMIN, MASTER, STORAGE
+from .restarts import nodes_of
 
 TIMEOUT = 5.0                   # seconds for each node
 CLOCK_NOTICE = 5.0              # seconds between two clocks that are worth a note
@@ -37,12 +40,37 @@ def describe(admins: Iterable[Address], certificates: Certificates | None
     return best
 
 
+def greet(address: Address, session: Session) -> bool:
+    """Run a handshake with the node at this address, and return whether it has succeeded."""
+    with suppress(OSError), socket.create_connection(address, TIMEOUT) as connection:
+        reply = session.seal(b'')
+        while session.fault is None:
+            connection.sendall(reply)
+            data = connection.recv(1 << 16)
+            if not data:
+                break
+            opened, reply = session.open(data)
+            if opened:
+                return True
+    return False
+
+
+def installed_admins() -> list[Address]:
+    """Return the admin node of each machine, according to the bundle that is installed."""
+    monitor = ETC + '/monitor.conf'
+    with suppress(OSError):
+        admins = parse_sections(monitor, Path(monitor).read_bytes())[DEFAULT].get('admin', '')
+        return list(parse_list(admins.replace(',', ' ')))
+    return []
+
+
 class Peers:
     """Connects with the certificate at `paths` in a bundle, copied to a private `directory`."""
 
     def __init__(self, bundle: Bundle, paths: dict[str, str], directory: str) -> None:
         self._layout, self._host = bundle.layout, bundle.host
         self.refusals: dict[Address, str] = {}
+        self.removed = [host for host, _ in installed_admins() if host not in self._layout.hosts]
         self.files = {key: os.path.join(directory, key) for key in paths}
         for key, path in paths.items():
             Path(self.files[key]).write_bytes(bundle.files[path])
@@ -52,21 +80,11 @@ class Peers:
         """Return whether a node answers there, and both sides accept the other's certificate."""
         self.refusals.pop(address, None)
         session = self.certificates.session(address[0])
-        try:
-            with socket.create_connection(address, TIMEOUT) as connection:
-                reply = session.seal(b'')
-                while session.fault is None:
-                    connection.sendall(reply)
-                    data = connection.recv(1 << 16)
-                    if not data:
-                        return False
-                    opened, reply = session.open(data)
-                    if opened:
-                        return True
-        except OSError:
-            return False
-        self.refusals[address] = 'the node at %s does not fit this bundle (%s)' % (
-            readable(address), session.fault)
+        if greet(address, session):
+            return True
+        if session.fault is not None:
+            self.refusals[address] = 'the node at %s does not fit this bundle (%s)' % (
+                readable(address), session.fault)
         return False
 
     def survey(self, hosts: list[str], is_first: bool) -> tuple[list[str], list[str]]:
@@ -92,8 +110,13 @@ class Peers:
         return [self._layout.address(host, ADMIN) for host in hosts]
 
     def describe(self, admin: Address | None = None) -> DescribeCluster.Answer | None:
-        """Ask this admin node, or else all of them."""
-        return describe([admin] if admin else self.admins(), self.certificates)
+        """Ask this admin node, or else all of them.  No restart may rely on a removed machine."""
+        found = describe([admin] if admin else self.admins(), self.certificates)
+        if found is not None:
+            removed = [node for host in self.removed for node in nodes_of(found, host)]
+            found.nodes = tuple(node._replace(refused=node.refused or node in removed)
+                                for node in found.nodes)
+        return found
 
     def master_on(self, host: str) -> str | None:
         """Return the id of this host's master in the cluster, or None.  Raises UsageError."""
