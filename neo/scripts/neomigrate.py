@@ -32,7 +32,7 @@ from ..disk import precreate_as_owner
 from ..migrate.filestorage import FileSide, NewFileSide
 from ..migrate.following import Following
 from ..migrate.histories import SideHistory
-from ..migrate.migration import Interrupted, Migration, survey
+from ..migrate.migration import Differ, Interrupted, Migration, survey
 from ..migrate.progress import Progress
 from ..migrate.sides import (MigrationError, StorageSide, check_masters, is_cluster, is_uri, reason,
                              shown)
@@ -345,12 +345,19 @@ def run(migration, options, unavailable):
             logging.getLogger('ZODB.FileStorage').setLevel(logging.ERROR)
             Following(migration, unavailable).run()
             migration.progress.clear()
+            print('neomigrate: later commits are not copied. If an application still uses the'
+                  ' source, stop it, and run the same command again', file=sys.stderr)
             return
         migration.run(options.quick)
         if options.verify:
             migration.verify()
         elif not options.no_check:
             migration.check()
+    except Differ as error:
+        if not is_cluster(options.destination):
+            raise
+        raise Differ('%s. If an application has used the cluster, see "If Zope was started too'
+                     ' early" in docs/migration.md' % error) from error
     except Interrupted:
         raise MigrationError(
             'interrupted. Everything up to transaction %#018x is in %s. To resume, run'

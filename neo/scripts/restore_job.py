@@ -220,6 +220,11 @@ class RestoreJob:
             state, file = cluster.read_state(), branch.files[0]
             refuse_blobs_of_cluster(directory.medium, state.buckets)
             if state.cluster_id == file.cluster_id:
+                if state.history == file.history and (
+                        self.options.standby or self.options.no_blobs):
+                    raise BackupError(
+                        'this is the backup of %s itself: give the configuration of the cluster'
+                        ' that is to get the copy' % side.name)
                 # Half of a restore must not be taken for the last backup.
                 if state.history == file.history:
                     raise BackupError(

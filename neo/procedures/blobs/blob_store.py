@@ -39,6 +39,10 @@ def change(options: Namespace, answers: Admins, tls: dict[str, Any]) -> str:
         owner = ownership.read(client)
         bucket = wanted._replace(id=owner.bucket) if owner else wanted
         known = bucket_of(settings, bucket.id)
+        if known and known != wanted and wanted in settings.buckets:
+            raise Nothing('%s was already in use when %s was copied into it: copy to an unused'
+                          ' prefix instead. %s'
+                          % (url_of(wanted), url_of(known), ownership.wrong_owner_text(client)))
         if owner is None:
             _check_not_nested(client)
         if known != bucket and (backup := backup_around(client)):

@@ -336,6 +336,7 @@ def test_the_command(tmp_path: Path, kind: str) -> None:
             process.signal(signal.SIGINT)
             status, output, errors = ended(process)
             assert status == 0 and 'has all' in output and 'following: ' in errors, errors
+            assert 'later commits are not copied' in errors
             assert content(ZODB.DB(open_storage(cluster))) == content(db)
         finally:
             process.kill()

@@ -204,6 +204,7 @@ def test_another_history(files, cluster):
     assert status == 1
     first = u64(past_of_file(files / 'some.fs')[0][0])
     assert 'has a different history: transaction %#018x' % first in errors
+    assert '"If Zope was started too early"' in errors
     assert len(errors.splitlines()) == 1
     assert past(open_storage(cluster)) == before
 

@@ -30,6 +30,7 @@ from ...scripts import neoctl
 from ...standby.rescue import rescue
 from ...standby.rescued import MISSING_BLOBS, rescues
 from .. import bucket_faults as faults
+from ..advice import advised
 from ..backup.sites import Site, address, succeeds
 from ..buckets import new_prefix, server
 from ..consenting import with_yes
@@ -314,6 +315,31 @@ def test_check_finds_what_is_missing_or_damaged(site: Operator, store: faults.Fa
     monkeypatch.delenv('AWS_ACCESS_KEY_ID')
     assert url_of(bucket) + ' was NOT checked' in site.ctl('blobs', 'check', status=1)
     assert 'cannot be read' in site.ctl('print', 'blobs', status=1)
+
+
+def copy_prefix(old: Bucket, new: Bucket) -> None:
+    with closing(BucketClient(old)) as source, closing(BucketClient(new)) as copy:
+        for key in objects(old):
+            copy.put(key, source.get(key))
+
+
+def test_a_prefix_that_is_set_before_it_is_copied(site: Operator) -> None:
+    old, early, copy = [new_prefix() for _ in range(3)]
+    site.use(old, '--above', '0')
+    site.commit({}, {1: b'before'})
+    assert 'is not a copy' in site.use(early)
+    site.commit({}, {2: b'in between'})
+    copy_prefix(old, early)
+    said = site.use(early, status=1)
+    assert 'copy to an unused prefix' in said
+    with closing(BucketClient(early)) as client:
+        client.delete([ownership.OWNER])
+    site.ctl(*advised(said, '`neoctl set blob-store %s --take-over`', 'ownership.py'))
+    copy_prefix(old, copy)
+    site.use(copy)
+    with closing(BucketClient(old)) as client:
+        client.delete(objects(old))
+    site.ctl('blobs', 'check', '--contents')
 
 
 def test_a_copy_of_a_prefix_takes_its_place(site: Operator) -> None:
