@@ -2,7 +2,7 @@
 # make run TLS=yes    the same with certificates, which are made for it
 # make test   the tests that need only Python; `make test ARGS=neo/tests/protocol` selects others
 # make test-all     also the rest, with MariaDB, S3, Chromium and Zope; asks before it installs them
-# make test-long    only the long ones among them: more random seeds, and the benchmark tool
+# make test-long    only the long ones, with all their cases: `make test-all` takes a sample
 # make check  what to run before each commit
 # make test-python PYTHON=3.14    every test with another interpreter: a version, or its path
 # make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
@@ -37,7 +37,7 @@ test-all: $(VENV)/.installed-test
 	$(PYTEST) -n $(or $(JOBS),5) $(ARGS)
 
 test-long: $(VENV)/.installed-test
-	$(PYTEST) -n $(or $(JOBS),5) -m long $(ARGS)
+	NEO_TEST_CASES=all $(PYTEST) -n $(or $(JOBS),5) -m long $(ARGS)
 
 test-python:
 	tools/test-python $(PYTHON) $(ARGS)

@@ -10,6 +10,8 @@ from importlib.machinery import PathFinder
 
 # Real or simulated.  These tests take long, so `make test` runs only those marked `essential`.
 CLUSTER = 'a whole cluster'
+# Some long tests try only a sample of their cases, except in `make test-long`.
+ALL_CASES = os.environ.get('NEO_TEST_CASES') == 'all'
 
 # Set by selection.py.  The tools that use the same helpers report missing programs themselves.
 on_need: Callable[[str, bool], None] | None = None

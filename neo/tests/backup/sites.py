@@ -31,11 +31,12 @@ from neo.protocol.packets import Truncate
 from neo.scripts import neobackup
 
 from ..daemons import Cluster, sync_with_primary
+from ..needs import ALL_CASES
 from .media import Prefix, in_bucket
 
 KEEP = 90 * 86400
 # Tests that try a fault at each file or request take every second one, unless all are asked for.
-STRIDE = 1 if os.environ.get('NEO_BACKUP_CASES') == 'all' else 2
+STRIDE = 1 if ALL_CASES else 2
 BLOB = ObjectWriter().serialize(Blob())
 # {oid: (tid, data, bytes of a blob)}
 Contents = dict[int, tuple[int, bytes, bytes | None]]

@@ -1,6 +1,6 @@
 """Damage costs only what was damaged, for each kind of backup and each file and object.
 
-NEO_BACKUP_CASES=all tries twice as many cases."""
+`make test-long` tries twice as many cases."""
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
@@ -32,6 +32,7 @@ SAMPLES = {
                            'delete expired in backup'],
     'off-site-referenced': ['truncate current in bucket', 'delete file 1 in backup']}
 KINDS = list(SAMPLES)
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 The older of two full backups has expired.  The next backup reuses a blob that only that one has.
 
-NEO_BACKUP_CASES=all tries twice as many requests."""
+`make test-long` tries twice as many requests."""
 import io
 import sys
 import threading
