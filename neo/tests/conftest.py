@@ -11,7 +11,7 @@ import pytest
 import transaction
 from hypothesis import settings
 
-from . import daemons, databases, forkserver
+from . import daemons, databases, forkserver, former
 from .selection import Selection
 from .servers.seaweedfs import isolate_aws
 
@@ -59,6 +59,8 @@ def pytest_configure(config):
     if config.option.basetemp is None:
         # pytest's own choice would stay after a successful run.
         config.option.basetemp = config.stash[TEMPORARY] = tempfile.mkdtemp(prefix='neo-tests-')
+    if hasattr(config, 'workerinput'):
+        former.shared_directory = Path(config.option.basetemp).parent
 
 
 def pytest_sessionfinish(session):

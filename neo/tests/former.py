@@ -1,5 +1,6 @@
 """Older releases, as the history of this repository has them: their processes beside today's."""
 import atexit
+import fcntl
 import os
 import shutil
 import subprocess
@@ -19,6 +20,7 @@ from .temporary import TEMPORARY
 NEO_2_0, NEO_2_1 = 1, 2
 # By protocol version.
 COMMITS = {NEO_2_0: '8d9bf03', NEO_2_1: '9711ed9', NEO_2_2: 'c4e74a39', NEO_2_3: '3d08a858'}
+shared_directory: Path | None = None    # of all workers of a test run; set by conftest.py
 
 
 def need_history() -> None:
@@ -40,10 +42,17 @@ def unpack(version: int, directory: Path, *paths: str) -> None:
 @cache
 def checkout(version: int) -> Path:
     """Unpack a release once, so that its modules are compiled only once."""
-    directory = tempfile.mkdtemp(prefix='neo-former-', dir=TEMPORARY)
-    atexit.register(shutil.rmtree, directory)
-    unpack(version, Path(directory), 'neo')
-    return Path(directory)
+    need_history()
+    parent = shared_directory
+    if parent is None:
+        parent = Path(tempfile.mkdtemp(prefix='neo-former-', dir=TEMPORARY))
+        atexit.register(shutil.rmtree, parent)
+    directory = parent / COMMITS[version]
+    with open(directory.with_suffix('.lock'), 'w') as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not directory.exists():
+            unpack(version, directory, 'neo')
+    return directory
 
 
 @cache
