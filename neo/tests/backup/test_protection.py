@@ -5,12 +5,14 @@ import re
 import signal
 import subprocess
 import sys
+import tempfile
 import textwrap
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -25,12 +27,14 @@ from neo.backup.store.directory import Directory
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.cluster.ids import tid_at
 from neo.cluster.table.blob_settings import url_of
+from neo.local.process import Process
 from neo.protocol.types import Bucket
 from neo.scripts import neobackup
 
 from ..bucket_faults import FaultyStore, away, denied
 from ..buckets import new_prefix, running
 from ..daemons import DEADLINE, Cluster, wait_for
+from ..forkserver import Fork
 from ..life.clocks import Clock
 from ..servers.minio import MinIO
 from ..servers.s3_server import User
@@ -63,12 +67,15 @@ def two_full_backups(site: Site, *place: Any) -> None:
 
 def later(*arguments: Any, status: int = 0) -> str:
     """Run neobackup in another process, in 100 days."""
-    done = subprocess.run(
-        [sys.executable, '-c', 'from %s import main; raise SystemExit(main())' % Clock.__module__,
-         str(100 * DAY), neobackup.__name__, *map(str, arguments)],
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=3 * DEADLINE)
-    assert done.returncode == status, done.stdout
-    return done.stdout
+    spawn = partial(Fork, environment=dict(os.environ))
+    words = 100 * DAY, neobackup.__name__, *arguments
+    with tempfile.TemporaryDirectory() as directory:
+        process = Process('later', Clock.__module__, words, directory, spawn).start()
+        try:
+            assert process.wait(3 * DEADLINE) == status, process.log()
+        finally:
+            process.kill()
+        return process.log()
 
 
 def test_a_directory_expires_without_the_cluster(single: Site) -> None:
