@@ -145,8 +145,12 @@ def test_a_client_that_never_commits_again_is_found(hangs_after, periods):
     class Hanging(Run):
         def _heal(self):
             self.healing_began = self.sim.world.now
-            self.sim.world.scheduler.after(hangs_after, self.sim.freeze, 'C3')
+            self.sim.world.scheduler.after(hangs_after, self._hang)
             super()._heal()
+
+        def _hang(self):
+            self.sim.freeze('C3')
+            self.workers.think = .5     # more commits of the others would only cost time
     run = Hanging(80389)
     result = run()
     assert 'a commit of everybody' in result.violations[0]
