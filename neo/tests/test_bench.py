@@ -20,7 +20,7 @@ from ZODB.scripts import fstest
 from ..local.process import Process
 from .bench import BENCH
 from .forkserver import Fork
-from .needs import need, need_program
+from .needs import ALL_CASES, need, need_program
 from .servers.seaweedfs import program
 
 pytest.importorskip('ZEO')
@@ -32,6 +32,12 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(TIMEOUT + 60)]
 def modules(monkeypatch):
     """Those of tools/bench can be imported."""
     monkeypatch.syspath_prepend(str(BENCH.parent))
+
+
+def only_in_test_long(test):
+    """For the benchmark of one job.  The job itself has its own tests."""
+    test.__test__ = ALL_CASES
+    return test
 
 
 def need_s3():
@@ -83,12 +89,14 @@ if find_spec('psycopg2'):           # where tools/install-postgresql was run
             'commit': {'NEO', 'RelStorage, PostgreSQL'}}
 
 
+@only_in_test_long
 def test_backups():
     found = json.loads(bench('--json', '--backup', '1'))
     assert all(figures['backup (s)'] > 0 and figures['restore (s)'] > 0
                for figures in (found['neobackup'], found['repozo and cp']))
 
 
+@only_in_test_long
 def test_buckets():
     need_s3()
     found = json.loads(bench('--json', '--buckets', '1'))['1 MB']
@@ -96,6 +104,7 @@ def test_buckets():
     assert 0 < found['storage writes per blob (KB)'] < 500
 
 
+@only_in_test_long
 def test_backups_in_a_bucket():
     need_s3()
     found = json.loads(bench('--json', '--backup-bucket', '1'))
@@ -103,6 +112,7 @@ def test_backups_in_a_bucket():
     assert found['backup'] > 0 and found['restore'] > 0
 
 
+@only_in_test_long
 def test_memory():
     found = json.loads(bench('--json', '--memory', '255'))
     assert [row['commits'] for row in found] == [255 * tenth // 10 for tenth in range(11)]
@@ -124,6 +134,7 @@ def test_against_another_checkout():
         'NEO', 'NEO, 2 copies', 'NEO of ' + name, 'NEO, 2 copies of ' + name}}
 
 
+@only_in_test_long
 def test_redundancy():
     found = json.loads(bench('--redundancy', '--json', '--database', '60'))
     assert set(found) == {'redundancy', 'replicas', 'concurrent-replicas'}
@@ -131,6 +142,7 @@ def test_redundancy():
         value > 0 for value in found['redundancy'].values())
 
 
+@only_in_test_long
 def test_packs():
     found = json.loads(bench('--pack', '1000', '--json', '--peers', 'zeo'))
     assert {'NEO', 'ZEO'} <= set(found)
@@ -138,11 +150,13 @@ def test_packs():
         assert measured['pack (s)'] > 0 and measured['commits/s meanwhile'] > 0
 
 
+@only_in_test_long
 def test_the_impact_of_a_backup():
     found = json.loads(bench('--backup-impact', '4', '--json'))
     assert len(found) == 8 and all(value > 0 for value in found.values())
 
 
+@only_in_test_long
 def test_maintenance():
     found = json.loads(bench('--maintenance', '1000', '--json'))['NEO']
     assert found['neoctl check']['CPU s'] > 0 and found['catch-up of everything']['MB'] > .3
@@ -162,11 +176,13 @@ def test_the_aged_database_is_valid(modules, tmp_path):
         assert len(db.storage) == contents.objects - contents.garbage == 2300
 
 
+@only_in_test_long
 def test_rebuilds_and_restores():
     found = json.loads(bench('--aged', '2000', '--json'))
     assert len(found) == 6 and all(row['NEO']['MB/s'] > 0 for row in found.values())
 
 
+@only_in_test_long
 def test_growth():
     steps = re.findall(r'^\| (\w+) \| Time \(s\) \| \d+ \| \d+ \| [\d.]+ × \|$',
                        bench('--growth', '2000', '4000'), re.M)
@@ -237,6 +253,7 @@ def test_each_copy_syncs(modules):
         assert syncing_storages(peer, lambda count: 3) == [2]
 
 
+@only_in_test_long
 def test_pages_of_an_aged_site(modules):
     from benchmarks.peers import InProcess
     from benchmarks.scaling_workloads import pages
