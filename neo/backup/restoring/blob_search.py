@@ -17,9 +17,9 @@ from ...protocol.limits import MiB
 from ...protocol.types import Encoding
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import LOST, METADATA, REFERENCED, STORED, STORED_BLOB, Entry
+from ..store.entries import METADATA, REFERENCED, STORED, STORED_BLOB, Entry
 from ..store.errors import BackupError, Damaged, DamagedContent
-from ..store.file_format import IndexedBlob, Summary
+from ..store.file_format import IndexedBlob, Summary, indexed_blob
 from .bucket_search import FAILURES, BucketSearch, NotFound, Reader
 
 RESTARTS = 2                    # of a restore, for one content
@@ -95,7 +95,7 @@ class BlobSearch:
 
     def _restorable(self, tid: int, entry: Entry) -> Entry:
         kind, oid, encoding, expected, data, data_tid, size, digest = entry
-        blob = _indexed(tid, entry)
+        blob = indexed_blob(tid, entry)
         if self._for_standby and blob.reference:
             return entry
         if self.verifies_first or blob.lost:
@@ -205,11 +205,4 @@ def blobs_of(directory: Directory, file: Summary, last: int) -> Iterator[Indexed
             if entry[0] == METADATA:
                 tid = entry[1]
             elif entry[0] >= STORED_BLOB and entry[7] is not None:
-                yield _indexed(tid, entry)
-
-
-def _indexed(tid: int, entry: Entry) -> IndexedBlob:
-    kind, oid, encoding, _, data, _, size, digest = entry
-    reference = blob_record.parse(data).reference if encoding == Encoding.BLOB else None
-    return IndexedBlob(tid, oid, checksum(data), size, digest, kind == STORED_BLOB, reference,
-                       kind == LOST)
+                yield indexed_blob(tid, entry)

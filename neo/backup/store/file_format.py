@@ -154,6 +154,13 @@ class IndexedBlob(NamedTuple):
     lost: bool = False          # that object could not be included
 
 
+def indexed_blob(tid: int, entry: Entry) -> IndexedBlob:
+    kind, oid, encoding, _, data, _, size, digest = entry
+    reference = blob_record.parse(data).reference if encoding == Encoding.BLOB else None
+    return IndexedBlob(tid, oid, checksum(data), size, digest, kind == STORED_BLOB, reference,
+                       kind == LOST)
+
+
 class Writer:
     """A new file in the directory of these `contents`.  `close` removes it unless it was finished.
     Other threads compress and seal its frames, and write the contents of its blobs.
@@ -262,13 +269,9 @@ class Writer:
         return self._digests.get((oid, of_record))
 
     def _add_to_index(self, tid: int, entry: Entry) -> IndexedBlob:
-        kind, oid, encoding, _, data, _, size, digest = entry
-        of_record = checksum(data)
-        reference = blob_record.parse(data).reference if encoding == Encoding.BLOB else None
-        blob = IndexedBlob(tid, oid, of_record, size, digest, kind == STORED_BLOB, reference,
-                           kind == LOST)
+        blob = indexed_blob(tid, entry)
         self._indexed.append(blob)
-        self._digests[oid, of_record] = digest
+        self._digests[blob.oid, blob.checksum] = blob.digest
         if len(self._indexed) == INDEXED:
             self._write_index()
         return blob
