@@ -490,3 +490,39 @@ def signed_list(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey,
         builder = builder.add_revoked_certificate(x509.RevokedCertificateBuilder(
             serial_number=number, revocation_date=now.astimezone(timezone.utc)).build())
     return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
+
+
+# -- a ca.crt with several CAs ------------------------------------------------------------------
+def authority_names(ca: str | None) -> set[x509.Name]:
+    """Return the CAs in the text of a ca.crt; none if it is missing or corrupt."""
+    try:
+        return {found.subject for found in x509.load_pem_x509_certificates((ca or '').encode())}
+    except ValueError:
+        return set()
+
+
+def _lists(ca: bytes) -> dict[bytes, x509.CertificateRevocationList]:
+    try:
+        return {text: x509.load_pem_x509_crl(text) for text in LIST.findall(ca)}
+    except ValueError:
+        raise UsageError("a machine's ca.crt is corrupt: copy that file from another machine")
+
+
+def with_revocations(ca: str, other_copy: bytes) -> str:
+    """Return a ca.crt with those of its revocation lists replaced that are longer in a copy."""
+    for text, own in _lists(ca.encode()).items():
+        for other_text, other in _lists(other_copy).items():
+            if other.issuer == own.issuer and len(other) > len(own):
+                ca = ca.replace(text.decode(), other_text.decode())
+    return ca
+
+
+def is_accepted(text: str, ca: str) -> bool:
+    """Return whether a certificate is from a CA in this ca.crt, and neither expired nor revoked."""
+    try:
+        certificate = x509.load_pem_x509_certificate(text.encode())
+    except ValueError:
+        return False
+    serials = {entry.serial_number for crl in _lists(ca.encode()).values() for entry in crl}
+    return (certificate.issuer in authority_names(ca) and certificate.serial_number not in serials
+            and certificate.not_valid_after_utc > datetime.now(timezone.utc))

@@ -15,6 +15,7 @@ from typing import Any
 
 from ..configuration.conf_syntax import UsageError
 from ..disk import fsync_path, make_directories, open_as_owner
+from .bundles.ancestry import IF_LOST, is_ahead
 from .bundles.bundle import Bundle
 
 PROPOSED = '/proposed'          # beside the record: a bundle's versions of files that were edited
@@ -116,11 +117,13 @@ def identity(bundle: Bundle) -> dict[str, Any]:
 def check_identity(found: dict[str, Any], bundle: Bundle, subject: str) -> None:
     """Refuse a bundle for another cluster or machine than the one that `subject` belongs to."""
     if found.get('cluster') != bundle.layout.name:
-        raise UsageError('%s belongs to the cluster %s, but the bundle is for %s' % (
-            subject, found.get('cluster'), bundle.layout.name))
+        raise UsageError('%s belongs to the cluster %s, but the bundle is for %s: use the directory'
+                         ' of that cluster. %s'
+                         % (subject, found.get('cluster'), bundle.layout.name, IF_LOST))
     if found.get('id') != bundle.layout.id:
         raise UsageError('%s belongs to another cluster named %s, with another CA: use a bundle'
-                         ' from the `neoctl init` that created it' % (subject, bundle.layout.name))
+                         ' from the `neoctl init` that created it. %s'
+                         % (subject, bundle.layout.name, IF_LOST))
     if found.get('host') != bundle.host:
         raise UsageError('%s belongs to %s, but the bundle is for %s' % (
             subject, found.get('host'), bundle.host))
@@ -139,10 +142,13 @@ class Changes:
         self.was_complete = bool(self.record.get('disks') and self.record.get('nodes'))
         if self.record:
             check_identity(self.record, bundle, 'this machine')
-            if self.record['serial'] > bundle.layout.serial:
-                raise UsageError('this machine already has a later bundle, so this one may have old'
-                                 ' certificates: copy the current one')
-        self.record.update(identity(bundle), serial=bundle.layout.serial)
+            is_behind = is_ahead(self.record, bundle.layout.serial, bundle.ancestry)
+            if is_behind and not bundle.is_forced:
+                raise UsageError('this machine already has a later bundle, or one from another copy'
+                                 ' of the directory, so this one may undo settings and revocations:'
+                                 ' copy the current one, or add --old-copy')
+        self.record.update(identity(bundle), serial=bundle.layout.serial,
+                           ancestry=list(bundle.ancestry))
         self._checksums: dict[str, list[str]] = self.record.setdefault('files', {})
         self._final: dict[str, list[str]] = {}
         self._finally: dict[str, Any] = {}
@@ -262,7 +268,7 @@ class Changes:
                 action()
         if not dry_run:
             self._checksums.update(self._final)
-            self.record.update(self._finally, disks=self._disks)
+            self.record.update({'disks': self._disks, **self._finally})
             self.save()
         if not self._steps:
             print('this machine is up to date')

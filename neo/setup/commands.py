@@ -31,10 +31,11 @@ def run(options: Namespace) -> None:
 def init(options: Namespace) -> None:
     try:
         from .bundles.init import run
+        from .deploy import recovery
     except ImportError:
         raise UsageError('`neoctl init` needs cryptography 42 or later: run tools/install, or pip'
                          ' install cryptography')
-    text = '\n'.join(run(options))
+    text = '\n'.join(recovery.run(options) if options.recover else run(options))
     print(json.dumps({'message': text}) if getattr(options, 'json', False) else text)
 
 
@@ -50,7 +51,7 @@ def restore(options: Namespace) -> None:
 
 def install(options: Namespace) -> None:
     with changing_machine() as scratch:
-        bundle = read_bundle(options.bundle)
+        bundle = read_bundle(options.bundle)._replace(is_forced=options.old_copy)
         if bundle.host is None:
             if options.restart or _is_alone():
                 raise UsageError('%s is for applications: install it with `neoctl install %s`,'

@@ -40,6 +40,9 @@ def add_setup_commands(commands: Any) -> None:
     change('--remove', metavar='HOST', help='forget a machine whose nodes were dropped, and revoke'
            ' its certificate')
     change('--renew', action='store_true', help='write all bundles again, with new certificates')
+    change('--recover', choices=('lost', 'stolen'), help='replace a directory that was lost or'
+           ' stolen: read the settings from HOST and the other machines over SSH, and create a new'
+           ' CA. After a theft, the backup gets a new key too')
     add('--other-site', metavar='DIR', help='let this cluster and the one in DIR be standbys of'
         ' each other, and list both in application.tar; `none` forgets the second site, but revokes'
         ' no certificate. Repeat it if you move only one of the directories')
@@ -57,6 +60,8 @@ def add_setup_commands(commands: Any) -> None:
         ' or that of an older neoctl')
     add('--old-copy', action='store_true', help='accept an old copy of the directory, which undoes'
         ' the changes made since')
+    add('--withdraw-ca', action='store_true', help='after `init --recover`: refuse the old CA on'
+        ' all machines, which cuts off applications that lack their new bundle')
     add('--dir', '--out', dest='directory', metavar='DIR', default=OUT, help='directory that'
         ' `neoctl init` wrote (default: ./%s)' % OUT)
 
@@ -87,6 +92,8 @@ def add_setup_commands(commands: Any) -> None:
         ' done')
     add('--restart', action='store_true', help="switch to the bundle's release, and restart the"
         ' nodes whose programs or settings differ, once they may stop')
+    add('--old-copy', action='store_true', help='accept a bundle that does not descend from the'
+        ' installed one, which undoes the changes and revocations that it lacks')
     add('--python', metavar='FILE', help="for application.tar: install the bundle's NEO into the"
         ' environment of this interpreter, now and with later bundles')
     add('--zope', metavar='FILE', help='for application.tar: switch the main database of this'

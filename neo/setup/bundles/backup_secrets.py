@@ -1,6 +1,8 @@
 """The key and the credentials of a backup in a bucket.  Only the backup's machine gets them."""
 import os
+import re
 import secrets
+from hashlib import sha256
 from pathlib import Path
 
 from ...configuration.conf_syntax import UsageError, parse_sections
@@ -11,6 +13,7 @@ from .layout import Site
 from .settings import AWS, DIRECTORY, merged
 
 KEY, CREDENTIALS = 'backup.key', 'backup-aws.conf'
+OLD_KEY = KEY + '.old-'         # begins the name of a key that earlier backups need
 PROFILE = 'profile neobackup'
 TEMPLATE = """\
 [%s]
@@ -68,7 +71,39 @@ def added_to(files: dict[str, bytes], site: Site) -> dict[str, bytes]:
     """Return the site's files as the backup's machine gets them."""
     check_settings(site.out, files)
     aws = files.get(AWS, b'') + b'\n' + _read_credentials(site.out / CREDENTIALS)
-    return {**files, KEY: read_key(site), AWS: aws}
+    old_keys = {path.name: path.read_bytes() for path in sorted(site.out.glob(OLD_KEY + '?' * 8))}
+    return {**files, **old_keys, KEY: read_key(site), AWS: aws}
+
+
+def _credentials_in(files: dict[str, bytes]) -> bytes:
+    found = re.search(rb'(?ms)^\[%s\].*' % PROFILE.encode(), files.get(AWS, b''))
+    return found[0] if found else b''
+
+
+def removed_from(files: dict[str, bytes]) -> dict[str, bytes]:
+    """Undo `added_to`."""
+    rest = {name: data for name, data in files.items() if not is_key(name)}
+    if credentials := _credentials_in(files):
+        rest[AWS] = files[AWS].removesuffix(credentials).removesuffix(b'\n')
+        if not rest[AWS]:
+            del rest[AWS]
+    return rest
+
+
+def is_key(name: str) -> bool:
+    return name == KEY or name.startswith(OLD_KEY)
+
+
+def recover(out: Path, files: dict[str, bytes], keeps_key: bool) -> None:
+    """Save the secrets among a machine's files.  This overwrites no other key."""
+    for name in filter(is_key, files):
+        path = out / KEY
+        if name != KEY or not keeps_key or path.exists():
+            path = out / (OLD_KEY + sha256(files[name]).hexdigest()[:8])
+        write_file(str(path), files[name], 0o600)
+    credentials = _credentials_in(files)
+    if credentials and not (out / CREDENTIALS).exists():
+        write_file(str(out / CREDENTIALS), credentials, 0o600)
 
 
 def empty_values(credentials: bytes) -> list[str]:

@@ -26,7 +26,8 @@ class Bundle(NamedTuple):
     """`host` is None in the bundle for applications.  `files` are the contents by absolute path,
     and `created` is in seconds since 1970.  Bundles of NEO 2.2 have no `release`.  `settings` are
     the site's files by name; they are in the manifest, since NEO 2.2 would let anybody read
-    them."""
+    them.  `ancestry` is not in the layout, where NEO 2.3 refuses unknown fields.  `is_forced` is
+    not packed: the operator accepts a bundle from an old copy of the directory."""
     layout: Layout
     host: str | None
     created: int
@@ -34,6 +35,8 @@ class Bundle(NamedTuple):
     release: Release | None = None
     extras: tuple[str, ...] = ()
     settings: Mapping[str, bytes] = {}
+    ancestry: tuple[str, ...] = ()
+    is_forced: bool = False
 
     @property
     def backs_up_to_bucket(self) -> bool:
@@ -48,7 +51,7 @@ class Bundle(NamedTuple):
             'format': BUCKET_FORMAT if self.backs_up_to_bucket else FORMAT,
             'host': self.host, 'created': self.created,
             'cluster': asdict(self.layout), 'release': self.release and self.release[:2],
-            'extras': self.extras,
+            'extras': self.extras, 'ancestry': self.ancestry,
             'settings': {name: b64encode(data).decode() for name, data in self.settings.items()},
         }, indent=2).encode()
         members[CHECKSUMS] = _checksums(members)
@@ -96,7 +99,8 @@ def unpack_bundle(packed: bytes, path: str) -> Bundle:
         if not all(map(PATH.fullmatch, [*files, *['/etc/neo/' + name for name in settings]])):
             raise ValueError('unexpected path')
         return Bundle(Layout(**manifest['cluster']), manifest['host'], manifest['created'], files,
-                      release, tuple(manifest.get('extras', ())), settings)
+                      release, tuple(manifest.get('extras', ())), settings,
+                      tuple(manifest.get('ancestry', ())))
     except (tarfile.TarError, KeyError, TypeError, ValueError):
         raise UsageError('%s is damaged, or is not a bundle: copy it again from the directory that'
                          ' `neoctl init` wrote' % path)

@@ -124,9 +124,9 @@ def _command_conf(layout: Layout, comment: str, tls: dict[str, str]) -> str:
         'admin': layout.addresses(ADMIN, ','), **tls}))
 
 
-def operator_conf(layout: Layout, ca: Path) -> str:
+def operator_conf(layout: Layout, ca: Path, trusted: Path) -> str:
     return _command_conf(layout, 'For the -f option of neoctl, neobackup and neomigrate.',
-                         tls_paths(str(ca), OPERATOR))
+                         {**tls_paths(str(ca), OPERATOR), 'ca': str(trusted)})
 
 
 def _services(layout: Layout, host: str) -> dict[str, str]:

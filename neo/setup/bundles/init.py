@@ -6,9 +6,11 @@ import shlex
 import shutil
 import tempfile
 from argparse import Namespace
-from contextlib import ExitStack
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from datetime import datetime, timezone
 from pathlib import Path, PurePosixPath
+from typing import Any
 
 from ...cluster.nodes import roles
 from ...cluster.table.blob_settings import SCHEME, parse_endpoint, parse_url
@@ -19,6 +21,7 @@ from ...procedures import certificates
 from ..changes import locked
 from ..grammar import CLUSTER, DATA
 from . import backup_secrets, config_files, hosts_and_masters, sites, writing
+from .ancestry import IF_LOST
 from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MONITOR, OPERATOR, READ_ONLY,
                      STORAGE, Layout, Site, file_name, guest_name, is_loopback, is_within)
 from .release import own_release
@@ -46,7 +49,7 @@ def run(options: Namespace) -> list[str]:
         raise UsageError('a list of hosts, --data and --port are only for a new cluster')
     if not (out / LAYOUT).exists():
         raise UsageError('%s has no cluster: give the directory that `neoctl init HOST…` wrote,'
-                         ' with --out' % out)
+                         ' with --out. %s' % (out, IF_LOST))
     with ExitStack() as locks:
         locks.enter_context(locked(str(out), BUSY % out))
         own = sites.read_site(out)
@@ -131,8 +134,6 @@ def create(options: Namespace, out: Path) -> list[str]:
     if (out / LAYOUT).exists():
         raise UsageError('%s already has a cluster: change it with --add, --remove or --renew, or'
                          ' give another directory with --out' % out)
-    if os.path.lexists(out) and os.listdir(out):
-        raise UsageError('%s is not empty: give another directory with --out' % out)
     hosts = list(map(host_name, options.hosts))
     layout = Layout(name, secrets.token_hex(8), directory('--data', options.data or DATA),
                     options.port or MASTER_PORT, hosts)
@@ -141,22 +142,10 @@ def create(options: Namespace, out: Path) -> list[str]:
     if options.backup is not None:
         set_backup(layout, options.backup)
     final = out.resolve()
-    if final == Path.cwd():
-        raise UsageError('--out: give a new directory, not the current one')
-    make_directories(str(final.parent))
-    draft = Path(tempfile.mkdtemp(prefix='.%s.' % final.name, dir=final.parent))
-    try:
-        now = datetime.now(timezone.utc)
-        certificates.init(draft / CA, AUTHORITY_LIFETIME, False, now)
-        issue(draft, [*hosts, *HOLDERS], now)
+    with new_directory(out, layout) as draft:
         if layout.backs_up_to_bucket:
             backup_secrets.create(draft, options.endpoint)
-        write(layout, draft, final, now, None)
-        draft.rename(final)
-    except BaseException:
-        shutil.rmtree(draft, ignore_errors=True)
-        raise
-    fsync_path(str(final.parent))
+        write(layout, draft, final, datetime.now(timezone.utc), None)
     return [*overview(layout, out), '', *advice(layout, out),
             'Keep %s safe, and off these machines: its CA can issue certificates for the cluster.'
             % out,
@@ -164,6 +153,28 @@ def create(options: Namespace, out: Path) -> list[str]:
             * any((parent / 'tools/install').exists() for parent in final.parents),
             *_backup_advice(options, layout, out),
             'Next, run: ' + deploy_command(out)]
+
+
+@contextmanager
+def new_directory(out: Path, layout: Layout) -> Iterator[Path]:
+    """Yield a draft with a new CA and certificates, which becomes `out` once it is complete."""
+    if os.path.lexists(out) and os.listdir(out):
+        raise UsageError('%s is not empty: give another directory with --out' % out)
+    final = out.resolve()
+    if final == Path.cwd():
+        raise UsageError('--out: give a new directory, not the current one')
+    make_directories(str(final.parent))
+    draft = Path(tempfile.mkdtemp(prefix='.%s.' % final.name, dir=final.parent))
+    try:
+        now = datetime.now(timezone.utc)
+        certificates.init(draft / CA, AUTHORITY_LIFETIME, False, now)
+        issue(draft, [*layout.hosts, *HOLDERS], now)
+        yield draft
+        draft.rename(final)
+    except BaseException:
+        shutil.rmtree(draft, ignore_errors=True)
+        raise
+    fsync_path(str(final.parent))
 
 
 def issue(out: Path, holders: list[str], now: datetime) -> None:
@@ -176,10 +187,11 @@ def issue(out: Path, holders: list[str], now: datetime) -> None:
                            now)
 
 
-def write(layout: Layout, out: Path, final: Path, now: datetime, other: Site | None) -> None:
-    layout.serial += 1
-    writing.save(layout, out, final, writing.make_bundles(
-        Site(layout, out), other, own_release(), int(now.timestamp())))
+def write(layout: Layout, out: Path, final: Path, now: datetime, other: Site | None,
+          records: Sequence[dict[str, Any]] = ()) -> None:
+    site = Site(layout, out)
+    bundles = writing.make_bundles(site, other, own_release(), int(now.timestamp()))
+    writing.save(layout, out, final, writing.revised(site, bundles, records))
 
 
 def _jobs(layout: Layout, host: str) -> str:

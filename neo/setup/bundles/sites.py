@@ -13,6 +13,9 @@ from .layout import APPLICATION, CA, Layout, Site, guest_name, is_loopback
 
 LAYOUT = 'cluster.json'
 NONE = 'none'
+UNKNOWN = '?'                   # as `other_site` of a recovered directory
+REJOIN = ('%s does not know the directory of its second site. Recover that too if necessary, and'
+          ' run `neoctl init --other-site DIR%s`')
 BUSY = 'another `neoctl init` or `deploy` is using %s'
 
 
@@ -29,6 +32,8 @@ def other_site(own: Site, given: str | None) -> Site | None:
     if given == NONE or given is None and own.layout.other_site is None:
         own.layout.other_site = None
         return None
+    if given is None and own.layout.other_site == UNKNOWN:
+        raise UsageError(REJOIN % (own.out, ' --dir ' + shlex.quote(str(own.out))))
     out = Path(given) if given is not None else _other_directory(own)
     other = read_site(out) if (out / LAYOUT).exists() else None
     if given is None and (other is None or _other_directory(other) != own.out.resolve()):

@@ -1,21 +1,24 @@
 """Makes the bundles of a cluster from its layout, certificates and settings, and saves them."""
 import json
 import shlex
+from collections.abc import Sequence
 from dataclasses import asdict
 from importlib import import_module
 from pathlib import Path
+from typing import Any
 
 from ...configuration.conf_syntax import UsageError
 from ..changes import write_file
 from ..grammar import OUT
-from . import backup_secrets, config_files, settings
+from . import ancestry, backup_secrets, changeover, config_files, settings
 from .bundle import Bundle, read_bundle
-from .config_files import NEO_CONF
+from .config_files import ETC, NEO_CONF, OTHER
 from .layout import APPLICATION, CA, Layout, Site, file_name
 from .release import PACKAGE, Release, order, package_files, zipped
 from .sites import LAYOUT
 
 INSTALLER = 'install.pyz'
+BOTH_CAS = 'both-cas.crt'
 MAIN = b'''import sys
 if sys.version_info < (3, 11):
     sys.exit('NEO needs Python 3.11 or later')
@@ -46,15 +49,32 @@ def make_bundles(site: Site, other: Site | None, release: Release | None, now: i
     bundles: Bundles = {}
     for host in layout.hosts:
         texts = config_files.machine_files(layout, host, out / CA, other)
+        texts.update(_authorities(ETC, site, other))
+        texts.update(changeover.read(out).files_of(host))
         texts[NEO_CONF] = found.apply(texts[NEO_CONF], layout, host)
         bundles[host] = Bundle(layout, host, now, _encoded(texts), release, tuple(extras),
                                found.files)
         if bundles[host].backs_up_to_bucket:
             bundles[host] = _with_bucket_backup(bundles[host], site)
     texts = config_files.application_files(layout, out / CA, other)
+    texts.update(_authorities(layout.client_directory, site, other))
     bundles[None] = Bundle(layout, None, now, _encoded(texts), release,
                            tuple(extra for extra in extras if extra == 's3'))
-    return bundles
+    return {host: bundle._replace(ancestry=ancestry.read(out)) for host, bundle in bundles.items()}
+
+
+def revised(site: Site, bundles: Bundles, records: Sequence[dict[str, Any]]) -> Bundles:
+    """Return the bundles as a new revision, which supersedes what these machines have."""
+    site.layout.serial = 1 + max([site.layout.serial, *[record['serial'] for record in records]])
+    revisions = ancestry.extended(site.out, records)
+    return {host: bundle._replace(ancestry=revisions) for host, bundle in bundles.items()}
+
+
+def _authorities(directory: str, site: Site, other: Site | None) -> dict[str, str]:
+    files = {directory + '/ca.crt': changeover.trusted(site.out)}
+    if other:
+        files[directory + OTHER + '/ca.crt'] = changeover.trusted(other.out)
+    return files
 
 
 def _with_bucket_backup(bundle: Bundle, site: Site) -> Bundle:
@@ -86,11 +106,16 @@ def installer() -> bytes:
 def save(layout: Layout, out: Path, final: Path, bundles: Bundles) -> None:
     """Write the layout last, so that an interrupted command can be repeated.  `final` is where the
     directory will be."""
+    write_file(str(out / ancestry.FILE), '\n'.join(bundles[None].ancestry).encode() + b'\n', 0o644)
     for host, bundle in bundles.items():
         write_file(str(bundle_path(out, host)), bundle.packed(), 0o600)
     write_file(str(out / INSTALLER), installer(), 0o644)
+    trusted = final / CA / 'ca.crt'
+    if changeover.read(out).trusts_old_ca:
+        trusted = final / BOTH_CAS
+        write_file(str(out / BOTH_CAS), changeover.trusted(out).encode(), 0o644)
     write_file(str(out / 'neoctl.conf'),
-               config_files.operator_conf(layout, final / CA).encode(), 0o644)
+               config_files.operator_conf(layout, final / CA, trusted).encode(), 0o644)
     conf = out / settings.DIRECTORY / settings.CONF
     if not conf.exists():
         write_file(str(conf), settings.SITE.encode(), 0o644)

@@ -8,8 +8,10 @@ import json
 import os
 import signal
 import sys
+import time
 from base64 import b64decode, b64encode
 from contextlib import redirect_stdout, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,12 +22,15 @@ from ...protocol.types import NodeKind
 from ...protocol.versions import FINALIZED
 from ...runtime.ask import NoAnswer
 from ...runtime.security.protection import ProtectionError
+from ..bundles.backup_secrets import KEY
 from ..bundles.bundle import unpack_bundle
-from ..bundles.config_files import CURRENT, ETC
-from ..changes import changing_machine, os_error_text, read_json
-from ..install import bucket_backup, release_switch, restarts
+from ..bundles.config_files import CURRENT, ETC, tls_paths
+from ..bundles.layout import MONITOR
+from ..changes import Changes, changing_machine, os_error_text, read_json
+from ..install import bucket_backup, checks, release_switch, restarts
 from ..install.environments import Environment
 from ..install.machine import RECORD, Machine, Mode
+from ..install.peers import Peers
 
 MARK = 'neo-deploy '            # begins each answer: a login may print other lines
 SILENCE = 120                   # seconds without a request or heartbeat, after which the lock ends
@@ -72,7 +77,36 @@ class Agent:
                     for path in (CURRENT, release_switch.PREVIOUS)
                     if record and (found := _environment(path))}
         return {'id': record.get('id'), 'serial': record.get('serial', 0), 'releases': releases,
-                'ca': ca.read_text() if ca.exists() else None}
+                'ca': ca.read_text() if ca.exists() else None,
+                'ancestry': record.get('ancestry', [])}
+
+    def installed(self) -> tuple[dict[str, Any], dict[str, str]]:
+        """Return the record, and the files from which a lost directory is made again."""
+        record = read_json(RECORD)
+        names = 'neo.conf', 'monitor.conf', 'ca.crt', 'node.crt', 'node.key', KEY
+        paths = [Path(ETC, name) for name in (*names, *record.get('site files', ()))]
+        return record, {path.name: b64encode(path.read_bytes()).decode()
+                        for path in paths if path.exists()}
+
+    def install_certificates(self, packed: str, must_restart: bool) -> None:
+        """Install only the files that running nodes reload.  With `must_restart`, the next plan
+        restarts all services, which ends the connections that a thief may have."""
+        bundle = unpack_bundle(b64decode(packed), 'the bundle')
+        paths = tls_paths(ETC, 'node')
+        copies = Peers(bundle, paths, self._scratch).files
+        checks.check_clock(bundle, copies['ca'], copies['cert'], time.time())
+        changes = Changes(RECORD, bundle)
+        changes.finally_record('disks', changes.record.get('disks', []))
+        if must_restart:
+            changes.record['started'] = {}
+        monitor = tls_paths(ETC, MONITOR)
+        write = partial(changes.file, replaces_edits=True)
+        for path in paths['ca'], monitor['cert'], paths['cert']:
+            write(path, bundle.files[path])
+        write(paths['key'], bundle.files[paths['key']], 0o600, checks.USER)
+        write(monitor['key'], bundle.files[monitor['key']], 0o640, group=checks.USER)
+        if changes.steps():
+            changes.apply(dry_run=False)
 
     def release(self, directory: str) -> list[str]:
         found = _environment(directory)

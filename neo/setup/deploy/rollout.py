@@ -13,6 +13,7 @@ from ...cluster.formatting import printable
 from ...configuration.conf_syntax import UsageError
 from ...procedures.confirmation import confirmed, is_terminal
 from ..bundles import sites, writing
+from ..bundles.ancestry import IF_LOST
 from ..bundles.config_files import CURRENT
 from ..bundles.layout import Site
 from ..bundles.release import Release, own_release
@@ -20,7 +21,7 @@ from ..changes import locked
 from ..install import bucket_backup, restarts
 from ..install.machine import STOP_TIMEOUT, Mode
 from ..install.upgrade_and_downgrade import is_after_2_2
-from . import target
+from . import target, withdrawal
 from .ssh import Connection, Unreachable
 
 PARALLEL = 8                    # machines that are checked or prepared at once
@@ -31,8 +32,8 @@ def deploy(options: Namespace) -> None:
     out = Path(options.directory)
     if not (out / sites.LAYOUT).exists():
         raise UsageError('%s has no cluster: give the directory that `neoctl init` wrote with'
-                         ' --dir. For a new cluster, first run `neoctl init HOST…%s`'
-                         % (out, writing.directory_option(out)))
+                         ' --dir. %s. For a new cluster, first run `neoctl init HOST…%s`'
+                         % (out, IF_LOST, writing.directory_option(out)))
     with ExitStack() as stack:
         stack.enter_context(locked(str(out), sites.BUSY % out))
         site = sites.read_site(out)
@@ -70,6 +71,7 @@ class Rollout:
     def run(self) -> None:
         options, (layout, out) = self._options, self._site
         facts = _on_each(self._connections, lambda machine: machine.ask('facts'))
+        withdrawal.change_over(self._site, facts, options)
         bundles, are_new = target.bundles_for(self._site, facts, options.downgrade,
                                               options.old_copy)
         mode = Mode(True, True, options.downgrade, options.timeout)
@@ -101,6 +103,7 @@ class Rollout:
         elif len(self._chosen) == len(layout.hosts):
             raise UsageError('%s cannot reach the other machines: open the ports, and repeat this'
                              ' command' % waiting[0])
+        withdrawal.remind(self._site)
         self._probe_backup()
 
     # -- the plan -------------------------------------------------------------------------------

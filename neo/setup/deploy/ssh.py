@@ -49,7 +49,7 @@ def explain(host: str, errors: str) -> str:
         return ('the SSH user is not root, and cannot use sudo without a password (%s): allow that,'
                 ' or set `User root` in ~/.ssh/config' % last)
     if last.startswith('ssh: '):
-        return ('cannot connect (%s). To leave this machine out, name the others: `neoctl deploy'
+        return ('cannot connect (%s). To deploy without it, name the others: `neoctl deploy'
                 ' HOST…`' % last.removeprefix('ssh: '))
     if 'Permission denied (' in last:
         return 'SSH refuses the login (%s): make `ssh %s true` work' % (last, host)

@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 
 from ...configuration.conf_syntax import UsageError
-from ...procedures.certificates import lacks_revocations
-from ..bundles import sites, writing
+from ...procedures.certificates import authority_names, lacks_revocations, read_certificate
+from ..bundles import ancestry, changeover, sites, writing
 from ..bundles.config_files import CURRENT, ETC
 from ..bundles.layout import CA, Site
 from ..bundles.release import Release, check_step, order, own_release
@@ -17,11 +17,16 @@ from .ssh import Connection
 Facts = dict[Connection, dict[str, Any]]        # see Agent.facts
 
 
+def members_of(site: Site, facts: Facts) -> Facts:
+    return {machine: found for machine, found in facts.items() if found['id'] == site.layout.id}
+
+
 def bundles_for(site: Site, facts: Facts, downgrade: bool,
                 old_copy: bool = False) -> tuple[Bundles, bool]:
     """Return the bundles, and whether they differ from the saved ones."""
     layout, out = site
-    members = {connection: found for connection, found in facts.items() if found['id'] == layout.id}
+    members = members_of(site, facts)
+    _check_authority(site, members)
     is_stale = _check_directory(site, members, old_copy)
     release = own_release()
     if release is None:
@@ -36,25 +41,45 @@ def bundles_for(site: Site, facts: Facts, downgrade: bool,
                  if bundle and bundle._replace(created=0) == bundles[host]._replace(created=0)}
     if len(unchanged) == len(bundles) and not is_stale:
         return unchanged, False
-    layout.serial = 1 + max([layout.serial, *[found['serial'] for found in members.values()]])
-    return bundles, True
+    return writing.revised(site, bundles, list(members.values())), True
+
+
+def _check_authority(site: Site, members: Facts) -> None:
+    """Refuse a directory that was replaced, or that was recovered without one of these machines."""
+    layout, out = site
+    state = changeover.read(out)
+    own = read_certificate(out / CA / 'ca.crt').subject
+    known = authority_names(changeover.trusted(out) + state.old_ca)
+    for machine, found in members.items():
+        names = authority_names(found['ca'])
+        is_ahead = ancestry.is_ahead(found, layout.serial, ancestry.read(out))
+        has_withdrawn = state.trusts_old_ca and names == {own}
+        if is_ahead and (has_withdrawn or not names <= known):
+            raise UsageError('%s has changed its CA since %s was written: use the current'
+                             ' directory. %s' % (machine.host, out, ancestry.IF_LOST))
+        if state.old_ca and names and own not in names and machine.host not in state.read:
+            raise UsageError('%s was recovered without the settings of %s: first run `neoctl init'
+                             ' --recover %s %s%s`'
+                             % (out, machine.host, 'stolen' if state.is_stolen else 'lost',
+                                machine.host, writing.directory_option(out)))
 
 
 def _check_directory(site: Site, members: Facts, old_copy: bool) -> bool:
     """Return whether the directory is an old copy; refuse that unless it is meant, and harmless."""
     ca = Path(site.out, CA, 'ca.crt')
     ahead = [connection.host for connection, found in members.items()
-             if found['serial'] > site.layout.serial]
+             if ancestry.is_ahead(found, site.layout.serial, ancestry.read(site.out))]
     for connection, found in members.items():
-        has_later_ca = connection.host in ahead and found['ca'] != ca.read_text()
-        # Changes of an old copy raise its serial too, so the serial may not reveal it.
+        has_later_ca = connection.host in ahead and found['ca'] != changeover.trusted(site.out)
+        # A machine of NEO 2.3 has no ancestry that would reveal an old copy.
         if has_later_ca or lacks_revocations(ca, (found['ca'] or '').encode()):
             raise UsageError('%s already has a later bundle than %s, whose ca.crt could undo a'
                              ' revocation: use the current copy of that directory, or copy that'
                              " machine's %s/ca.crt to %s" % (connection.host, site.out, ETC, ca))
     if ahead and not old_copy:
         raise UsageError('%s already has a later bundle than %s: use the current copy of that'
-                         ' directory, or add --old-copy' % (ahead[0], site.out))
+                         ' directory, or add --old-copy to undo the changes that this copy lacks'
+                         % (ahead[0], site.out))
     return bool(ahead)
 
 

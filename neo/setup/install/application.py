@@ -1,9 +1,11 @@
 """`neoctl install` of the bundle for applications."""
 import os
 import pwd
+import tempfile
 import time
 from argparse import Namespace
-from contextlib import closing
+from contextlib import closing, suppress
+from pathlib import Path
 from typing import Any
 
 from ZODB.POSException import POSError
@@ -11,6 +13,7 @@ from ZODB.utils import z64
 
 from ...client.Storage import Storage
 from ...configuration.conf_syntax import UsageError, one_line
+from ...runtime.security.tls import CertificateError
 from ..bundles.bundle import Bundle
 from ..bundles.config_files import tls_paths
 from ..bundles.layout import APPLICATION, MASTER, STORAGE, addresses_of
@@ -33,6 +36,8 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
     for host in layout.hosts if changes.is_first else ():
         addresses_of(host)
     present, refusals = peers.survey(layout.hosts, changes.is_first)
+    if refusals and not present:
+        _check_order(bundle, scratch)
     changes.notes += refusals
     if absent := [host for host in layout.hosts if host not in present]:
         changes.notes.append('no answer from %s: applications must reach the ports %d and %d there'
@@ -62,6 +67,17 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
               % (directory, directory))
     elif gets_neo and not options.dry_run:
         print('Next, restart the application')
+
+
+def _check_order(bundle: Bundle, scratch: str) -> None:
+    """Refuse to replace a certificate that works by one that no node accepts."""
+    paths = tls_paths(bundle.layout.client_directory, APPLICATION)
+    with suppress(OSError, CertificateError):
+        files = {path: Path(path).read_bytes() for path in paths.values()}
+        peers = Peers(bundle._replace(files=files), paths, tempfile.mkdtemp(dir=scratch))
+        if peers.absent(bundle.layout.hosts) != bundle.layout.hosts:
+            raise UsageError("the nodes accept the installed certificate, but not yet the bundle's:"
+                             ' first run `neoctl deploy`')
 
 
 def _plan_package(bundle: Bundle, python: str, changes: Changes) -> bool:

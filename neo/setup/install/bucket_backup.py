@@ -8,7 +8,7 @@ from typing import Any
 
 from ...configuration.conf_syntax import UsageError
 from ...saved_files import normalized
-from ..bundles.backup_secrets import CREDENTIALS, KEY, empty_values
+from ..bundles.backup_secrets import CREDENTIALS, KEY, empty_values, is_key
 from ..bundles.config_files import BACKUP_JOB, ETC, NEO_CONF
 from ..bundles.settings import AWS
 from . import checks
@@ -26,7 +26,8 @@ def check_secrets(files: Mapping[str, bytes], key_path: Path = Path(ETC, KEY)) -
         raise UsageError("the backup's bucket has no %s: fill in %s, beside the bundles, and run"
                          ' `neoctl deploy`' % (', '.join(empty), CREDENTIALS))
     present = key_path.read_bytes() if key_path.exists() else files[KEY]
-    if normalized(present).strip() != normalized(files[KEY]).strip():
+    kept = [normalized(files[name]).strip() for name in files if is_key(name)]
+    if normalized(present).strip() not in kept:
         raise UsageError('%s differs from the %s beside the bundles, and backups may need it: copy'
                          ' it there. To use the new key, move this file to a safe place instead'
                          % (key_path, KEY))

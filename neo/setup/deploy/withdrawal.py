@@ -1,0 +1,79 @@
+"""Takes the machines from the old CA to that of a recovered directory (docs/design/setup.md)."""
+from argparse import Namespace
+from base64 import b64encode
+
+from ...configuration.conf_syntax import UsageError
+from ...procedures.certificates import authority_names
+from ...procedures.confirmation import confirm_plan, is_terminal
+from ..bundles import changeover, writing
+from ..bundles.layout import Site
+from . import target
+
+
+def change_over(site: Site, facts: target.Facts, options: Namespace) -> None:
+    """Bring the certificates of all machines that answer to the directory's phase, and with
+    --withdraw-ca to the last one.  Nothing restarts, so a machine that is down delays nothing."""
+    state = changeover.read(site.out)
+    members = target.members_of(site, facts)
+    if options.withdraw_ca and not state.old_ca:
+        raise UsageError('%s has no old CA to withdraw: see "Replace a lost or stolen directory" in'
+                         ' docs/security.md' % site.out)
+    withdraws = options.withdraw_ca and state.trusts_old_ca
+    if withdraws:
+        _confirm(site, facts, options)
+    if options.dry_run or not state.old_ca:
+        return
+    wanted = authority_names(changeover.trusted(site.out))
+    both = wanted | authority_names(state.old_ca)
+    is_behind = any(authority_names(found['ca']) & both != wanted for found in members.values())
+    if options.withdraw_ca or is_behind:
+        _distribute(site, members, options)
+    if withdraws:
+        state.old_files = {}
+        state.save(site.out)
+        _distribute(site, members, options)
+        state.trusts_old_ca = False
+        state.save(site.out)
+        _distribute(site, members, options)
+    if options.withdraw_ca and members:
+        print('The old CA is withdrawn on %s. Install %s again, so that applications no longer'
+              ' trust it' % (', '.join(machine.host for machine in members),
+                             writing.bundle_path(site.out, None)), flush=True)
+
+
+def _confirm(site: Site, facts: target.Facts, options: Namespace) -> None:
+    reached = {machine.host for machine in facts}
+    affected = ['applications', *[host for host in site.layout.hosts if host not in reached]]
+    if site.layout.other_site:
+        affected.append('the second site')
+    risk = ('the cluster %s will refuse all certificates of its old CA. Unless they have their new'
+            ' bundles, this cuts off: %s' % (site.layout.name, ', '.join(affected)))
+    if options.yes or options.dry_run:
+        print('warning: ' + risk, flush=True)
+    elif is_terminal():
+        confirm_plan(risk, 'Withdraw the old CA?')
+    else:
+        raise UsageError('%s. Nothing was changed: add -y to accept that' % risk)
+
+
+def _distribute(site: Site, members: target.Facts, options: Namespace) -> None:
+    layout, out = site
+    bundles, are_new = target.bundles_for(site, members, options.downgrade, options.old_copy)
+    if are_new:
+        writing.save(layout, out, out.resolve(), bundles)
+    is_stolen = changeover.read(out).is_stolen
+    wanted = authority_names(changeover.trusted(out))
+    for machine, found in members.items():
+        if found['ca'] is None:         # its installation has only begun
+            continue
+        must_restart = is_stolen and not authority_names(found['ca']) <= wanted
+        packed = b64encode(bundles[machine.host].packed()).decode()
+        machine.ask('install_certificates', packed, must_restart)
+
+
+def remind(site: Site) -> None:
+    if changeover.read(site.out).trusts_old_ca:
+        options = ' --withdraw-ca' + writing.directory_option(site.out)
+        print('The old CA is still trusted, and its certificates cannot be revoked. Install %s for'
+              ' all applications, and then run `neoctl deploy%s`'
+              % (writing.bundle_path(site.out, None), options))
