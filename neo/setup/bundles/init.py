@@ -20,7 +20,7 @@ from ...disk import fsync_path, make_directories
 from ...procedures import certificates
 from ..changes import locked
 from ..grammar import CLUSTER, DATA
-from . import backup_secrets, config_files, hosts_and_masters, sites, writing
+from . import backup_secrets, changeover, config_files, hosts_and_masters, sites, writing
 from .ancestry import IF_LOST
 from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MONITOR, OPERATOR, READ_ONLY,
                      STORAGE, Layout, Site, file_name, guest_name, is_loopback, is_within)
@@ -276,6 +276,8 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
                 'Next, run: ' + deploy_command(out)]
     written = [*overview(layout, out), *(overview(*other) if other else ()), '',
                *_backup_advice(options, layout, out)]
+    if other and options.other_site and changeover.read(out).trusts_old_ca:
+        return [*written, 'Next, run: %s; %s' % (deploy_command(out), deploy_command(other.out))]
     if other and options.other_site:
         return [*written, '1. Run: %s; %s' % (deploy_command(other.out), deploy_command(out)),
                 '2. On the site that is still empty, run: neoctl standby',

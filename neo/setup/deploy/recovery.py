@@ -56,8 +56,9 @@ def run(options: Namespace) -> list[str]:
         lines += _adopt(Site(layout, draft), out, state, machines)
     if layout.other_site:
         lines.append(sites.REJOIN % (out, writing.directory_option(out)))
-    return [*init.overview(layout, out), '', *lines,
-            'The directory has a new CA. Next, run: ' + writing.deploy_command(out)]
+    else:
+        lines.append('Next, run: ' + writing.deploy_command(out))
+    return [*init.overview(layout, out), '', 'The directory has a new CA.', *lines]
 
 
 def _complete(out: Path, hosts: list[str]) -> list[str]:
