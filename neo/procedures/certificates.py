@@ -59,7 +59,7 @@ def run(options: Any) -> tuple[list[str], Any]:
             found = listed(directory, now)
             return lines(found), [entry._asdict() for entry in found]
         if options.what == 'revoke':
-            message = revoke(directory, options.name, now)
+            message = revoke(directory, options.name, now, is_stolen=True)
         elif options.what == 'init':
             message = init(directory, options.days, options.renew, now)
         else:
@@ -130,21 +130,21 @@ def init(directory: Path, days: int, renew: bool, now: datetime) -> str:
     made = signed(subject, key, subject, key, now, now + timedelta(days), [
         (x509.BasicConstraints(ca=True, path_length=0), True),
         (usage(key_cert_sign=True, crl_sign=True), True)])
-    data = with_list(Authority(made, key), revoked(certificate) if renew else (), now)
+    data = with_list(Authority(made, key), revoked(certificate) if renew else {}, now)
     save({certificate: data} if renew else {private: secret(key), certificate: data}, renew)
     return 'created %s, valid until %s. %s' % (
         certificate, date(made), how_to_distribute(certificate, 'Renew certificates') if renew else
         'All nodes and clients need it. Keep %s secret: it signs certificates' % private)
 
 
-def with_list(signer: Authority, serials: Iterable[int], now: datetime) -> tuple[bytes, int]:
+def with_list(signer: Authority, serials: dict[int, bool], now: datetime) -> tuple[bytes, int]:
     """Return the contents of ca.crt.  It always has a revocation list: while one CA replaces
     another, nodes trust both, and OpenSSL requires a list for each."""
     data, mode = pem(signer.certificate)
     return data + signed_list(signer.certificate, signer.key, serials, now), mode
 
 
-def revoke(directory: Path, name: str, now: datetime) -> str:
+def revoke(directory: Path, name: str, now: datetime, is_stolen: bool = False) -> str:
     """Revoke all certificates of this name, for nodes and clients that have the new ca.crt."""
     signer, (path, _) = authority(directory, now), files(directory, CA)
     try:
@@ -156,7 +156,10 @@ def revoke(directory: Path, name: str, now: datetime) -> str:
     serials = {issued.serial_number
                for issued in (certificate, *replaced_certificates(directory, now))
                if common_name(issued) == common_name(certificate)}
-    save({path: with_list(signer, revoked(path) | serials, now)}, True)
+    entries = revoked(path)
+    for serial in serials:
+        entries[serial] = is_stolen or entries.get(serial, False)
+    save({path: with_list(signer, entries, now)}, True)
     return '%s revoked. %s' % (
         'the certificate of %s is' % name if len(serials) == 1 else
         '%d certificates of %s are' % (len(serials), name),
@@ -315,12 +318,12 @@ def listed(directory: Path, now: datetime) -> list[Entry]:
     try:
         signer, gone = read_certificate(files(directory, CA)[0]), revoked(files(directory, CA)[0])
     except (FileNotFoundError, UsageError):
-        signer, gone = None, set()
+        signer, gone = None, {}
     return [entry(directory, name, signer, gone, now)
             for name in sorted(names, key=lambda name: (name != CA, name))]
 
 
-def entry(directory: Path, name: str, signer: x509.Certificate | None, gone: set[int],
+def entry(directory: Path, name: str, signer: x509.Certificate | None, gone: dict[int, bool],
           now: datetime) -> Entry:
     path, private = files(directory, name)
     try:
@@ -469,17 +472,18 @@ def lacks_revocations(path: Path, other_copy: bytes) -> bool:
     except ValueError:          # a corrupt copy needs to be replaced
         return False
     serials = {entry.serial_number for crl in lists if crl.is_signature_valid(key) for entry in crl}
-    return not serials <= revoked(path)
+    return not serials <= revoked(path).keys()
 
 
-def revoked(path: Path) -> set[int]:
-    """Return the serial numbers that this ca.crt revokes."""
-    return {entry.serial_number for text in LIST.findall(read_normalized(path))
+def revoked(path: Path) -> dict[int, bool]:
+    """Return the serial numbers that this ca.crt revokes, and whether each key was stolen."""
+    return {entry.serial_number: bool(entry.extensions)
+            for text in LIST.findall(read_normalized(path))
             for entry in x509.load_pem_x509_crl(text)}
 
 
 def signed_list(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey,
-                serials: Iterable[int], now: datetime) -> bytes:
+                serials: dict[int, bool], now: datetime) -> bytes:
     """Return a CRL to append to the CA certificate, valid for as long as that certificate."""
     builder = x509.CertificateRevocationListBuilder(
         issuer_name=certificate.subject, last_update=certificate.not_valid_before_utc,
@@ -487,8 +491,10 @@ def signed_list(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey,
     builder = builder.add_extension(x509.CRLNumber(int(now.timestamp())), False).add_extension(
         x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), False)
     for number in sorted(serials):
-        builder = builder.add_revoked_certificate(x509.RevokedCertificateBuilder(
-            serial_number=number, revocation_date=now.astimezone(timezone.utc)).build())
+        entry = x509.RevokedCertificateBuilder(number, now.astimezone(timezone.utc))
+        if serials[number]:
+            entry = entry.add_extension(x509.CRLReason(x509.ReasonFlags.key_compromise), False)
+        builder = builder.add_revoked_certificate(entry.build())
     return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
 
 

@@ -3,6 +3,7 @@ from argparse import SUPPRESS
 from typing import Any
 
 from ..configuration.options import MASTER_PORT, integer, seconds, typed
+from ..ctl.effects import HARMLESS, declare
 
 COMMANDS = 'init', 'deploy', 'restore', 'install', 'uninstall'
 CLUSTER, OUT, DATA = 'main', 'neo-cluster', '/var/lib/neo'      # defaults
@@ -19,6 +20,7 @@ def add_setup_commands(commands: Any) -> None:
 
     init = command('init', 'write the bundles for a new cluster: one for each machine, and one for'
                    ' applications. Changes no machine')
+    declare(init, HARMLESS)
     add = init.add_argument
     add('hosts', nargs='*', metavar='HOST', help='name or IP address by which the other machines'
         ' and the applications reach a machine. Three machines survive the loss of one')
@@ -50,12 +52,12 @@ def add_setup_commands(commands: Any) -> None:
         ' already have a storage (default: only while there are fewer than three). With --remove:'
         ' forget only its master')
 
-    add = command('deploy', 'bring the machines to the state of the bundles, over SSH: install,'
-                  ' change settings, renew certificates or upgrade').add_argument
+    sub = command('deploy', 'bring the machines to the state of the bundles, over SSH: install,'
+                  ' change settings, renew certificates or upgrade')
+    declare(sub, 'with --old-copy, later changes of the settings',
+            'only run the checks, and show the plan')
+    add = sub.add_argument
     add('hosts', nargs='*', metavar='HOST', help='change only these machines (default: all)')
-    add('-n', '--dry-run', action='store_true', help='only run the checks, and show the plan')
-    add('-y', '--yes', action='store_true', help='do not ask before a change of the release, or'
-        ' before a restart that makes applications wait')
     add('--downgrade', action='store_true', help='install the release that the machines ran before,'
         ' or that of an older neoctl')
     add('--old-copy', action='store_true', help='accept an old copy of the directory, which undoes'
@@ -65,11 +67,10 @@ def add_setup_commands(commands: Any) -> None:
     add('--dir', '--out', dest='directory', metavar='DIR', default=OUT, help='directory that'
         ' `neoctl init` wrote (default: ./%s)' % OUT)
 
-    add = command('restore', 'restore the backup from its bucket into the new cluster, after all'
-                  ' machines were lost and deployed again').add_argument
-    add('-n', '--dry-run', action='store_true', help='only list the backups, and show the plan')
-    add('-y', '--yes', action='store_true', help='do not ask before removing what was committed to'
-        ' the new cluster, or if a second site may have later data')
+    sub = command('restore', 'restore the backup from its bucket into the new cluster, after all'
+                  ' machines were lost and deployed again')
+    declare(sub, "the new cluster's commits", 'only list the backups, and show the plan')
+    add = sub.add_argument
     add('--at', metavar='TID|TIME', help='restore this point in time (default: the latest)')
     add('--branch', metavar='N', help='restore this timeline (default: the newest)')
     add('--from', dest='source', metavar='URL', help='restore the backup of an earlier cluster, as'
@@ -80,13 +81,15 @@ def add_setup_commands(commands: Any) -> None:
     add('--dir', '--out', dest='directory', metavar='DIR', help='directory of the bundles (default:'
         " ./%s; the backup's machine needs none)" % OUT)
 
-    add = command('uninstall', "remove NEO's services and programs from this machine. Keeps the"
-                  ' data, the backups and the configuration').add_argument
-    add('-n', '--dry-run', action='store_true', help='only show what would be done')
-    add('--force', action='store_true', help='even if the cluster needs this machine')
+    sub = command('uninstall', "remove NEO's services and programs from this machine. Keeps the"
+                  ' data, the backups and the configuration')
+    declare(sub, 'with --force, nodes that the cluster needs', 'only show what would be done')
+    sub.add_argument('--force', action='store_true', help='even if the cluster needs this machine')
 
-    add = command('install', 'set this machine up from its bundle, and start its nodes. Can be'
-                  ' repeated, and overwrites no data and no edited file').add_argument
+    sub = command('install', 'set this machine up from its bundle, and start its nodes. Can be'
+                  ' repeated, and overwrites no data and no edited file')
+    declare(sub, HARMLESS)
+    add = sub.add_argument
     add('bundle', metavar='BUNDLE', help='a file written by `neoctl init`')
     add('-n', '--dry-run', action='store_true', help='only run the checks, and show what would be'
         ' done')

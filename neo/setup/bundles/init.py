@@ -25,6 +25,7 @@ from .ancestry import IF_LOST
 from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MONITOR, OPERATOR, READ_ONLY,
                      STORAGE, Layout, Site, file_name, guest_name, is_loopback, is_within)
 from .release import own_release
+from .removal_advice import removal_order
 from .settings import read_settings
 from .sites import BUSY, LAYOUT
 from .writing import bundle_path, deploy_command, directory_option
@@ -238,11 +239,14 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     if layout.backs_up_to_bucket:
         backup_secrets.read_key(own)
     host, holders, had_backup = None, [], layout.backup
+    order = []
     if options.add is not None:
         host = host_name(options.add)
         holders = hosts_and_masters.add(layout, host, options.master, out)
     elif options.remove is not None:
         host = host_name(options.remove)
+        if not options.master:
+            order = removal_order(layout, host, out)
         hosts_and_masters.remove(layout, host, options.master)
     elif options.renew:
         holders = [*layout.hosts, *HOLDERS]
@@ -282,5 +286,5 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
         return [*written, '1. Run: %s; %s' % (deploy_command(other.out), deploy_command(out)),
                 '2. On the site that is still empty, run: neoctl standby',
                 '3. Install %s again, and restart the applications.' % bundle_path(out, None)]
-    return [*written, *advice(layout, out)[:-1] * bool(options.remove),
+    return [*written, *advice(layout, out)[:-1] * bool(options.remove), *order,
             'Next, run `%s`, and install %s again.' % (deploy_command(out), bundle_path(out, None))]

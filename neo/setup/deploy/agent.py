@@ -120,7 +120,7 @@ class Agent:
         self._machine = machine = self._planned()
         return {'preparation': machine.preparation(), 'steps': machine.changes.steps(),
                 'notes': machine.changes.notes, 'pause': machine.pause(),
-                'is_running': machine.runs_all_nodes,
+                'is_running': machine.runs_all_nodes, 'warnings': machine.warnings,
                 'joins': bool(machine.changes.record['joining'])}
 
     def _planned(self) -> Machine:
@@ -152,12 +152,9 @@ class Agent:
         if why := self._machine.obstacle(pause):
             return why
         self._machine = self._planned()
-        self._machine.changes.shows_notes = False
         why = self._machine.apply(pause)
         if why is None and self._machine.is_in_transition:
-            final = self._planned()
-            final.changes.shows_notes = False
-            return final.apply(pause)
+            return self._planned().apply(pause)
         return why
 
     def join(self) -> bool:

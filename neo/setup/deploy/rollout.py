@@ -11,7 +11,7 @@ from typing import Any
 
 from ...cluster.formatting import printable
 from ...configuration.conf_syntax import UsageError
-from ...procedures.confirmation import confirmed, is_terminal
+from ...procedures.confirmation import guard
 from ..bundles import sites, writing
 from ..bundles.ancestry import IF_LOST
 from ..bundles.config_files import CURRENT
@@ -74,7 +74,7 @@ class Rollout:
         withdrawal.change_over(self._site, facts, options)
         bundles, are_new = target.bundles_for(self._site, facts, options.downgrade,
                                               options.old_copy)
-        mode = Mode(True, True, options.downgrade, options.timeout)
+        mode = Mode(True, True, options.downgrade, options.timeout, str(out))
         plans = _on_each(self._chosen, lambda machine: machine.ask(
             'plan', b64encode(bundles[machine.host].packed()).decode(), mode))
         before = self._chosen[0].ask('report') or {}
@@ -105,6 +105,9 @@ class Rollout:
                              ' command' % waiting[0])
         withdrawal.remind(self._site)
         self._probe_backup()
+        for machine in self._chosen:
+            for warning in plans[machine]['warnings']:
+                machine.say('warning: ' + warning)
 
     # -- the plan -------------------------------------------------------------------------------
     def _show(self, plans: dict[Connection, Any], are_new: bool) -> None:
@@ -140,13 +143,14 @@ class Rollout:
         return bool(pausing)
 
     def _confirm(self, is_upgrade: bool, pauses: bool) -> None:
-        if self._options.yes or not (is_upgrade or pauses):
-            return
-        if not is_terminal():
-            if pauses:
-                raise UsageError('nothing was changed: add -y to accept the pause')
-        elif not confirmed('Continue?'):
-            raise UsageError('nothing was changed')
+        options = self._options
+        cluster = self._site.layout.name
+        if pauses:
+            guard(options, cluster, 'applications would have to wait', 'Continue?', 'refuse')
+        elif is_upgrade:
+            guard(options, cluster, 'the release would change', 'Continue?', 'proceed')
+        if options.old_copy:
+            guard(options, cluster, 'all changes that %s lacks would be undone' % self._site.out)
 
     # -- carrying it out ------------------------------------------------------------------------
     def _prepare(self, machines: list[Connection], plans: dict[Connection, Any]) -> None:

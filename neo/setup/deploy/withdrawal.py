@@ -4,7 +4,7 @@ from base64 import b64encode
 
 from ...configuration.conf_syntax import UsageError
 from ...procedures.certificates import authority_names
-from ...procedures.confirmation import confirm_plan, is_terminal
+from ...procedures.confirmation import guard
 from ..bundles import changeover, writing
 from ..bundles.layout import Site
 from . import target
@@ -46,14 +46,12 @@ def _confirm(site: Site, facts: target.Facts, options: Namespace) -> None:
     affected = ['applications', *[host for host in site.layout.hosts if host not in reached]]
     if site.layout.other_site:
         affected.append('the second site')
-    risk = ('the cluster %s will refuse all certificates of its old CA. Unless they have their new'
-            ' bundles, this cuts off: %s' % (site.layout.name, ', '.join(affected)))
-    if options.yes or options.dry_run:
+    risk = ('the nodes would refuse all certificates of the old CA. Unless they have their new'
+            ' bundles, this cuts off: ' + ', '.join(affected))
+    if options.dry_run:
         print('warning: ' + risk, flush=True)
-    elif is_terminal():
-        confirm_plan(risk, 'Withdraw the old CA?')
     else:
-        raise UsageError('%s. Nothing was changed: add -y to accept that' % risk)
+        guard(options, site.layout.name, risk, 'Withdraw the old CA?', 'refuse')
 
 
 def _distribute(site: Site, members: target.Facts, options: Namespace) -> None:

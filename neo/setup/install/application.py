@@ -9,10 +9,15 @@ from pathlib import Path
 from typing import Any
 
 from ZODB.POSException import POSError
-from ZODB.utils import z64
+from ZODB.utils import p64, z64
 
+from ...client.copying.facts import ClusterFacts
 from ...client.Storage import Storage
+from ...cluster.ids import tid_text
+from ...cluster.table.incomplete import incomplete_text, is_partial
 from ...configuration.conf_syntax import UsageError, one_line
+from ...migrate.filestorage import FileSide
+from ...migrate.sides import MigrationError
 from ...runtime.security.tls import CertificateError
 from ..bundles.bundle import Bundle
 from ..bundles.config_files import tls_paths
@@ -39,7 +44,10 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
     if refusals and not present:
         _check_order(bundle, scratch)
     changes.notes += refusals
-    if absent := [host for host in layout.hosts if host not in present]:
+    if refusals and not present:
+        changes.notes.append('applications cannot connect with this bundle. After a revocation or'
+                             ' an expiry, follow "Renew certificates" in docs/security.md')
+    elif absent := [host for host in layout.hosts if host not in present]:
         changes.notes.append('no answer from %s: applications must reach the ports %d and %d there'
                              % (', '.join(absent), layout.port_of(MASTER), layout.port_of(STORAGE)))
     changes.directory(layout.cache_directory, user, 0o700)
@@ -51,21 +59,25 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
     python = os.path.abspath(options.python) if options.python else changes.record.get('python')
     gets_neo = python is not None and _plan_package(bundle, python, changes)
     switches = zope is not None and not zope.is_switched
+    obstacle = None
     if zope and switches:
-        _check_database(zope, bundle, peers, options.timeout or TIMEOUT)
+        obstacle = _check_database(zope, bundle, peers, options.timeout or TIMEOUT)
         changes.add('switch %s to the cluster, and keep its present version as %s'
                     % (zope.path, zope.previous()), zope.switch)
         if '/parts/' in zope.path:
             changes.notes.append('buildout overwrites this zope.conf: change buildout.cfg too, as'
                                  ' docs/applications.md shows')
     changes.apply(options.dry_run)
-    if switches and not options.dry_run:
+    if obstacle:
+        print('Do not restart Zope yet: %s. To keep all of its data, first stop Zope, and'
+              ' finish the migration (docs/migration.md)' % obstacle)
+    elif switches and not options.dry_run:
         print('Next, restart Zope' if python else
               "Next, restart Zope. NEO must be installed in Zope's own Python environment")
     elif zope is None and changes.is_first and not options.dry_run:
         print('Next, use %s/zope.conf in your zope.conf, or the URI in %s/uri'
               % (directory, directory))
-    elif gets_neo and not options.dry_run:
+    elif (gets_neo or directory + '/storage.conf' in changes.updated) and not options.dry_run:
         print('Next, restart the application')
 
 
@@ -135,20 +147,38 @@ def _user(name: str | None, zope: ZopeConf | None) -> str:
     return name
 
 
-def _check_database(zope: ZopeConf, bundle: Bundle, peers: Peers, timeout: float) -> None:
-    """Refuse to give a site with data an empty database, into which it could no longer migrate."""
+def _check_database(zope: ZopeConf, bundle: Bundle, peers: Peers, timeout: float) -> str | None:
+    """Refuse to give a site with data an empty database, into which it could no longer migrate.
+    Return why Zope must not use the cluster yet, or None."""
     present, layout = zope.present_database(), bundle.layout
     if present is None:
-        return
+        return None
     try:
         with closing(Storage(layout.addresses(MASTER), layout.name, read_only=True, cache_size=0,
                              wait_timeout=timeout, **peers.files)) as storage:
-            is_empty = storage.lastTransaction() == z64
+            if storage.lastTransaction() != z64:
+                return why_not_migrated(storage, present)
     except POSError as error:
         raise UsageError('Zope has a database, %s, and the cluster cannot show whether it was'
                          ' migrated: %s' % (present, one_line(error)))
-    if is_empty:
-        raise UsageError('Zope has a database, %s, and the cluster is empty: copy it with'
-                         ' `neomigrate -s SOURCE -f neo-cluster/neoctl.conf` first'
-                         ' (docs/migration.md). To start with an empty site, use'
-                         ' --user instead of --zope' % present)
+    raise UsageError('Zope has a database, %s, and the cluster is empty: copy it with'
+                     ' `neomigrate -s SOURCE -f neo-cluster/neoctl.conf` first'
+                     ' (docs/migration.md). To start with an empty site, use'
+                     ' --user instead of --zope' % present)
+
+
+def why_not_migrated(storage: Storage, database: str) -> str | None:
+    """Return what the cluster lacks of Zope's database, or None.  Only a file is compared."""
+    facts = ClusterFacts(storage)
+    _, incomplete = facts.last_and_incomplete()
+    if is_partial(incomplete):
+        return 'in the cluster, ' + incomplete_text(incomplete)
+    if not os.path.isfile(database):
+        return None
+    try:
+        last = max(FileSide(database).tids(), default=0)
+    except MigrationError as error:
+        return str(error)
+    if last <= facts.read().pruned or list(storage.iterator(p64(last), p64(last))):
+        return None
+    return 'the cluster lacks the last transaction of %s, %s' % (database, tid_text(last))

@@ -20,7 +20,8 @@ from ..bundles.config_files import CURRENT, ETC, NEO_CONF, OTHER, PROGRAMS, SECT
 from ..bundles.layout import ADMIN, MASTER, STORAGE
 from ..bundles.release import order
 from ..changes import Changes, check_identity, identity, is_owner, read_json, write_file
-from . import bucket_backup, checks, release_switch, restarts
+from ..grammar import OUT
+from . import bucket_backup, checks, release_switch, restarts, revocations
 from .checks import USER
 from .configuration import Configuration, options_of
 from .joining import Joining
@@ -46,6 +47,7 @@ class Mode(NamedTuple):
     restarts: bool = False
     downgrade: bool = False
     timeout: float | None = None
+    out: str = OUT              # the operator's directory, for advice
 
 
 def _exists(lookup: Any) -> bool:
@@ -80,6 +82,7 @@ class Machine:
         self._away: list[NodeInfo] | None = None    # those that stop, if the cluster was serving
         self._choose_programs()
         self._check_surroundings()
+        revocations.check(bundle, self._peers, Path(mode.out))
         self._plan_retirement()
         self._plan_directories()
         self._plan_files()
@@ -383,11 +386,17 @@ class Machine:
     def preparation(self) -> str | None:
         """Describe what `prepare` would do, if anything."""
         new = self._new_programs
-        if new is None or new.is_built:
-            return None
-        return 'install NEO %s and its dependencies into %s' % (new.release.version, new.directory)
+        steps = []
+        if revocations.are_urgent(self._peers):
+            steps.append('refuse %s from now on' % ', '.join(self._peers.removed))
+        if new and not new.is_built:
+            steps.append('install NEO %s and its dependencies into %s'
+                         % (new.release.version, new.directory))
+        return ', and '.join(steps) or None
 
     def prepare(self) -> None:
+        if revocations.are_urgent(self._peers):
+            revocations.install(self._bundle, RECORD)
         if self._new_programs:
             self._new_programs.build()
 

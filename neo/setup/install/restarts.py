@@ -80,6 +80,16 @@ def nodes_of(description: Description, host: str, configured: Iterable[Any] = ()
                 node.name in names or node.address and node.address.host in (host, *aliases))]
 
 
+def drop_commands(table: PartitionTable, nodes: list[str]) -> str:
+    """Return the commands that take these nodes out of the cluster."""
+    remaining = set(table.storages()) - set(nodes)
+    commands = ['`neoctl drop %s`' % id for id in nodes]
+    drops_storage = len(remaining) < len(table.storages())
+    if drops_storage and 0 < len(remaining) <= table.replicas:
+        commands.insert(0, '`neoctl set replicas %d`' % (len(remaining) - 1))
+    return ' and '.join(commands)
+
+
 def pauses(description: Description, nodes: list[NodeInfo]) -> dict[int, str]:
     """Return, by kind of node, why stopping these nodes pauses even a healthy cluster."""
     table, ids = PartitionTable.unpack(description.table), {node.id for node in nodes}

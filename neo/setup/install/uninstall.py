@@ -10,9 +10,8 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from ...cluster.addresses import parse_list
 from ...cluster.table.partition_table import PartitionTable
-from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
+from ...configuration.conf_syntax import UsageError
 from ...procedures.confirmation import guard
 from ...protocol.types import NodeKind
 from ...runtime.security.protection import ProtectionError
@@ -23,7 +22,7 @@ from ..changes import read_json, write_file
 from . import restarts
 from .configuration import options_of
 from .machine import LOGS, RECORD
-from .peers import describe
+from .peers import describe, installed_admins
 from .release_switch import LINKS
 from .services import JOBS, Manager, service_manager
 
@@ -71,11 +70,8 @@ def _guard_if_needed(options: Namespace, host: str, manager: Manager) -> None:
 
 
 def _check_unneeded(host: str, further_storages: list[str]) -> None:
-    monitor = ETC + '/monitor.conf'
-    admins = parse_sections(monitor, Path(monitor).read_bytes())[DEFAULT].get('admin', '')
     paths = tls_paths(ETC, 'node')
-    found = describe(parse_list(admins.replace(',', ' ')),
-                     Certificates(paths['ca'], paths['cert'], paths['key']))
+    found = describe(installed_admins(), Certificates(paths['ca'], paths['cert'], paths['key']))
     if found is None or not restarts.serves(found):
         raise UsageError('the cluster cannot confirm that it no longer needs %s: repeat this'
                          ' command when it is running, %s' % (host, FORCE))
@@ -93,11 +89,7 @@ def removal_advice(table: PartitionTable, nodes: list[str]) -> str:
     remaining = set(table.storages()) - set(nodes)
     if not remaining:
         return 'no other machine has the data. Add --force to shut the cluster down'
-    commands = ['`neoctl drop %s`' % id for id in nodes]
-    drops_storage = len(remaining) < len(table.storages())
-    if drops_storage and len(remaining) <= table.replicas:
-        commands.insert(0, '`neoctl set replicas %d`' % (len(remaining) - 1))
-    return 'first run %s, %s' % (' and '.join(commands), FORCE)
+    return 'first run %s, %s' % (restarts.drop_commands(table, nodes), FORCE)
 
 
 def _services(record: dict[str, Any], manager: Manager) -> Steps:

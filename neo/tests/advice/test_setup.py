@@ -131,8 +131,8 @@ def test_uninstalling_one_of_two_machines(tmp_path: Path) -> None:
     with Cluster(storages=2, replicas=1, admin=True) as cluster:
         expected = filled(cluster, tmp_path)
         said = removal_advice(table_of(cluster), ['S2'])
-        ctl(cluster, *advised(said, '`neoctl set replicas %d`', 'uninstall.py'))
-        ctl(cluster, *advised(said, '`neoctl drop %s`', 'uninstall.py'))
+        ctl(cluster, *advised(said, '`neoctl set replicas %d`', 'restarts.py'))
+        ctl(cluster, *advised(said, '`neoctl drop %s`', 'restarts.py'))
         wait_for(lambda: not table_of(cluster).rows_of('S2'), 'S2 is not needed')
         assert data_in(cluster) == expected
 

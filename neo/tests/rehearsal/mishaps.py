@@ -3,6 +3,7 @@ import re
 import shlex
 
 from ..advice import advised
+from . import lost_directory, removal
 from .cache import Failure
 from .lab import Lab, wait_until
 from .machine import Machine
@@ -91,6 +92,8 @@ def mishaps(lab: Lab) -> None:
     _slip_in_settings(operator)
     _move_a_database(operator)
     _fail_and_interrupt(operator)
+    lost_directory.lose_directory(operator)
+    removal.remove_in_the_wrong_order(operator)
     _lose_a_machine(operator)
 
 
