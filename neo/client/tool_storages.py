@@ -1,5 +1,6 @@
 """The storages of NEO's own commands, which tell the primary that they are not applications."""
 from ..protocol.types import ClientKind
+from .packing.pack import Packer
 from .Storage import Storage
 
 
@@ -13,3 +14,7 @@ class WorkerStorage(Storage):
     """Maintains or restores the database."""
 
     _client_kind = ClientKind.WORKER
+
+    @property
+    def packer(self) -> Packer:
+        return self._packing

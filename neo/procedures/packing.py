@@ -1,20 +1,18 @@
 """`neoctl pack`: for who has no application that packs."""
 import logging
-import math
 import sys
 import time
-from contextlib import closing, suppress
+from contextlib import closing
 
 from ZODB.POSException import StorageError
 from ZODB.serialize import referencesf
 
 from ..client.packing.pack import DAY
 from ..client.tool_storages import WorkerStorage
-from ..cluster.ids import moment, time_of
+from ..cluster.ids import moment
 from ..protocol.limits import CLOCK_TOLERANCE
-from ..protocol.packets import DescribeCluster, PlanHistory
+from ..protocol.packets import DescribeCluster
 from ..runtime.ask import NoAnswer
-from .admin_connection import Admins
 from .consent import confirm
 from .truncation import masters
 
@@ -27,6 +25,7 @@ def pack(options, answers, tls):
     """Pack the cluster, with progress on stderr, and return `(JSON data, lines)`.  Raises Nothing,
     NoAnswer or Declined.  `tls` are further arguments of the storage."""
     description = answers(DescribeCluster())
+    ahead = max(0, time.time() - description.clock - CLOCK_TOLERANCE) if description.clock else 0
     addresses = masters(description)
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(READ_BY_PEOPLE)
@@ -37,8 +36,8 @@ def pack(options, answers, tls):
         with closing(WorkerStorage(addresses, description.cluster, wait_timeout=options.timeout,
                                    **tls)) as storage:
             seconds = time.time() - options.days * DAY      # the countdown must not move it
-            before, after = map(moment, storage._packing.limits(seconds))
-            loss = storage._packing.loss(seconds, 'use --days %s', _kept_since(storage, answers))
+            before, after = map(moment, storage.packer.limits(seconds))
+            loss = storage.packer.loss(seconds, 'use --days %s', ahead)
             if loss and not storage.isReadOnly():
                 confirm(options, answers, lambda _: loss)
             garbage = storage.pack(seconds, referencesf, options.gc, options.dry_run)
@@ -57,14 +56,6 @@ def pack(options, answers, tls):
         if loss:
             output.append(loss)
     return data, output
-
-
-def _kept_since(storage: WorkerStorage, answers: Admins) -> float:
-    """Ask the primary where the kept history begins: this machine's clock may be ahead."""
-    if kept := storage._history.table().policies.keep_history:
-        with suppress(NoAnswer):
-            return time_of(answers(PlanHistory(kept)).upto) + CLOCK_TOLERANCE
-    return math.inf
 
 
 def lines(garbage, dry_run):

@@ -71,16 +71,15 @@ class Packer:
         # What a former pack has removed can't be kept any more.
         return packed, max(min(tid_at(seconds), last), packed)
 
-    def loss(self, seconds: float, remedy: str, kept_since: float = math.inf) -> str:
+    def loss(self, seconds: float, remedy: str, ahead: float = 0) -> str:
         """Describe what this pack removes although keep-history keeps it, or return ''.  `remedy`
-        gets the right number of days.  `kept_since` is a Unix time by the cluster's clock."""
+        gets the right number of days.  This machine's clock is `ahead` by so many seconds."""
         packed, tid = self.limits(seconds)
         kept = self._history.table().policies.keep_history      # even while it is suspended
         if not kept:
             return ''
-        now = time.time()
-        age = max(kept, now - kept_since)
-        start = max(packed, tid_at(max(0, now - age + kept * ROUNDING)))
+        age = kept + ahead
+        start = max(packed, tid_at(max(0, time.time() - age + kept * ROUNDING)))
         with suppress(BrokenData):
             if tid <= start or all(map(is_of_pack, self._history.stored_metadata(
                     start + 1, tid + 1))):
