@@ -19,7 +19,7 @@ from ..configuration.option_sources import CREDENTIALS, Settings, host_of
 from ..configuration.option_values import boolean, integer, path, period
 from ..configuration.options import Parser, UsageError, typed
 from ..ctl import tids
-from ..ctl.effects import declare
+from ..ctl.effects import HARMLESS, declare
 from ..protocol.types import MAX_OID, Bucket
 from .neomigrate import add_state_options, check_state_options
 
@@ -36,7 +36,7 @@ COMPARE, EXPIRE_WITH_CLUSTER = '--check with a cluster', '--expire with a cluste
 LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|s3//|[a-z][a-z0-9]*://', re.IGNORECASE)
 REPOZO_DATE = re.compile(r'(\d{4}-\d\d-\d\d)-(\d\d)(?:-(\d\d))?(?:-(\d\d))?')
-# The options of each job, in addition to the common ones.  Those with `dry_run` are destructive.
+# The options of each job, in addition to the common ones.
 TAKES = {
     'a backup': (*CLUSTER, 'follow', 'interval', 'keep', 'trust_clock', 'dry_run', 'full',
                  'background_share', 'reference_blobs', 'include_blobs', 'lost_blobs'),
@@ -52,6 +52,11 @@ TAKES = {
                          'no_blobs', 'lost_blobs', 'lost_store', *LOCATION),
     '--object': (*CLUSTER, 'restore', 'object', 'dry_run', 'at', 'branch', 'compress',
                  'lost_blobs', 'lost_store', *LOCATION)}
+EXPIRED = 'with --keep, old points in time'
+DESTROYS = {'a backup': EXPIRED, '--expire': EXPIRED, EXPIRE_WITH_CLUSTER: EXPIRED,
+            '--list': HARMLESS, '--check': HARMLESS, COMPARE: HARMLESS,
+            '--restore': HARMLESS, '--standby': HARMLESS, '--to-filestorage': HARMLESS,
+            '--object': "with --object, the object's current state"}
 
 
 def points(text: str) -> Span:
@@ -145,7 +150,7 @@ def parser() -> Parser:
     add_state_options(result)
     add('--object', metavar='OID', type=typed(oid), help='restore only this object, and any deleted'
         ' objects that it refers to, in a new transaction; requires --at')
-    declare(result, "with --keep, old points in time; with --object, the object's current state",
+    declare(result, '; '.join(sorted({*DESTROYS.values()} - {HARMLESS})),
             'change nothing: show what --keep would remove, or what --object would restore')
     add('--at', metavar='WHEN', type=points, help='point in time to restore: a tid, or a time, in'
         ' UTC unless it has an offset; also `yyyy-mm-dd-hh[-mm[-ss]]`, as for repozo (default: the'

@@ -53,6 +53,11 @@ __all__ = ['Command', 'main', 'oid', 'parse', 'parser', 'time_to_keep']
 GRACE = 2.0                     # seconds in which a backup can finish its file after a signal
 
 
+def is_service() -> bool:
+    """Nobody watches the installed job.  Its unit cannot have -y, which NEO 2.3 would refuse."""
+    return journal.is_journal(sys.stderr) or os.getenv('SUPERVISOR_PROCESS_NAME') == 'neobackup'
+
+
 class Command:
 
     medium: Medium                      # during `run`
@@ -184,7 +189,7 @@ class Command:
                             options.keep, options.full, self.share, self.inform,
                             options.trust_clock)
                      ) as backup, self.closed_on_stop(backup):
-            if options.keep and not options.follow:     # a daemon's start is never delayed
+            if options.keep and not (options.yes or options.follow or is_service()):
                 self.guard_expiry(directory, backup.copying.read_state())
             self.stop.listen()
             backup.copying.may_lack_blobs = options.lost_blobs
@@ -305,6 +310,8 @@ class Command:
 
     def report_check(self, directory: Directory, passed: bool) -> None:
         """Raise or end the cluster's alert.  An empty cluster needs no backup yet."""
+        if directory.any_file and directory.any_file.cluster != self.options.cluster:
+            return                      # a wrong -f says nothing about that cluster's backup
         try:
             source = self.connect()
             with closing(source.storage):

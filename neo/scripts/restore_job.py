@@ -220,17 +220,14 @@ class RestoreJob:
             state, file = cluster.read_state(), branch.files[0]
             refuse_blobs_of_cluster(directory.medium, state.buckets)
             if state.cluster_id == file.cluster_id:
-                if state.history == file.history and (
-                        self.options.standby or self.options.no_blobs):
-                    raise BackupError(
-                        'this is the backup of %s itself: give the configuration of the cluster'
-                        ' that is to get the copy' % side.name)
                 # Half of a restore must not be taken for the last backup.
                 if state.history == file.history:
-                    raise BackupError(
-                        '%s is not empty: branch %d is the backup of its current data. Empty it'
-                        ' with `neoctl truncate 0x0`, or resume a restore with its --branch' % (
-                            side.name, branch.number))
+                    text = ('%s is not empty: branch %d is the backup of its current data. For a'
+                            ' copy, name another cluster' % (side.name, branch.number))
+                    if not (self.options.standby or self.options.no_blobs):
+                        text += ('. To resume a restore, give its --branch. To erase all data of'
+                                 ' %s, run `neoctl truncate 0x0` there' % side.name)
+                    raise BackupError(text)
                 try:
                     stack.enter_context(directory.alone())
                 except BucketRefused:   # read-only credentials

@@ -186,7 +186,7 @@ class Job:
             return
         endpoint = ['--endpoint', bucket.endpoint] if bucket.endpoint else []
         if blobs.grace != NO_POLICIES.blobs.grace:
-            self._neoctl('set', 'blob-grace', '%ds' % blobs.grace)
+            self._neoctl('set', 'blob-grace', '%ds' % blobs.grace, '--yes')
         try:
             self._neoctl('set', 'blob-store', url_of(bucket), *endpoint, '--take-over',
                          '--above', str(blobs.above))

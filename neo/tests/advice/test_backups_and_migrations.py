@@ -71,7 +71,7 @@ def test_a_restore_into_the_cluster_itself(site: Site) -> None:
     expected, restoring = site.contents(), ('--restore', site.folder, *address(site.cluster))
     for options in ['--standby'], ['--no-history', '--no-blobs']:       # meant for another cluster
         assert 'truncate' not in fails(*restoring, *options)
-    ctl(site.cluster, *advised(fails(*restoring), 'Empty it with `neoctl truncate 0x0`'))
+    ctl(site.cluster, *advised(fails(*restoring), 'of %s, run `neoctl truncate 0x0`'))
     succeeds(*restoring)
     assert data_in(site.cluster) == expected
 

@@ -174,3 +174,13 @@ def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
     succeeds(*check)
     text = problems(cluster)[health.BACKUP_CHECK]
     assert 'not mounted' in text and str(site.folder) + ' failed' not in text
+
+
+def test_the_backup_of_another_cluster_raises_no_alert(watched: Site) -> None:
+    watched.commit({1: b'data'})
+    watched.back_up()
+    with Cluster(name='other', admin=True) as other:
+        ZODB.DB(other.wait_running().client()).close()
+        for job in ['--expire', '--keep', '9d'], [], ['--check']:
+            assert 'backup of ' in fails(*job, watched.folder, *address(other))
+            assert not problems(other), job

@@ -29,10 +29,11 @@ class Clock:
     def now(self) -> float:
         return time.time() + self.ahead
 
-    def spawn(self, module: str, arguments: list[str], directory: str, output: str) -> Fork:
+    def spawn(self, module: str, arguments: list[str], directory: str, output: str,
+              **more: Any) -> Fork:
         """Start a process that reads this clock, as it is set now."""
         module = eager.module_for(hasty.module_for(module))
-        return Fork(__name__, [str(self.ahead), module, *arguments], directory, output)
+        return Fork(__name__, [str(self.ahead), module, *arguments], directory, output, **more)
 
 
 def main() -> Any:

@@ -1,8 +1,10 @@
 """The guard in `neoctl pack`, neobackup and neostorage."""
 import json
+import os
 import re
 import signal
 import time
+from functools import partial
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -27,11 +29,12 @@ COUNTING = 'Continuing in'
 def start(tmp_path):
     started = []
 
-    def start(program, *arguments, days_ahead=0):
+    def start(program, *arguments, days_ahead=0, **variables):
         clock = Clock()
         clock.offset = days_ahead * DAY
+        spawn = partial(clock.spawn, environment=os.environ | variables) if days_ahead else Fork
         process = Process(program, 'neo.scripts.' + program, arguments, Path(mkdtemp(dir=tmp_path)),
-                          clock.spawn if days_ahead else Fork)
+                          spawn)
         started.append(process)
         process.start()
         return process
@@ -104,7 +107,8 @@ def test_neobackup_counts_down_only_before_a_loss(start, tmp_path):
             said = cancelled(start(*keep, *job, '--trust-clock', days_ahead=30))
             assert 'Cluster test: keeping 9 days removes full backup 1, the points before' in said
             assert site.files() == files
-        assert 'have expired' in at_once(start(*keep, '--trust-clock', '-y', days_ahead=30))
+        nightly = start(*keep, '--trust-clock', days_ahead=30, SUPERVISOR_PROCESS_NAME='neobackup')
+        assert 'have expired' in at_once(nightly)
         at_once(start(*keep, days_ahead=30))
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from neo.configuration.options import DAEMONS, parser_of
 from neo.ctl.effects import HARMLESS
+from neo.scripts.backup_options import DESTROYS, TAKES
 
 PROJECT = tomllib.loads((Path(__file__).parents[3] / 'pyproject.toml').read_text())['project']
 
@@ -38,3 +39,8 @@ def test_each_command_is_harmless_or_has_the_options_of_the_guard(program: str) 
         if destroys != HARMLESS:
             found = {flag: action.dest for flag, action in command._option_string_actions.items()}
             assert needed.items() <= found.items(), command.prog
+
+
+def test_each_job_of_neobackup_is_harmless_or_has_a_dry_run() -> None:
+    for job, options in TAKES.items():
+        assert (DESTROYS[job] != HARMLESS) == ('dry_run' in options), job
