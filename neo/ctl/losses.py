@@ -4,9 +4,9 @@ from argparse import Namespace
 from ..cluster.durations import period_words
 from ..cluster.monitoring.summary import Nothing, state_of
 from ..cluster.table.partition_table import PartitionTable
-from ..cluster.table.policies import COLLECT_EVERY, POLICIES, removes_history
+from ..cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES, removes_history
 from ..protocol.packets import DescribeCluster
-from ..protocol.types import NodeState
+from ..protocol.types import NodeState, Policies
 from .show import count
 
 COMMANDS = ('replicas', 'drop', 'check', 'release', 'pack-gc', 'pack-metadata', COLLECT_EVERY,
@@ -16,6 +16,11 @@ GARBAGE = 'would remove unreferenced objects, even those that another database r
 
 def name_of(options: Namespace) -> str:
     return str(getattr(options, 'what', options.command))
+
+
+def kept_history(description: DescribeCluster.Answer) -> int | None:
+    policy = POLICIES[KEEP_HISTORY]
+    return policy.active(Policies.of(description.table.policies)) if description.table else None
 
 
 def loss_of(options: Namespace, description: DescribeCluster.Answer) -> str:

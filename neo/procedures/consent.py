@@ -15,20 +15,20 @@ CHANGED = 'the cluster has changed meanwhile, so nothing was done: check it, and
 
 
 def confirm(options: Namespace, answers: Admins, survey: Callable[[DescribeCluster.Answer], str],
-            question: str | None = None, unasked: Unasked = 'count down') -> None:
-    """Without -y and -n, guard the loss that `survey` describes, if there is one.  The time that
-    this takes is added to --timeout.  Raises Declined."""
-    if options.yes or options.dry_run:
-        return
+            question: str | None = None, unasked: Unasked = 'count down') -> bool:
+    """Without -y and -n, guard the loss that `survey` describes, and return whether there was one.
+    The time that this takes is added to --timeout.  Raises Declined."""
+    if options.yes or options.dry_run or unasked == 'proceed' and not is_terminal():
+        return False
     started = time.monotonic()
     before = answers(DescribeCluster())
     if loss := survey(before):
         guard(options, before.cluster, loss, question, unasked)
     if answers.until is not None:
         answers.until += time.monotonic() - started
-    has_waited = loss and (unasked != 'proceed' or is_terminal())
-    if has_waited and _is_another_timeline(before, answers(DescribeCluster())):
+    if loss and _is_another_timeline(before, answers(DescribeCluster())):
         raise Declined(CHANGED)
+    return bool(loss)
 
 
 def _is_another_timeline(before: DescribeCluster.Answer, after: DescribeCluster.Answer) -> bool:

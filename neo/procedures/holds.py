@@ -11,6 +11,7 @@ from ..protocol.limits import RECENT_CONTACT, HoldLimits
 from ..protocol.packets import (DescribeCluster, DescribeHolds, ResumePolicies, RetireHolder,
                                 SetDeletion)
 from ..protocol.types import HolderInfo, HoldKind, Policies
+from ..runtime.ask import NoAnswer
 from .admin_connection import Admins
 from .consent import confirm
 from .waiting import answer_when_ready
@@ -104,8 +105,12 @@ def _line(data: Data) -> str:
 def _retire(options: Namespace, answers: Admins) -> str:
     holder = _choose(options, answers)
     if not (options.yes or options.dry_run):
-        confirm(options, answers, lambda _: _retirement(holder, options, answers, dry_run=True),
-                'Retire it?', 'count down' if holder.info.until or holder.pins else 'proceed')
+        try:
+            plan = _retirement(holder, options, answers, dry_run=True)
+        except NoAnswer as refusal:     # its advice must not add a -n that nobody has typed
+            raise NoAnswer(str(refusal).replace(' -n --force', ' --force')) from refusal
+        confirm(options, answers, lambda _: plan, 'Retire it?',
+                'count down' if holder.info.until or holder.pins else 'proceed')
         confirmed, holder = holder, _choose(options, answers)
         if holder.identity != confirmed.identity:
             raise Nothing('the holds have changed meanwhile: repeat the command')

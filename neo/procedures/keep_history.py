@@ -1,9 +1,7 @@
 """`neoctl set keep-history`: the preview of what would be lost, and the confirmation."""
 import json
 import sys
-import time
 from argparse import Namespace
-from collections.abc import Callable
 from contextlib import closing
 from itertools import islice
 from typing import Any
@@ -11,24 +9,22 @@ from typing import Any
 from ..cluster.formatting import printable
 from ..cluster.ids import moment, time_of, utc
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
+from ..ctl.losses import kept_history
 from ..ctl.show import count
 from ..protocol.packets import DescribeCluster, PlanHistory
-from ..protocol.types import ClusterState, Policies
-from ..runtime.ask import NoAnswer, NotReady
+from ..runtime.ask import NoAnswer
 from .admin_connection import Admins
 from .confirmation import is_terminal
 from .consent import confirm
 
 POLICY = POLICIES[KEEP_HISTORY]
-AGAIN = .5                      # seconds between two attempts during an automatic pack
-Ask = Callable[[Any], Any]
 
 
 class Loss:
     """What a shorter keep-history removes: `number` transactions (counted up to `most`), the last
     of which is `last`, can no longer be undone.  Raises NoAnswer."""
 
-    def __init__(self, ask: Ask, description: DescribeCluster.Answer, options: Namespace,
+    def __init__(self, ask: Admins, description: DescribeCluster.Answer, options: Namespace,
                  tls: dict[str, Any], most: int | None) -> None:
         self._seconds, self._most = options.seconds, most
         self.number = self.last = 0
@@ -73,12 +69,8 @@ class Loss:
                 'copies': list(self.copies)}
 
 
-def _kept(description: DescribeCluster.Answer) -> int | None:
-    return POLICY.active(Policies.of(description.table.policies)) if description.table else None
-
-
 def _is_shorter(description: DescribeCluster.Answer, seconds: int | None) -> bool:
-    kept = _kept(description)
+    kept = kept_history(description)
     return seconds is not None and (kept is None or seconds < kept)
 
 
@@ -107,21 +99,3 @@ def is_meant(options: Namespace, ask: Admins, tls: dict[str, Any]) -> bool:
         confirm(options, ask, lambda _: text, 'Set keep-history to %s?' % kept,
                 'count down' if loss.number else 'proceed')
     return True
-
-
-def after_automatic_pack(ask: Ask, request: Any, until: float | None,
-                         notify: Callable[[str], None]) -> Any:
-    """Return the answer to a command that is refused while an automatic pack runs."""
-    waits = False
-    while True:
-        try:
-            return ask(request)
-        except NotReady:
-            description = ask(DescribeCluster())
-            if (description.state != ClusterState.RUNNING or _kept(description) is None
-                    or until is not None and time.monotonic() >= until):
-                raise
-        if not waits:
-            notify('waiting for the automatic pack to finish')
-            waits = True
-        time.sleep(AGAIN)

@@ -1,5 +1,9 @@
 """`neoctl truncate`: the preview of what would be removed, and the confirmation."""
+import sys
+import time
+from argparse import Namespace
 from contextlib import closing
+from functools import partial
 from itertools import islice
 from shlex import join
 from typing import Any
@@ -10,14 +14,17 @@ from ZODB.utils import p64, u64
 from ..client.tool_storages import WorkerStorage
 from ..cluster.addresses import readable
 from ..cluster.ids import moment, tid_text
-from ..cluster.table.partition_table import PartitionTable
 from ..cluster.table.timelines import PACKED
+from ..ctl.losses import kept_history
 from ..ctl.show import Nothing, count
-from ..protocol.packets import DescribeCluster
+from ..protocol.packets import DescribeCluster, Truncate
 from ..protocol.types import ClusterState, NodeKind
-from ..runtime.ask import NoAnswer
+from ..runtime.ask import NoAnswer, NotReady
+from .admin_connection import Admins
 from .confirmation import is_terminal
+from .consent import confirm
 
+AGAIN = .5                      # seconds between two attempts during an automatic pack
 COUNTED = 100_000               # limit before a confirmation: the operator is waiting
 
 
@@ -91,8 +98,7 @@ def loss_of(description: DescribeCluster.Answer, tid: int, timeout: float,
     """Describe what a truncation removes.  Return '' if the primary will remove nothing."""
     # Unless the primary has answered, `protocols` is empty, and `last_tid` is 0.
     if description.state == ClusterState.RUNNING and description.protocols and description.table:
-        table = PartitionTable.unpack(description.table)
-        if 0 < tid < table.packed or tid >= description.last_tid and table.whole is None:
+        if 0 < tid < description.table.packed or tid >= description.last_tid:
             return ''
     text = 'all %s will be permanently removed.' % (
         'transactions after ' + tid_text(tid) if tid else 'data')
@@ -107,3 +113,24 @@ def loss_of(description: DescribeCluster.Answer, tid: int, timeout: float,
     return '%s\n%s\nTo be able to restore them, first make a copy:\n  %s' % (text, found, join([
         'neomigrate', '-s', masters(description), '-d', 'before-truncate.fs', '-b',
         'before-truncate.blobs', '-c', description.cluster, *as_options(tls)]))
+
+
+def truncate(options: Namespace, answers: Admins, tid: int, tls: dict[str, str | None]) -> Any:
+    """Return the primary's answer.  Wait for an automatic pack: if there was nothing to remove
+    before, there may be something afterwards.  Raises Declined."""
+    survey = partial(loss_of, tid=tid, timeout=options.timeout, tls=tls)
+    is_confirmed = waits = False
+    while True:
+        if not is_confirmed:
+            is_confirmed = confirm(options, answers, survey, 'Remove them?')
+        try:
+            return answers(Truncate(tid))
+        except NotReady:
+            description = answers(DescribeCluster())
+            if (description.state != ClusterState.RUNNING or kept_history(description) is None
+                    or answers.until is not None and time.monotonic() >= answers.until):
+                raise
+        if not waits:
+            print('neoctl: waiting for the automatic pack to finish', file=sys.stderr)
+            waits = True
+        time.sleep(AGAIN)

@@ -16,13 +16,13 @@ from ..configuration.option_sources import CHECK_CONFIG, CREDENTIALS
 from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError, seconds,
                                      tls_options, typed)
 from ..ctl import completion, losses, masters, top
-from ..ctl.commands import Command, Misused, NotAvailable, add_commands, message, named, names_nodes
+from ..ctl.commands import Command, Misused, NotAvailable, add_commands, named, names_nodes
 from ..ctl.help import arrange_help
 from ..procedures import holds, keep_history, sites
 from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, cluster_names,
                                            settings_of, tls_files)
 from ..procedures.confirmation import Declined
-from ..procedures.consent import CHANGED, confirm, confirm_minutes, confirm_plan
+from ..procedures.consent import confirm, confirm_minutes, confirm_plan
 from ..procedures.masters import change
 from ..procedures.waiting import answer_when_ready, wait
 from ..protocol.limits import WAIT_TIMEOUT
@@ -92,11 +92,7 @@ def add_general(parser, hidden=False):
 def pack(options, answers, tls):
     # Most commands need no client.
     from ..procedures import packing
-    data, lines = packing.pack(options, answers, tls)
-    if getattr(options, 'json', False):
-        print(json_text(data))
-    else:
-        print('\n'.join(map(printable, lines)))
+    print_result(options, *packing.pack(options, answers, tls))
 
 
 def show_top(options, answers, tls):
@@ -111,8 +107,7 @@ def show_top(options, answers, tls):
 def use_buckets(options, answers, tls):
     from ..procedures.blobs import blob_commands, blob_store
     if options.what == 'blob-store':
-        text = blob_store.change(options, answers, tls)
-        return report(options, {'message': text}, [text], 0)
+        return print_message(options, blob_store.change(options, answers, tls))
     command = {'blobs': blob_commands.describe, 'move': blob_commands.move,
                'check': blob_commands.check}[options.what]
     return report(options, *command(options, answers(DescribeCluster()), tls))
@@ -123,7 +118,7 @@ def check_all(options, request, answers, tls):
     description = answers(DescribeCluster())
     text = answers(request).message
     if description.table is None or not Policies.of(description.table.policies).blobs.buckets:
-        return report(options, {'message': text}, [text], 0)
+        return print_message(options, text)
     if options.arguments != [(None, None)]:
         return report(options, {'message': text, 'blobs': None},
                       [text, 'the buckets were not checked: run `neoctl blobs check`'], 0)
@@ -134,8 +129,20 @@ def check_all(options, request, answers, tls):
     return report(options, {'message': text, 'blobs': found}, lines, status)
 
 
+def print_result(options, data, lines, indent=None):
+    if getattr(options, 'json', False):
+        print(json_text(data, indent=indent))
+    else:
+        for line in lines:
+            print(printable(line))
+
+
+def print_message(options, text):
+    print_result(options, {'message': text}, [text], indent=2)
+
+
 def report(options, data, lines, status):
-    show(options, Command(None, lambda _: lines, lambda _: data), None)
+    print_result(options, data, lines, indent=2)
     return status
 
 
@@ -146,10 +153,7 @@ def certify(options):
     except ImportError:
         raise UsageError('`neoctl cert` needs cryptography 42 or later: pip install cryptography')
     lines, data = certificates.run(options)
-    if getattr(options, 'json', False):
-        print(json_text(data, indent=2))
-    else:
-        print('\n'.join(map(printable, lines)))
+    print_result(options, data, lines, indent=2)
 
 
 def set_up(options):
@@ -157,30 +161,33 @@ def set_up(options):
     commands.run(options)
 
 
-# -- destructive commands: each function returns whether to continue, or raises Declined ----------
-def truncates(options, tid, answers, tls):
+def truncate(options, command, answers, tls):
     from ..procedures import truncation
-    if options.dry_run:
-        found = truncation.Survey(answers(DescribeCluster()), tid, options.timeout, tls)
-        if getattr(options, 'json', False):
-            print(json_text(found.data()))
-        else:
-            print('\n'.join(map(printable, found.lines())))
-    survey = partial(truncation.loss_of, tid=tid, timeout=options.timeout, tls=tls)
-    confirm(options, answers, survey, 'Remove them?')
-    return not options.dry_run
+    tid = command.request.tid
+    if not options.dry_run:
+        return show(options, command, truncation.truncate(options, answers, tid, tls))
+    found = truncation.Survey(answers(DescribeCluster()), tid, options.timeout, tls)
+    print_result(options, found.data(), found.lines())
 
 
+# -- destructive commands: each function returns whether to continue, or raises Declined ----------
 def forces(options, answers):
-    plan = answers(PlanForcedStart())
+    def survey(description):
+        return loss
+    loss = answers(PlanForcedStart()).message
     if options.dry_run:
-        show(options, message(PlanForcedStart()), plan)
+        print_message(options, loss)
     elif options.yes:
-        print('neoctl: ' + printable(plan.message), file=sys.stderr)
-    else:
-        confirm(options, answers, lambda _: plan.message, 'Start without the missing nodes?')
-        if answers(PlanForcedStart()).message != plan.message:
-            raise Declined(CHANGED)
+        print('neoctl: ' + printable(loss), file=sys.stderr)
+    # Nodes may come and go during the wait.  The operator must have seen the latest loss.
+    while confirm(options, answers, survey, 'Start without the missing nodes?'):
+        if answers(DescribeCluster()).state == ClusterState.RUNNING:
+            print_message(options, 'the cluster is running: it has started without force')
+            return False
+        shown = loss
+        loss = answers(PlanForcedStart()).message
+        if loss == shown:
+            break
     return not options.dry_run
 
 
@@ -190,7 +197,7 @@ def follows(options, answers):
         return plan.message if plan.removes else ''
     request = PlanFollowing(refuses_drill=options.command == 'standby')
     if options.dry_run:
-        show(options, message(request), answers(request))
+        print_message(options, answers(request).message)
     confirm(options, answers, survey, 'Remove the transactions that only this cluster has?')
     return not options.dry_run
 
@@ -198,8 +205,7 @@ def follows(options, answers):
 def accepts_loss(options, answers):
     survey = partial(losses.loss_of, options)
     if options.dry_run:
-        text = survey(answers(DescribeCluster())) or 'nothing would be lost'
-        report(options, {'message': text}, [text], 0)
+        print_message(options, survey(answers(DescribeCluster())) or 'nothing would be lost')
     confirm(options, answers, survey)
     return not options.dry_run
 
@@ -253,7 +259,7 @@ def run(options, admins=Admins):
         if not accepts_loss(options, answers):
             return 0
         text = {'unpin': unpinning.unpin, 'resume': resuming.resume}[options.what](options, answers)
-        return report(options, {'message': text}, [text], 0)
+        return print_message(options, text)
     if options.command == 'blobs' and options.what == 'forget':
         from ..procedures.blobs.forgetting import forget
         return report(options, *forget(options, answers, tls))
@@ -278,9 +284,8 @@ def run(options, admins=Admins):
         return show(options, command, answer_when_ready(answers, command.request))
     if options.command == 'check':
         return check_all(options, command.request, answers, tls)
-    if options.command == 'truncate' and not truncates(
-            options, command.request.tid, answers, tls):
-        return 0
+    if options.command == 'truncate':
+        return truncate(options, command, answers, tls)
     if type(command.request) is ForceStart and not forces(options, answers):
         return 0
     if getattr(options, 'state', None) == ClusterState.STARTING_BACKUP and not follows(
@@ -292,10 +297,7 @@ def run(options, admins=Admins):
     if getattr(options, 'what', None) == KEEP_HISTORY and not keep_history.is_meant(
             options, answers, tls):
         return 0
-    answer = answers(command.request) if options.command != 'truncate' else (
-        keep_history.after_automatic_pack(answers, command.request, answers.until,
-                                     lambda text: print('neoctl: ' + printable(text),
-                                                        file=sys.stderr)))
+    answer = answers(command.request)
     awaited = command.awaited
     if awaited is not None and awaited.is_due(answer):
         wait(answers, awaited, answers.until)

@@ -125,7 +125,8 @@ def test_namesakes_are_retired_by_id_and_the_last_ends_the_failed_check():
     desk.talk.client().say(ReportBackupCheck('/srv/backup', False))
     neoctl = Stepped(desk.talk, desk.storages)
     assert 'ids 00000001, 00000002' in neoctl.refused('retire', NIGHTLY, '--force')
-    assert '`neoctl retire 00000001 --force`' in neoctl.refused('retire', '00000001')
+    status, said = neoctl.run('retire', '00000001', terminal=io.StringIO())     # without -y
+    assert status and '`neoctl retire 00000001 --force`' in said
     for name in '00000001', NIGHTLY:
         assert desk.talk.node.backups.failed_check()
         neoctl('retire', name, '--force')

@@ -280,7 +280,7 @@ def test_an_incomplete_change_of_the_masters():
 
 def test_a_command_whose_result_is_unknown():
     sim, neoctl = cluster(3, **VOTERS)
-    command = 'set', 'replicas', '2'
+    command = 'set', 'replicas', '2', '-y'      # or else its survey fails, and nothing is sent
     sim.freeze(sim.primary().name)
     look = advised(neoctl.refused(*command), 'Result unknown: check `neoctl print summary`')
     sim.run_for(20)

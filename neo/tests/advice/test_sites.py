@@ -170,6 +170,7 @@ def test_a_standby_of_a_fenced_site(pair: Pair) -> None:
 
 
 def test_two_standbys_of_each_other(pair: Pair) -> None:
+    pair.b.application.replace()        # after a commit in the drill, Lyon would refuse to follow
     pair.lyon('drill')
     for site in pair.a, pair.b:
         for host in site.hosts:
@@ -178,6 +179,7 @@ def test_two_standbys_of_each_other(pair: Pair) -> None:
     pair.run_for(1)
     pair.heal()
     pair.run_for(5)
+    pair.b.do(pair.b.work())
     pair.paris(*advised(pair.paris.problems(), 'the active site with `neoctl takeover`'))
     pair.check(pair.a)
 

@@ -4,7 +4,7 @@ import json
 import os
 import signal
 import time
-from contextlib import closing, redirect_stderr
+from contextlib import closing, redirect_stderr, suppress
 
 import pytest
 import ZODB
@@ -12,14 +12,26 @@ import ZODB
 from neo.configuration.client_options import admins
 from neo.configuration.options import UsageError
 from neo.procedures.admin_connection import Admins
-from neo.protocol.packets import DescribeCluster, Truncate
+from neo.protocol.packets import (DescribeCluster, DescribeHolds, PlanFollowing, PlanForcedStart,
+                                  PlanHistory, Truncate)
 from neo.runtime.ask import NoAnswer
-from neo.scripts.neoctl import main
+from neo.scripts.neoctl import execute, main, shared_parser
+from neo.setup.grammar import COMMANDS as SETUP_COMMANDS
 
 from ..commands import run_command
 from ..daemons import Cluster
 from ..former import NEO_2_3, Releases
+from ..scripts.test_declarations import commands
 from .terminal import Terminal
+
+QUESTIONS = DescribeCluster, DescribeHolds, PlanFollowing, PlanForcedStart, PlanHistory
+ARGUMENTS = {
+    'start': ['--force', ''], 'drop': ['S1', 'S1 --now', 'S1 --cancel', 'A1', 'M1'],
+    'set cluster': ['STARTING_BACKUP', 'STOPPING_BACKUP', 'STOPPING'], 'set replicas': ['0'],
+    'set pack-gc': ['true'], 'set pack-metadata': ['true'], 'set keep-history': ['1d'],
+    'set collect-every': ['1d'], 'set blob-grace': ['1d'], 'check': ['', ':S1'],
+    'truncate': ['0x0'], 'release': ['backup'], 'retire': ['backup'], 'drill': ['', '--end'],
+    'blobs unpin': ['pin'], 'blobs forget': ['s3://bucket/prefix']}
 
 
 @pytest.fixture
@@ -53,6 +65,23 @@ def test_only_a_loss_counts_down(prod):
         assert status == 130 and said.startswith('Cluster prod: '), typed
         assert neoctl(typed + ' -n -y') == (0, ''), typed
     assert prod.describe().table == before
+
+
+def test_no_dry_run_sends_a_command(prod):
+    class Asking(Admins):
+        def __call__(self, request):
+            assert type(request) in QUESTIONS or request.dry_run
+            if type(request) is not DescribeCluster:
+                raise NoAnswer('the primary is not needed')
+            return super().__call__(request)
+    for command in commands(shared_parser()):
+        name = command.prog.removeprefix('neoctl ')
+        if command.get_default('destroys') and name not in SETUP_COMMANDS:
+            for arguments in ARGUMENTS.get(name, ['']):
+                words = ('-a %s %s %s -n' % (prod.admin_port, name, arguments)).split()
+                shared_parser().parse_args(words)       # a new command may need ARGUMENTS
+                with suppress(SystemExit):
+                    execute(words, Asking)
 
 
 def test_a_script_continues_after_ten_seconds_whatever_its_timeout(prod):
@@ -97,6 +126,8 @@ def test_the_admin_node_of_another_cluster(tmp_path, capsys, monkeypatch):
             with monkeypatch.context() as environment:
                 environment.setenv(name, value)
                 assert neoctl('-a', prod.admin_port, 'tweak') == 0
+        monkeypatch.setenv('NEO_CLUSTER', 'prod')
+        assert neoctl('-f', file, 'tweak') == 1
         prod.kill(prod.master)
         assert neoctl('-f', file, 'start', '--force') == 1
 
