@@ -36,7 +36,11 @@ def check(bundle: Bundle, peers: Peers, out: Path) -> None:
         installed = Certificates(INSTALLED['ca'], INSTALLED['cert'], INSTALLED['key'])
     except CertificateError:            # then this machine has no connection to lose
         return
-    for host in *peers.removed, *layout.hosts:
+    hosts = list(peers.removed)
+    # Two machines that both need their new certificate must not wait for each other.
+    if validity.read(INSTALLED['cert'])[0].id not in retired:
+        hosts += layout.hosts
+    for host in hosts:
         if host == bundle.host or not _shows(retired, installed, bundle, host):
             continue
         if host in layout.hosts:
