@@ -116,6 +116,9 @@ class Admin(Node):
         if self.primary is not None:
             self.send(self.primary, ProtectionTold(self.protection, self.condition))
 
+    def follows(self, peer):
+        return peer is self.primary and self.phase == ClusterState.RUNNING
+
     def patience(self, peer):
         if peer.kind == MASTER and len(self.seek.masters) > 1:
             return limits.MASTER_TIMEOUT if peer.identified else limits.MUTE_TIMEOUT

@@ -15,26 +15,28 @@ def trust_changed(master: Node, peer: Peer, packet: TrustChanged, request_id: in
     peer.trust = packet.trust
 
 
-def why_refused(holder: Trust, verifier: Trust) -> str | None:
-    if holder.certificate in verifier.revoked:
-        return 'it is revoked'
-    if not any(issuer in verifier.authorities for issuer in holder.issuers):
-        return 'its CA is not in their ca.crt'
-    if not holder.is_current:
-        return 'it or its CA has expired, or is not valid yet'
-    return None
+def _accepts_ca(verifier: Trust, holder: Trust) -> bool:
+    return any(issuer in verifier.authorities for issuer in holder.issuers)
 
 
-def refusals(trusts: dict[str, Trust], verifiers: set[str]) -> dict[str, str]:
-    """Return the condition of each node that one of the `verifiers` refuses.  Of two nodes that
-    refuse each other, the one that more nodes refuse is at fault."""
-    reasons = {id: {other: why for other in sorted(verifiers)
-                    if (why := why_refused(trust, trusts[other]))} for id, trust in trusts.items()}
+def refusals(trusts: dict[str, Trust], present: set[str]) -> dict[str, str]:
+    """Return the condition of each node that could not connect with one that is `present`.  If
+    the CAs of two nodes do not fit, the one with more such conflicts is at fault."""
+    revoked = {certificate for id in present for certificate in trusts[id].revoked}
+    valid = {id: trusts[id] for id in present if trusts[id].is_valid}
+    conflicts = {id: [other for other, theirs in valid.items()
+                      if not (_accepts_ca(trust, theirs) and _accepts_ca(theirs, trust))]
+                 for id, trust in trusts.items()}
     found = {}
-    for id, refusers in reasons.items():
-        for other, why in refusers.items():
-            if id not in reasons[other] or len(reasons[other]) <= len(refusers):
-                found[id] = 'other nodes refuse its certificate, because ' + why
+    for id, trust in trusts.items():
+        # OpenSSL ignores a superseded list, and that of another CA with the same name.
+        is_ignored = trust.is_valid and trust.certificate in trust.revoked
+        if trust.certificate in revoked and not is_ignored:
+            found[id] = 'other nodes refuse its certificate, because it is revoked'
+        elif not trust.is_valid:
+            found[id] = 'it cannot reconnect: its certificate or ca.crt is wrong or has expired'
+        elif any(len(conflicts[other]) <= len(conflicts[id]) for other in conflicts[id]):
+            found[id] = 'it cannot reconnect: its certificate or ca.crt does not fit other nodes'
     return found
 
 
@@ -65,24 +67,23 @@ class RefusedNodes:
             self._announcements.refusals_changed()
 
     def cut_off(self, revoked: list[Peer]) -> None:
-        """Close these connections.  A revoked primary is replaced in the same turn, or else kept:
-        it would continue without the nodes that leave it, and have the only up-to-date copies."""
-        leader = self._voter.leader
-        replaces_leader = leader in revoked
-        if replaces_leader and not self._can_lead_without(revoked):
+        """Close these connections, unless the cluster needs them.  A revoked primary is replaced
+        in the same turn: it would continue without the nodes that leave it."""
+        if not revoked or not self._can_lead_without(revoked):
             return
+        replaces_leader = self._voter.leader in revoked
         for peer in revoked:
             self._node.drop(peer, 'its certificate is revoked')
         if replaces_leader:
             self._stand()
 
     def _can_lead_without(self, revoked: list[Peer]) -> bool:
-        self._tables.learn()
-        table = self._tables.newest
-        if table is None or self._node.phase != ClusterState.RECOVERING:
+        node, members, tables = self._node, self._members, self._tables
+        if self._voter.leader is not None:
+            tables.learn()
+        if tables.base is None or node.phase == ClusterState.STOPPING:
             return False
-        others = {id for id, peer in self._members.reached().items()
+        others = {id for id, peer in members.reached().items()
                   if not peer.silent and peer not in revoked}
-        return (self._node.id not in self._members.refused and table.operational(others)
-                and self._tables.is_elected_by({self._node.id, *others})
-                and not self._members.fellows.why_not_lead(table))
+        return (node.id not in members.refused and tables.is_elected_by({node.id, *others})
+                and not members.fellows.why_not_lead(tables.newest))

@@ -312,8 +312,8 @@ Certificate = Struct('Certificate', """The common `name` of a TLS certificate, a
 starts and ends, in seconds since 1970.""", name=Label, start=Expiry, end=Expiry)
 Trust = Struct('Trust', """What a node would use for a new connection, as digests: its `certificate`
 and the `issuers` of its chain; the `authorities` in its ca.crt, and the certificates that these
-have `revoked`.  `is_current` says that the dates of the certificate and of its CA are valid.""",
-               certificate=Uuid, issuers=List(Uuid, limits.MAX_NODES), is_current=Bool,
+have `revoked`.  `is_valid` says that the node would accept its own certificate now.""",
+               certificate=Uuid, issuers=List(Uuid, limits.MAX_NODES), is_valid=Bool,
                authorities=List(Uuid, limits.MAX_NODES), revoked=List(Uuid, limits.MAX_NODES))
 Unreached = Struct('Unreached', storage=StorageId, reason=Text)
 Filling = Struct('Filling', """Replication progress of a storage: bytes copied, and seconds

@@ -375,7 +375,7 @@ class Certificate(NamedTuple):
 class Trust(NamedTuple):
     certificate: bytes
     issuers: tuple[bytes, ...]
-    is_current: bool
+    is_valid: bool
     authorities: tuple[bytes, ...]
     revoked: tuple[bytes, ...]
 

@@ -23,8 +23,9 @@ def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
     refused = {other for other in running if nodes[other].refused} - {id}
     why = _why_needed(description, id, running)
     if why is None and refused and _why_needed(description, id, running - refused):
-        return 'without %s, the cluster would depend on nodes with refused certificates: %s' % (
-            id, ', '.join(sorted(refused, key=node_order)))
+        return ('without %s, the cluster would depend on %s, which cannot reconnect: first give'
+                ' them valid certificates, or drop them (docs/troubleshooting.md)'
+                % (id, ', '.join(sorted(refused, key=node_order))))
     return why
 
 

@@ -245,7 +245,7 @@ class Node:
                 self.drop(peer, 'its certificate is revoked')
 
     def follows(self, peer):
-        """Return whether this peer is the primary, and this node one of its voters."""
+        """Return whether this peer is this node's primary."""
         return False
 
     def heard_again(self, peer):

@@ -217,7 +217,8 @@ class Change:
                   if not peer.silent} | {node.id}
         lacks = {peer: needed - self._reached.get(peer, set()) for peer in peers}
         successor = min(peers, key=lambda peer: (
-            len(lacks[peer]), not peer.data.durable, peer.data.address != self._add))
+            peer.id in self._members.refused, len(lacks[peer]), not peer.data.durable,
+            peer.data.address != self._add))
         if lacks[successor]:
             raise _not_yet('%s cannot take over before it is connected with %s',
                            self._members.describe(successor.id),

@@ -36,12 +36,14 @@ class Election(Context):
         self._delay = limits.CANVASS_DELAY
         self._heard: set[Peer] = set()  # that have answered since they were asked last
         self._gives_precedence = True   # to the masters listed before this one
+        self._last_led = 0.0            # when a master last led, or tried to
         self.elsewhere = False          # others follow a leader that this master does not see
         self.is_over = False            # for this master: its process ends
 
     def begin(self) -> None:
         """Start pre-votes: this master sees no primary."""
         self._gives_precedence = True
+        self._last_led = self._node.now
         self._heard.clear()             # earlier answers do not count
         self._begin()
 
@@ -64,7 +66,9 @@ class Election(Context):
             if before:
                 node.set_timer(CANVASS, node.now + before * limits.CANVASS_DELAY)
                 return
-        if self._is_open() and not self._yields():
+        if not self._is_open():
+            self._last_led = node.now
+        elif not self._yields():
             for peer in members.reached().values():
                 node.ask(peer, Canvass(), self)
             self.consider()
@@ -72,7 +76,9 @@ class Election(Context):
             self._later()
 
     def _yields(self) -> bool:
-        """Return whether peers refuse this master's certificate, but not that of another one."""
+        """Return whether this master still waits for one whose certificate is not refused."""
+        if self._node.now > self._last_led + limits.CANDIDATE_TIME:
+            return False
         refused = self._members.refused
         return self._node.id in refused and any(
             fellow.peer.id not in refused for fellow in self._members.fellows.reached())

@@ -6,6 +6,7 @@ host.  OpenSSL works on memory buffers; the connection manages the socket and de
 import logging
 import os
 import ssl
+import time
 from collections import deque
 from collections.abc import Callable
 from itertools import chain
@@ -25,6 +26,7 @@ RECORD = 16 * 1024              # maximum size of a TLS record
 PIECE = 16 * RECORD             # sealed at a time: a MemoryBIO retains that much memory
 ALERT = bytes([21, 3, 3, 0, 2, 2, 70])          # shows a plaintext peer that this side uses TLS
 REFUSED = 'TLS: the other side\'s certificate was refused: '
+KEY_WAIT = 3.                   # seconds for the key of a certificate that is being replaced
 EVERYWHERE = '0.0.0.0', '::'
 SERVER, CLIENT = ssl.PROTOCOL_TLS_SERVER, ssl.PROTOCOL_TLS_CLIENT
 # The stages of enabling TLS on a running cluster: all nodes accept it, then all connect with it,
@@ -36,6 +38,10 @@ class CertificateError(Exception):
     """A file is unusable; the one-line message says which and why."""
 
 
+class KeyMismatch(CertificateError):
+    """The key belongs to another certificate."""
+
+
 class Certificates:
     """The certificates of this process.  New connections use the files' current content, or the
     previous content if that is unusable."""
@@ -44,18 +50,30 @@ class Certificates:
         self.connects = stage != ACCEPT         # with TLS
         self._takes_plain = stage != ONLY
         self._files = tuple([os.path.abspath(file) for file in (ca, cert, key)])
-        self._seen = self._stat_files()       # before they are read: they may be replaced meanwhile
-        self._contexts = self._read()
-        self._parse()
+        self.loaded: list[tuple[int, int]] = []         # `_stat_files` of the files in use
         self.names: dict[str, str] = {}         # host -> what its certificate contains instead
         self._verified: tuple[Any, Certificate | None] = None, None     # with its `_stat_files`
         self._problem = ''              # the last problem logged about new files
+        until = time.monotonic() + KEY_WAIT
+        while not self.loaded:
+            try:
+                self._load()
+            except KeyMismatch:
+                if time.monotonic() > until:
+                    raise
+                time.sleep(.05)
 
-    def _parse(self) -> None:
+    def _load(self) -> None:
+        seen = self._stat_files()       # before they are read: they may be replaced meanwhile
+        if seen != self.loaded:
+            self._contexts = self._read()
+            self.loaded = seen
+            self.role = role_among(validity.units(self._files[1]))      # of this process
+
+    def contents(self) -> tuple[list[validity.Validity], list[validity.Validity]]:
+        """Parse `ca` and `cert`."""
         ca, cert, _ = self._files
-        self.role = role_among(validity.units(cert))    # of this process
-        self.authorities = validity.read(ca)
-        self.chain = validity.read(cert)
+        return validity.read(ca), validity.read(cert)
 
     def _stat_files(self) -> list[tuple[int, int]]:
         try:
@@ -95,18 +113,15 @@ class Certificates:
                 # There is no one to type a password.
                 context.load_cert_chain(cert_path, key_path, lambda: '')
         except ssl.SSLError as error:
-            raise CertificateError(
-                '%s does not belong to %s' % (key, cert) if error.reason == 'KEY_VALUES_MISMATCH'
-                else '%s and %s are not a certificate and its unencrypted key' % (
-                    cert, key)) from None
+            if error.reason == 'KEY_VALUES_MISMATCH':
+                raise KeyMismatch('%s does not belong to %s' % (key, cert)) from None
+            raise CertificateError('%s and %s are not a certificate and its unencrypted key'
+                                   % (cert, key)) from None
         return context
 
     def reload(self, log: Callable[[int, str], None]) -> None:
         try:
-            seen = self._stat_files()
-            if seen != self._seen:
-                self._contexts, self._seen = self._read(), seen
-                self._parse()
+            self._load()
             self._problem = ''
         except (OSError, CertificateError) as error:
             # They may be in the middle of being replaced: the next connection tries again.
@@ -142,11 +157,11 @@ class Certificates:
                 cert, fault.removeprefix(REFUSED).rstrip('.')))
         return '; '.join(found) or None
 
-    def verified(self) -> Certificate | None:
+    def verified(self, cached: bool = True) -> Certificate | None:
         """Return the certificate in the files, or None if a node with the same CA refuses it."""
         try:
             seen = self._stat_files()
-            if seen == self._verified[0]:
+            if cached and seen == self._verified[0]:
                 return self._verified[1]
             contexts = self._read()
         except CertificateError:

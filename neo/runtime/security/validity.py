@@ -63,16 +63,13 @@ def warnings(ca: str, cert: str, now: float) -> list[str]:
                     for leaf in chain[:1] if leaf.is_due(now)]
 
 
-def trust(authorities: list[Validity], chain: list[Validity], now: float) -> Trust:
+def trust(authorities: list[Validity], chain: list[Validity], is_valid: bool) -> Trust:
     """Summarize the contents of a node's `ca` and `cert`."""
     leaf = chain[0]
-    own = [item for item in authorities if item.name == leaf.issuer]
-    groups = [leaf], [item for item in own if item.key], [item for item in own if not item.key]
-    is_current = all(any(item.start <= now < item.end for item in group)
-                     for group in groups if group)
-    names = [_digest(item.name) for item in authorities if item.key]
+    # OpenSSL also finds an issuer whose name is encoded differently.
+    names = [_digest(leaf.issuer), *[_digest(item.name) for item in authorities if item.key]]
     revoked = [id for item in authorities for id in item.revoked]
-    return Trust(leaf.id, tuple(_digest(item.issuer) for item in chain), is_current,
+    return Trust(leaf.id, tuple(_digest(item.issuer) for item in chain), is_valid,
                  tuple(names[:MAX_NODES]), tuple(revoked[-MAX_NODES:]))
 
 

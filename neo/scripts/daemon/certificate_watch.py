@@ -2,6 +2,7 @@
 import logging
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from ...cluster.nodes import roles
@@ -33,26 +34,41 @@ class CertificateWatch:
         self._upstream, self._reported = upstream, ''
         node.set_timer(NAME, 0., self._check)
         self._sent: dict[Peer, Trust] = {}      # to each master
-        node.set_timer(RELOAD, 0., self._reload)
+        self._loaded: object = None             # which files were parsed
+        self._dates: list[bool] | None = None   # which of their items were valid last time
+        if isinstance(secured, Certificates) and secured.connects:
+            node.set_timer(RELOAD, 0., partial(self._reload, secured))
 
-    def _reload(self, node: Node) -> None:
-        """Report the files to the masters, and have the node cut off revoked nodes."""
-        files = self._secured
-        if not isinstance(files, Certificates):
-            return
-        node.set_timer(RELOAD, node.now + RELOAD_INTERVAL, self._reload)
+    def _reload(self, files: Certificates, node: Node) -> None:
+        node.set_timer(RELOAD, node.now + RELOAD_INTERVAL, partial(self._reload, files))
         files.reload(self._log)
-        if not files.chain:
+        if files.loaded != self._loaded:
+            self._loaded = files.loaded
+            self._loaded_at = node.now
+            self._authorities, self._chain = files.contents()
+            self._dates = None
+        if not self._chain:
             return
-        trust = validity.trust(files.authorities, files.chain, time.time())
+        now = time.time() - 2           # OpenSSL must have passed the date too, in whole seconds
+        dates = [item.start < now < item.end for item in self._authorities + self._chain]
+        if dates != self._dates:
+            self._dates = dates
+            is_valid = files.verified(cached=False) is not None
+            self._trust = validity.trust(self._authorities, self._chain, is_valid)
+        self._report(node, self._trust)
+
+    def _report(self, node: Node, trust: Trust) -> None:
+        """Report the files to the masters, and have the node cut off revoked nodes."""
         masters = [peer for peer in node.peers.values() if peer.outgoing and peer.identified
                    and (node.kind, peer.kind) in TrustChanged.routes]
         for peer in masters:
             if self._sent.get(peer) != trust:
                 node.send(peer, TrustChanged(trust))
         self._sent = dict.fromkeys(masters, trust)
-        revoked = [peer for peer in node.peers.values() if peer.role in roles.NODES
-                   and any(peer.certificate_id in item.revoked for item in files.authorities)]
+        # OpenSSL has verified the later connections.  An invalid node could not connect again.
+        revoked = [peer for peer in node.peers.values()
+                   if peer.role in roles.NODES and peer.since <= self._loaded_at and trust.is_valid
+                   and any(peer.certificate_id in item.revoked for item in self._authorities)]
         node.certificates_checked(trust, revoked)
 
     def _check(self, node: Node) -> None:

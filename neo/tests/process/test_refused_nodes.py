@@ -77,6 +77,7 @@ def test_one_machine_replaces_a_revoked_primary(site: Site) -> None:
     ids = site.ids(stolen)
     db = ZODB.DB(site.client(**site.tls))
     revoke(site.ca, stolen, NOW)
+    site.distribute('admin')
     site.distribute(first)
     found = site.wait_refused(ids, NodeState.DOWN)
     check_not_counted(found, ids, 'revoked')
@@ -88,10 +89,30 @@ def test_one_machine_replaces_a_revoked_primary(site: Site) -> None:
     site.wait_refused(set(), NodeState.RUNNING)
 
 
-def test_an_admin_node_leaves_a_revoked_primary(site: Site) -> None:
-    revoke(site.ca, site.primary_first()[0], NOW)
-    site.distribute('admin')
-    site.wait_log(site.admin, 'is closed: its certificate is revoked')
+def test_revoked_and_expired_machines_stay_while_they_are_needed(site: Site) -> None:
+    *revoked, last = site.primary_first()
+    ids = {id for machine in MACHINES for id in site.ids(machine)}
+    for machine in revoked:
+        revoke(site.ca, machine, NOW)
+    for machine in 'admin', *MACHINES:
+        site.distribute(machine)
+    # This one expires once all nodes have seen the revocations.
+    almost_a_day_ago = datetime.now(timezone.utc) - timedelta(days=1, seconds=-3)
+    issue(site.ca, last, 'node', [], 1, True, almost_a_day_ago)
+    found = site.wait_refused(ids, NodeState.RUNNING)
+    assert summary.may_lose(found) == {'storages': 0, 'machines': 0}
+    assert 'expired' in health.check(found)[1]
+    for machine in MACHINES:
+        issue(site.ca, machine, 'node', [], 365, True, NOW)
+    site.wait_refused(set(), NodeState.RUNNING)
+    wait_complete(site)
+
+
+def test_a_wrong_ca_file_counts_against_its_own_machine(site: Site) -> None:
+    ids = site.ids('db2')
+    init(site.ca / 'other', 3650, False, PAST)
+    (site.ca / 'other' / 'ca.crt').replace(site.ca / 'db2.ca')
+    check_not_counted(site.wait_refused(ids, NodeState.RUNNING), ids, 'ca.crt')
 
 
 def test_a_revocation_counts_before_the_primary_has_it(site: Site) -> None:
@@ -104,16 +125,6 @@ def test_a_revocation_counts_before_the_primary_has_it(site: Site) -> None:
     site.wait_refused(ids, NodeState.DOWN)
 
 
-def test_an_expired_machine_stays_but_is_not_elected(site: Site) -> None:
-    primary, expired, valid = site.primary_first()
-    ids = site.ids(expired)
-    successors = site.ids(valid)
-    issue(site.ca, expired, 'node', [], 1, True, PAST)
-    check_not_counted(site.wait_refused(ids, NodeState.RUNNING), ids, 'expired')
-    site.master_daemons[MACHINES.index(primary)].kill()
-    wait_for(lambda: summary.primary(site.describe()) in successors, 'the valid master leads')
-
-
 def test_a_primary_that_keeps_a_withdrawn_ca(site: Site) -> None:
     primary, *others = site.primary_first()
     ids = site.ids(primary)
@@ -123,4 +134,4 @@ def test_a_primary_that_keeps_a_withdrawn_ca(site: Site) -> None:
     for machine in others:
         issue(site.ca, machine, 'node', [], 365, True, NOW)
         site.distribute(machine)
-    check_not_counted(site.wait_refused(ids, NodeState.RUNNING), ids, 'its CA is not')
+    check_not_counted(site.wait_refused(ids, NodeState.RUNNING), ids, 'ca.crt')

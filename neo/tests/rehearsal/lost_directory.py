@@ -18,11 +18,10 @@ lasting = connect()
 while not os.path.exists('stop'):
     with lasting.transaction() as connection:
         count = connection.root.count = connection.root().get('count', 0) + 1
-    if not os.path.exists('installing'):
-        fresh = connect()
-        with fresh.transaction() as connection:
-            assert connection.root.count == count
-        fresh.close()
+    fresh = connect()
+    with fresh.transaction() as connection:
+        assert connection.root.count == count
+    fresh.close()
     print(count, flush=True)
     time.sleep(.3)
 lasting.close()
@@ -54,10 +53,7 @@ def await_commits(operator: mishaps.Operator) -> None:
 
 
 def install(operator: mishaps.Operator) -> None:
-    """An application cannot start between the writing of its certificate and of its key."""
-    operator.admin.run('touch installing')
-    await_commits(operator)
-    operator.type('neoctl install neo-cluster/application.tar; rm installing')
+    operator.type('neoctl install neo-cluster/application.tar')
     await_commits(operator)
 
 

@@ -215,6 +215,18 @@ def test_files_that_make_no_sense(folder: Path, tmp_path: Path) -> None:
             protection(*given)
 
 
+def test_a_start_between_the_writes_of_certificate_and_key(folder: Path, tmp_path: Path) -> None:
+    for name in 'ca.crt', 'node.crt':
+        (tmp_path / name).write_bytes((folder / 'ours' / name).read_bytes())
+    (tmp_path / 'node.key').write_bytes((folder / 'theirs' / 'node.key').read_bytes())
+    draft = tmp_path / 'draft'
+    draft.write_bytes((folder / 'ours' / 'node.key').read_bytes())
+    writer = threading.Timer(.1, draft.replace, [tmp_path / 'node.key'])
+    writer.start()
+    assert files(tmp_path, 'node')
+    writer.join()
+
+
 def test_who_says_goodbye(folder: Path) -> None:
     """… as other programs do, such as `openssl s_client`: what it has said before counts."""
     context = ssl.create_default_context(cafile=folder / 'ours' / 'ca.crt')
