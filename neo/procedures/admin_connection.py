@@ -109,7 +109,7 @@ class Admins:
         self._required = self._required or Setting(cluster, 'where this command began')
         if refusal := _mismatch(address, cluster, self._required):
             if len(self._addresses) == 1:
-                raise UsageError(refusal + ': correct the address, or give one with -a')
+                raise UsageError(refusal + ': correct the address or the name')
             print('neoctl: warning: %s, and is not used' % refusal, file=sys.stderr)
             self._addresses.remove(address)
             return False

@@ -80,7 +80,7 @@ def is_meant(options: Namespace, ask: Admins, tls: dict[str, Any]) -> bool:
     as_json = getattr(options, 'json', False)
     asks = not options.yes and is_terminal()
     kept = POLICY.words(options.seconds)
-    text = 'with keep-history %s, all older revisions would be removed' % kept
+    text = 'with keep-history %s, all older revisions will be removed' % kept
     description = ask(DescribeCluster())
     try:
         loss = Loss(ask, description, options, tls, None if options.dry_run else COUNTED)

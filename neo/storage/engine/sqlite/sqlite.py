@@ -119,6 +119,8 @@ def _explain(path, error):
         return EngineError('%s: the disk is full' % path)
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
         return EngineError('%s is corrupted: %s' % (path, error))
+    if code == sqlite3.SQLITE_CANTOPEN and os.path.exists(path) and not os.access(path, os.R_OK):
+        return EngineError('no permission to read %s: check the owner of its files' % path)
     return EngineError('%s: %s' % (path, error))
 
 
