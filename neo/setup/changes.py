@@ -5,6 +5,7 @@ import json
 import os
 import pwd
 import tempfile
+from argparse import Namespace
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -15,7 +16,8 @@ from typing import Any
 
 from ..configuration.conf_syntax import UsageError
 from ..disk import fsync_path, make_directories, open_as_owner
-from .bundles.ancestry import IF_LOST, is_ahead
+from ..procedures.confirmation import guard
+from .bundles.ancestry import IF_LOST, UNDONE, is_ahead
 from .bundles.bundle import Bundle
 
 PROPOSED = '/proposed'          # beside the record: a bundle's versions of files that were edited
@@ -140,10 +142,12 @@ class Changes:
         self._path, self.record = record_path, read_json(record_path)
         self.is_first = not self.record
         self.was_complete = bool(self.record.get('disks') and self.record.get('nodes'))
+        self.losses: list[str] = []     # for the guard
         if self.record:
             check_identity(self.record, bundle, 'this machine')
-            is_behind = is_ahead(self.record, bundle.layout.serial, bundle.ancestry)
-            if is_behind and not bundle.is_forced:
+        if self.record and is_ahead(self.record, bundle.layout.serial, bundle.ancestry):
+            self.losses.append(UNDONE % 'this bundle')
+            if not bundle.is_forced:
                 raise UsageError('this machine already has a later bundle, or one from another copy'
                                  ' of the directory, so this one may undo settings and revocations:'
                                  ' copy the current one, or add --old-copy')
@@ -153,8 +157,6 @@ class Changes:
         self._final: dict[str, list[str]] = {}
         self._finally: dict[str, Any] = {}
         self._contents: dict[str, bytes] = {}   # of the files that will be written or removed
-        self.shows_notes = True
-        self._disks: list[str] = []
         self._steps: list[tuple[str, Callable[[], object]]] = []
         self.notes: list[str] = []
         self.updated: list[str] = []    # the files that exist, and will be replaced
@@ -197,6 +199,7 @@ class Changes:
         """Plan to remove a file that the bundle no longer has, unless it was edited."""
         if os.path.exists(path) and not self.is_edited(path):
             self._contents[path] = b''
+            self.losses.append('%s would be removed' % path)
             self.add('remove ' + path, partial(os.unlink, path))
 
     def directory(self, path: str, user: str, mode: int) -> None:
@@ -210,7 +213,7 @@ class Changes:
         if path in self.record.get('disks', ()) and not os.path.isdir(path):
             raise UsageError('%s has disappeared: mount its disk. If the disk is new, run `mkdir -p'
                              ' %s`' % (path, path))
-        self._disks.append(path)
+        self._finally.setdefault('disks', []).append(path)
         self.directory(path, user, mode)
 
     def file(self, path: str, data: bytes, mode: int = 0o644, user: str = 'root',
@@ -258,6 +261,13 @@ class Changes:
                     write_file(path, data, S_IMODE(found.st_mode), (found.st_uid, found.st_gid))
         return restore
 
+    def confirm(self, options: Namespace) -> None:
+        """Guard the losses, or with -n only note them."""
+        if options.dry_run:
+            self.notes += self.losses
+        elif self.losses:
+            guard(options, self.record['cluster'], '; '.join(self.losses))
+
     def apply(self, dry_run: bool) -> None:
         """Take the steps, or only show them."""
         if not dry_run:
@@ -268,11 +278,11 @@ class Changes:
                 action()
         if not dry_run:
             self._checksums.update(self._final)
-            self.record.update({'disks': self._disks, **self._finally})
+            self.record.update(self._finally)
             self.save()
         if not self._steps:
             print('this machine is up to date')
-        for note in self.notes if self.shows_notes else ():
+        for note in self.notes:
             print('note: ' + note, flush=True)
 
     def save(self) -> None:

@@ -22,8 +22,8 @@ def run(options: Namespace) -> None:
          'uninstall': uninstall}[options.command](options)
     except BrokenPipeError:
         raise
-    except KeyboardInterrupt:
-        raise KeyboardInterrupt('interrupted: repeat the command to complete it')
+    except KeyboardInterrupt as error:          # the guard has its own message
+        raise KeyboardInterrupt(str(error) or 'interrupted: repeat the command to complete it')
     except OSError as error:
         raise UsageError(os_error_text(error))
 
@@ -66,7 +66,7 @@ def install(options: Namespace) -> None:
         from .install import machine
         mode = machine.Mode(options.restart or _is_alone(), options.restart,
                             timeout=options.timeout)
-        machine.install(bundle, mode, options.dry_run, scratch)
+        machine.install(bundle, mode, options, scratch)
 
 
 def uninstall(options: Namespace) -> None:

@@ -7,6 +7,7 @@ from ..ctl.effects import HARMLESS, declare
 
 COMMANDS = 'init', 'deploy', 'restore', 'install', 'uninstall'
 CLUSTER, OUT, DATA = 'main', 'neo-cluster', '/var/lib/neo'      # defaults
+SETTINGS = 'alerts and site files that the bundle lacks; with --old-copy, all later changes'
 
 
 def add_setup_commands(commands: Any) -> None:
@@ -54,7 +55,7 @@ def add_setup_commands(commands: Any) -> None:
 
     sub = command('deploy', 'bring the machines to the state of the bundles, over SSH: install,'
                   ' change settings, renew certificates or upgrade')
-    declare(sub, 'with --old-copy, later changes of the settings',
+    declare(sub, SETTINGS + '; with --withdraw-ca, the access of old certificates',
             'only run the checks, and show the plan')
     add = sub.add_argument
     add('hosts', nargs='*', metavar='HOST', help='change only these machines (default: all)')
@@ -88,11 +89,9 @@ def add_setup_commands(commands: Any) -> None:
 
     sub = command('install', 'set this machine up from its bundle, and start its nodes. Can be'
                   ' repeated, and overwrites no data and no edited file')
-    declare(sub, HARMLESS)
+    declare(sub, SETTINGS, 'only run the checks, and show what would be done')
     add = sub.add_argument
     add('bundle', metavar='BUNDLE', help='a file written by `neoctl init`')
-    add('-n', '--dry-run', action='store_true', help='only run the checks, and show what would be'
-        ' done')
     add('--restart', action='store_true', help="switch to the bundle's release, and restart the"
         ' nodes whose programs or settings differ, once they may stop')
     add('--old-copy', action='store_true', help='accept a bundle that does not descend from the'

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 FILE = 'ancestry'
+UNDONE = 'all changes that %s lacks would be undone'
 IF_LOST = ('If that directory is lost, run `neoctl init --recover lost HOST` with one of the'
            ' machines: see "Replace a lost or stolen directory" in docs/security.md')
 

@@ -10,7 +10,7 @@ from ...configuration.conf_syntax import (DEFAULT, INCLUDE, UsageError, check_ke
 from ...saved_files import normalized
 from ...storage.engine import adapter_of
 from .config_files import SECTIONS
-from .layout import STORAGE, Layout
+from .layout import MASTER, STORAGE, Layout
 
 DIRECTORY, CONF, AWS = 'settings', 'neo.conf', 'aws.conf'
 MAX_SIZE = 1 << 20              # bytes of all files, so that NEO 2.2 can read the bundle
@@ -83,6 +83,11 @@ class Settings(NamedTuple):
             except UsageError as error:
                 raise UsageError(str(error).replace(str(draft), str(self.path)))
         return text
+
+    def warnings(self, layout: Layout) -> list[str]:
+        return ['[%s on %s] has no effect: that machine runs no master' % (name, host)
+                for name, hosts in map(split_header, self.sections) if name == MASTER
+                for host in hosts if host.lower() not in layout.masters]
 
     def extras(self) -> list[str]:
         """Return the extras of NEO that these settings need."""

@@ -27,7 +27,7 @@ from ..bundles.bundle import unpack_bundle
 from ..bundles.config_files import CURRENT, ETC, tls_paths
 from ..bundles.layout import MONITOR
 from ..changes import Changes, changing_machine, os_error_text, read_json
-from ..install import bucket_backup, checks, release_switch, restarts
+from ..install import bucket_backup, checks, release_switch, restarts, revocations
 from ..install.environments import Environment
 from ..install.machine import RECORD, Machine, Mode
 from ..install.peers import Peers
@@ -88,15 +88,15 @@ class Agent:
         return record, {path.name: b64encode(path.read_bytes()).decode()
                         for path in paths if path.exists()}
 
-    def install_certificates(self, packed: str, must_restart: bool) -> None:
+    def install_certificates(self, packed: str, must_restart: bool, out: str) -> None:
         """Install only the files that running nodes reload.  With `must_restart`, the next plan
         restarts all services, which ends the connections that a thief may have."""
         bundle = unpack_bundle(b64decode(packed), 'the bundle')
         paths = tls_paths(ETC, 'node')
-        copies = Peers(bundle, paths, self._scratch).files
-        checks.check_clock(bundle, copies['ca'], copies['cert'], time.time())
+        peers = Peers(bundle, paths, self._scratch)
+        checks.check_clock(bundle, peers.files['ca'], peers.files['cert'], time.time())
+        revocations.check(bundle, peers, Path(out))
         changes = Changes(RECORD, bundle)
-        changes.finally_record('disks', changes.record.get('disks', []))
         if must_restart:
             changes.record['started'] = {}
         monitor = tls_paths(ETC, MONITOR)
@@ -121,7 +121,7 @@ class Agent:
         return {'preparation': machine.preparation(), 'steps': machine.changes.steps(),
                 'notes': machine.changes.notes, 'pause': machine.pause(),
                 'is_running': machine.runs_all_nodes, 'warnings': machine.warnings,
-                'joins': bool(machine.changes.record['joining'])}
+                'joins': bool(machine.changes.record['joining']), 'losses': machine.changes.losses}
 
     def _planned(self) -> Machine:
         return Machine(self._bundle, self._mode, self._scratch)

@@ -11,12 +11,13 @@ from typing import Any
 
 from ...cluster.formatting import printable
 from ...configuration.conf_syntax import UsageError
-from ...procedures.confirmation import guard
+from ...procedures.confirmation import Declined, Unasked, guard
 from ..bundles import sites, writing
-from ..bundles.ancestry import IF_LOST
+from ..bundles.ancestry import IF_LOST, UNDONE
 from ..bundles.config_files import CURRENT
 from ..bundles.layout import Site
 from ..bundles.release import Release, own_release
+from ..bundles.settings import read_settings
 from ..changes import locked
 from ..install import bucket_backup, restarts
 from ..install.machine import STOP_TIMEOUT, Mode
@@ -71,7 +72,8 @@ class Rollout:
     def run(self) -> None:
         options, (layout, out) = self._options, self._site
         facts = _on_each(self._connections, lambda machine: machine.ask('facts'))
-        withdrawal.change_over(self._site, facts, options)
+        has_changed = withdrawal.change_over(self._site, facts, options)
+        is_old_copy = bool(target.hosts_ahead(self._site, facts))
         bundles, are_new = target.bundles_for(self._site, facts, options.downgrade,
                                               options.old_copy)
         mode = Mode(True, True, options.downgrade, options.timeout, str(out))
@@ -87,10 +89,19 @@ class Rollout:
         pauses = self._announce_pauses(plans)
         if before.get('lacks_backup'):
             _say('warning: the cluster has no recent backup: see docs/backups.md')
+        losses = sorted({loss for plan in plans.values() for loss in plan['losses']})
+        if is_old_copy:
+            losses.append(UNDONE % out)
         if options.dry_run:
             _name_applications(before, release)
+            self._warn(plans, *losses)
             return
-        self._confirm(is_upgrade, pauses)
+        try:
+            self._confirm(losses, is_upgrade, pauses)
+        except (Declined, KeyboardInterrupt):
+            if has_changed:
+                raise UsageError('only the certificates were changed: add -y to accept the rest')
+            raise
         if are_new:
             writing.save(layout, out, out.resolve(), bundles)
         self._prepare([machine for machine in self._chosen if plans[machine]['preparation']], plans)
@@ -105,6 +116,11 @@ class Rollout:
                              ' command' % waiting[0])
         withdrawal.remind(self._site)
         self._probe_backup()
+        self._warn(plans)
+
+    def _warn(self, plans: dict[Connection, Any], *losses: str) -> None:
+        for warning in *losses, *read_settings(*self._site).warnings(self._site.layout):
+            _say('warning: ' + warning)
         for machine in self._chosen:
             for warning in plans[machine]['warnings']:
                 machine.say('warning: ' + warning)
@@ -142,15 +158,16 @@ class Rollout:
                         + plans[machine]['pause'])
         return bool(pausing)
 
-    def _confirm(self, is_upgrade: bool, pauses: bool) -> None:
-        options = self._options
-        cluster = self._site.layout.name
+    def _confirm(self, losses: list[str], is_upgrade: bool, pauses: bool) -> None:
+        unasked: Unasked = 'count down' if losses else 'proceed'
+        question = 'Continue?' if pauses or is_upgrade else None
         if pauses:
-            guard(options, cluster, 'applications would have to wait', 'Continue?', 'refuse')
+            losses = [*losses, 'applications would have to wait']
+            unasked = 'refuse'
         elif is_upgrade:
-            guard(options, cluster, 'the release would change', 'Continue?', 'proceed')
-        if options.old_copy:
-            guard(options, cluster, 'all changes that %s lacks would be undone' % self._site.out)
+            losses = [*losses, 'the release would change']
+        if losses:
+            guard(self._options, self._site.layout.name, '; '.join(losses), question, unasked)
 
     # -- carrying it out ------------------------------------------------------------------------
     def _prepare(self, machines: list[Connection], plans: dict[Connection, Any]) -> None:

@@ -21,6 +21,12 @@ def members_of(site: Site, facts: Facts) -> Facts:
     return {machine: found for machine, found in facts.items() if found['id'] == site.layout.id}
 
 
+def hosts_ahead(site: Site, facts: Facts) -> list[str]:
+    """Return the hosts that have changes which the directory lacks."""
+    return [machine.host for machine, found in members_of(site, facts).items()
+            if ancestry.is_ahead(found, site.layout.serial, ancestry.read(site.out))]
+
+
 def bundles_for(site: Site, facts: Facts, downgrade: bool,
                 old_copy: bool = False) -> tuple[Bundles, bool]:
     """Return the bundles, and whether they differ from the saved ones."""
@@ -46,15 +52,15 @@ def bundles_for(site: Site, facts: Facts, downgrade: bool,
 
 def _check_authority(site: Site, members: Facts) -> None:
     """Refuse a directory that was replaced, or that was recovered without one of these machines."""
-    layout, out = site
+    out = site.out
     state = changeover.read(out)
     own = read_certificate(out / CA / 'ca.crt').subject
     known = authority_names(changeover.trusted(out) + state.old_ca)
+    ahead = hosts_ahead(site, members)
     for machine, found in members.items():
         names = authority_names(found['ca'])
-        is_ahead = ancestry.is_ahead(found, layout.serial, ancestry.read(out))
         has_withdrawn = state.trusts_old_ca and names == {own}
-        if is_ahead and (has_withdrawn or not names <= known):
+        if machine.host in ahead and (has_withdrawn or not names <= known):
             raise UsageError('%s has changed its CA since %s was written: use the current'
                              ' directory. %s' % (machine.host, out, ancestry.IF_LOST))
         if state.old_ca and names and own not in names and machine.host not in state.read:
@@ -67,8 +73,7 @@ def _check_authority(site: Site, members: Facts) -> None:
 def _check_directory(site: Site, members: Facts, old_copy: bool) -> bool:
     """Return whether the directory is an old copy; refuse that unless it is meant, and harmless."""
     ca = Path(site.out, CA, 'ca.crt')
-    ahead = [connection.host for connection, found in members.items()
-             if ancestry.is_ahead(found, site.layout.serial, ancestry.read(site.out))]
+    ahead = hosts_ahead(site, members)
     for connection, found in members.items():
         has_later_ca = connection.host in ahead and found['ca'] != changeover.trusted(site.out)
         # A machine of NEO 2.3 has no ancestry that would reveal an old copy.

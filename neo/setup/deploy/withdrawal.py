@@ -5,14 +5,15 @@ from base64 import b64encode
 from ...configuration.conf_syntax import UsageError
 from ...procedures.certificates import authority_names
 from ...procedures.confirmation import guard
-from ..bundles import changeover, writing
+from ..bundles import ancestry, changeover, writing
 from ..bundles.layout import Site
 from . import target
 
 
-def change_over(site: Site, facts: target.Facts, options: Namespace) -> None:
+def change_over(site: Site, facts: target.Facts, options: Namespace) -> bool:
     """Bring the certificates of all machines that answer to the directory's phase, and with
-    --withdraw-ca to the last one.  Nothing restarts, so a machine that is down delays nothing."""
+    --withdraw-ca to the last one.  Nothing restarts, so a machine that is down delays nothing.
+    Return whether the machines were changed."""
     state = changeover.read(site.out)
     members = target.members_of(site, facts)
     if options.withdraw_ca and not state.old_ca:
@@ -22,12 +23,15 @@ def change_over(site: Site, facts: target.Facts, options: Namespace) -> None:
     if withdraws:
         _confirm(site, facts, options)
     if options.dry_run or not state.old_ca:
-        return
+        return False
     wanted = authority_names(changeover.trusted(site.out))
     both = wanted | authority_names(state.old_ca)
     is_behind = any(authority_names(found['ca']) & both != wanted for found in members.values())
-    if options.withdraw_ca or is_behind:
-        _distribute(site, members, options)
+    if not (options.withdraw_ca or is_behind):
+        return False
+    if options.old_copy and target.hosts_ahead(site, facts):    # it is about to become current
+        guard(options, site.layout.name, ancestry.UNDONE % site.out)
+    _distribute(site, members, options)
     if withdraws:
         state.old_files = {}
         state.save(site.out)
@@ -39,11 +43,16 @@ def change_over(site: Site, facts: target.Facts, options: Namespace) -> None:
         print('The old CA is withdrawn on %s. Install %s again, so that applications no longer'
               ' trust it' % (', '.join(machine.host for machine in members),
                              writing.bundle_path(site.out, None)), flush=True)
+    if state.is_stolen and not state.trusts_old_ca:
+        print("The thief's open connections last until a deployment to all machines has finished",
+              flush=True)
+    return True
 
 
 def _confirm(site: Site, facts: target.Facts, options: Namespace) -> None:
     reached = {machine.host for machine in facts}
-    affected = ['applications', *[host for host in site.layout.hosts if host not in reached]]
+    hosts = {*site.layout.hosts, *changeover.read(site.out).read}       # also removed ones
+    affected = ['applications', *sorted(hosts - reached)]
     if site.layout.other_site:
         affected.append('the second site')
     risk = ('the nodes would refuse all certificates of the old CA. Unless they have their new'
@@ -66,7 +75,7 @@ def _distribute(site: Site, members: target.Facts, options: Namespace) -> None:
             continue
         must_restart = is_stolen and not authority_names(found['ca']) <= wanted
         packed = b64encode(bundles[machine.host].packed()).decode()
-        machine.ask('install_certificates', packed, must_restart)
+        machine.ask('install_certificates', packed, must_restart, str(out))
 
 
 def remind(site: Site) -> None:

@@ -67,6 +67,7 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
         if '/parts/' in zope.path:
             changes.notes.append('buildout overwrites this zope.conf: change buildout.cfg too, as'
                                  ' docs/applications.md shows')
+    changes.confirm(options)
     changes.apply(options.dry_run)
     if obstacle:
         print('Do not restart Zope yet: %s. To keep all of its data, first stop Zope, and'

@@ -4,6 +4,7 @@ import json
 import os
 import pwd
 import time
+from argparse import Namespace
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -190,11 +191,11 @@ class Machine:
             if node.moves:
                 self._moved.append(name)
             self.changes.notes += node.differences()
+            self.changes.losses += node.losses()
             warnings += node.warnings(isinstance(self._manager, Supervisor))
             if cluster and cluster.table:
                 warnings += node.ignored_by(cluster, self._bundle.files[NEO_CONF].decode())
         self.warnings = [text.replace(scratch, ETC) for text in dict.fromkeys(warnings)]
-        self.changes.notes += self.warnings
 
     def _is_dropped(self, name: str, cluster: restarts.Description | None) -> bool:
         if cluster is None or not restarts.serves(cluster):
@@ -245,17 +246,13 @@ class Machine:
             elif path.startswith(self._manager.directories):
                 changes.file(path, data.replace(PROGRAMS.encode(), self._directory.encode()))
         site_files = {'%s/%s' % (ETC, name): data for name, data in self._bundle.settings.items()}
-        before = {path: changes.content(path)
-                  for path in sorted({*site_files, *changes.record.get('site files', ())})}
         for path, data in site_files.items():
             changes.file(path, data, 0o700 if data.startswith(b'#!') else 0o600, USER)
+            if path in changes.updated:
+                changes.notes.append('the site file %s gets new content' % path)
         for path in changes.record.get('site files', ()):
             if path not in site_files and path != '%s/%s' % (ETC, KEY):     # perhaps the last copy
                 changes.remove(path)
-        for path, data in before.items():
-            if changes.content(path) != data and not changes.is_first:
-                changes.notes.append('the site file %s %s' % (
-                    path, 'gets new content' if path in site_files else 'is removed'))
         changes.finally_record('site files', sorted(site_files))
         job = [self._directory + '/python', self._layout.backup_directory]
         changes.record[bucket_backup.COMMAND] = job if self._bundle.backs_up_to_bucket else None
@@ -396,7 +393,10 @@ class Machine:
 
     def prepare(self) -> None:
         if revocations.are_urgent(self._peers):
-            revocations.install(self._bundle, RECORD)
+            changes = Changes(RECORD, self._bundle)     # apart from the plan, and its rollback
+            path = ETC + '/ca.crt'
+            changes.file(path, self._bundle.files[path], replaces_edits=True)
+            changes.apply(dry_run=False)
         if self._new_programs:
             self._new_programs.build()
 
@@ -407,7 +407,7 @@ class Machine:
         if why := self.obstacle(pause):
             return why
         self._may_pause = pause is not None
-        self.changes.shows_notes = False        # the plan has shown them
+        self.changes.notes.clear()              # the plan has shown them
         restore_files = self.changes.snapshot()
         try:
             self.changes.apply(dry_run=False)
@@ -504,19 +504,22 @@ def _local(bind: Address) -> Address:
     return LOOPBACK.get(bind[0], bind[0]), bind[1]
 
 
-def install(bundle: Bundle, mode: Mode, dry_run: bool, scratch: str) -> None:
+def install(bundle: Bundle, mode: Mode, options: Namespace, scratch: str) -> None:
     """Run `neoctl install`."""
     machine = Machine(bundle, mode, scratch)
     pause = machine.pause()
     if pause:
         print('applications wait during the restart, because ' + pause, flush=True)
-    if preparation := machine.preparation():
-        print(('would ' if dry_run else '') + preparation, flush=True)
-    if dry_run:
-        machine.changes.apply(dry_run)
-        return
     for note in machine.changes.notes:
         print('note: ' + note, flush=True)
+    machine.changes.notes.clear()
+    machine.changes.confirm(options)
+    if preparation := machine.preparation():
+        print(('would ' if options.dry_run else '') + preparation, flush=True)
+    if options.dry_run:
+        machine.changes.notes += machine.warnings
+        machine.changes.apply(dry_run=True)
+        return
     machine.prepare()
     restarts.wait(lambda: machine.obstacle(pause) or Machine(bundle, mode, scratch).apply(pause),
                   mode.timeout or STOP_TIMEOUT, print)

@@ -52,6 +52,13 @@ class NodeSettings:
     def _setting(self, key: str) -> str:
         return '%s %s = %s' % (self._section, key, _shown(key, self._new.get(key)))
 
+    def _is_local(self, key: str) -> bool:
+        return '/local.conf' in self._options.settings[key].source
+
+    def losses(self) -> list[str]:
+        return ['the alerts of %s would end' % key for key in ALERTS
+                if self._old.get(key, 'none') != 'none' and self._new.get(key, 'none') == 'none']
+
     def differences(self) -> list[str]:
         if self._is_new:
             return []
@@ -72,7 +79,9 @@ class NodeSettings:
         for key, text in self._new.items():
             for name in SITE_FILE.findall(text):
                 has_content = os.path.isfile(name) and os.path.getsize(name)
-                is_unknown = key in self._changed and not os.path.exists(name)
+                # The arguments of a command may name files that are created later.
+                is_needed = key in self._changed and text.startswith(name)
+                is_unknown = is_needed and not os.path.exists(name)
                 if (has_content or is_unknown) and not read(name):
                     raise UsageError('%s %s needs %s, which would be missing or empty: put that'
                                      ' file beside the site\'s settings, or remove the setting'
@@ -81,11 +90,12 @@ class NodeSettings:
     def check_data(self, is_running: bool, may_be_empty: bool, is_recorded: bool) -> None:
         """Unless the previous values are recorded, they may include a recent edit of local.conf."""
         new = location(self._new)
-        is_doubtful = is_running and not is_recorded and isinstance(new, Path) and new.is_absolute()
+        key = 'state' if self._service == MASTER else 'database'
+        is_local_file = isinstance(new, Path) and new.is_absolute() and self._is_local(key)
+        is_doubtful = is_running and not is_recorded and is_local_file
         if not (self.moves or is_doubtful):
             return
         if why := why_not_move(location(self._old), new, is_running, may_be_empty):
-            key = 'state' if self._service == MASTER else 'database'
             if 'adapter' in self._changed and key not in self._changed:
                 key = 'adapter'
             raise UsageError(
@@ -126,9 +136,7 @@ class NodeSettings:
 
     # -- warnings -------------------------------------------------------------------------------
     def warnings(self, has_fixed_logfile: bool) -> list[str]:
-        found = ['%s %s is removed, and with it those alerts' % (self._section, key)
-                 for key in ALERTS if key in self._old and key not in self._new]
-        found += self._options.settings.hints
+        found = list(self._options.settings.hints)
         found += ['not used: ' + text for text in self._options.settings.unused]
         if 'logfile' in self._new and has_fixed_logfile:
             found.append('%s has no effect: supervisor\'s neo.conf names the log file'
@@ -145,8 +153,8 @@ class NodeSettings:
             'replicas': table.replicas, 'partitions': table.partitions,
             'placement': table.placement.name, 'cluster-version': RELEASES[table.version]}
         found = []
-        for key, setting in self._options.settings.items():
-            if key not in initial_keys(neo_conf) and '/local.conf' not in setting.source:
+        for key in self._new:
+            if key not in initial_keys(neo_conf) and not self._is_local(key):
                 continue
             wanted = getattr(self._options, key.replace('-', '_'))
             if key in actual and wanted != actual[key]:

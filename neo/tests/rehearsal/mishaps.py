@@ -55,6 +55,15 @@ class Operator:
             expect(not changes, '%s was changed: %s' % (name, sorted(changes)))
         return output
 
+    def cancels(self, command: str, loss: str) -> None:
+        """Press a key on a terminal, and check that the countdown ends with nothing changed."""
+        before = self.state()
+        status, output = self.admin.attempt('echo | script -qec "%s" /dev/null' % command)
+        self.lab.say('admin# %s\n%s' % (command, output))
+        pattern = 'Cluster main: .*%s.*Continuing in.*nothing was changed' % loss
+        expect(status and re.search(pattern, output, re.S), output)
+        expect(self.state() == before, 'a machine was changed')
+
     def restarts(self, command: str, nodes: set[str]) -> str:
         before = self.pids()
         output = self.type(command)
@@ -87,7 +96,8 @@ def mishaps(lab: Lab) -> None:
     expect('The cluster main is RUNNING' in operator.type('neoctl deploy'), 'it does not run')
     modes = operator['db2'].run('stat -c "%U:%G %a" /etc/neo/*.key /var/lib/neo/main').split('\n')
     expect(modes == ['root:neo 640', 'neo:neo 600', 'neo:neo 700', ''], str(modes))
-    operator.restarts('neoctl deploy', set())
+    output = operator.restarts('neoctl deploy --old-copy', set())
+    expect('Continuing' not in output, 'the directory is current: ' + output)
     _change_settings(operator)
     _slip_in_settings(operator)
     _move_a_database(operator)
@@ -95,6 +105,7 @@ def mishaps(lab: Lab) -> None:
     lost_directory.lose_directory(operator)
     removal.remove_in_the_wrong_order(operator)
     _lose_a_machine(operator)
+    removal.revoke_dead_machines(operator)
 
 
 def _refuse_unfit_machines(operator: Operator) -> None:
@@ -134,6 +145,9 @@ def _change_settings(operator: Operator) -> None:
     operator.admin.write(SETTINGS, '[storage on db2]\nfill-rate = 50\n')
     operator.restarts(deploy, {'db2 storage_1'})
     operator.refuses('neoctl deploy --dir old-copy', 'db1 already has a later bundle')
+    operator.cancels('neoctl deploy --dir old-copy --old-copy', 'would be undone')
+    operator.type('scp old-copy/db1.tar db1:')
+    operator.cancels('ssh -t db1 neoctl install --old-copy db1.tar', 'would be undone')
     operator.type('neoctl init db1 db2 db3 --out other')
     operator.refuses('neoctl deploy --dir other', 'belongs to another cluster named main')
 
@@ -149,8 +163,9 @@ def _slip_in_settings(operator: Operator) -> None:
     working = operator.admin.run('cat ' + SETTINGS)
     operator.admin.write(SETTINGS, working + '[master]\nreplicas = 2\n')
     operator.type('mv neo-cluster/settings/password .')
+    operator.cancels('neoctl deploy', 'password would be removed')
     output = operator.restarts('neoctl deploy', set())
-    expect('replicas changes from 1 to 2' in output and 'password is removed' in output, output)
+    expect('replicas changes from 1 to 2' in output and 'Continuing now' in output, output)
     expect('neoctl set replicas 2' in output.splitlines()[-1], output)
     operator.type('mv password neo-cluster/settings')
 

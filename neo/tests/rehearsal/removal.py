@@ -14,11 +14,13 @@ REFUSAL = 'the bundle revokes db3, which is running, and still holds data or a v
 
 
 def remove_in_the_wrong_order(operator: 'Operator') -> None:
-    """Begin and end with a healthy cluster on db1, db2 and db3, which makes the backups."""
+    """Begin and end with a healthy cluster on db1, db2 and db3, which makes the backups.
+    The directory is a recovered one."""
     said = operator.type('neoctl init --remove db3')
     keep = _neoctl(advised(said, 'To keep %s, run `neoctl init --add %s --dir %s`'))
     operator.refuses('neoctl deploy -n', REFUSAL)
     operator.refuses('neoctl deploy -y', REFUSAL)
+    operator.refuses('neoctl deploy -y --withdraw-ca', REFUSAL)
     operator.type('scp neo-cluster/db1.tar db1:')
     operator.refuses('ssh db1 neoctl install db1.tar', REFUSAL)
     operator.type(keep)
@@ -61,6 +63,16 @@ def _steal_the_primary(operator: 'Operator', keep: str) -> None:
     operator.type(_neoctl(advised(said, 'stolen, first run `neoctl init --renew --dir %s`')))
     operator.type('neoctl deploy db3')
     _deploy_to_all(operator)
+
+
+def revoke_dead_machines(operator: 'Operator') -> None:
+    """Revoke db1 while the cluster serves, and then db2 while it is down."""
+    for host, outcome in ('db1', 'The cluster main is RUNNING'), ('db2', 'have their bundles, but'):
+        operator[host].power_off()
+        operator.type('neoctl init --remove ' + host)
+        output = operator.type('neoctl deploy -t 3 || true')
+        assert outcome in output, output
+        operator.type('ssh db3 cat /etc/neo/ca.crt | cmp neo-cluster/ca/ca.crt')
 
 
 def _deploy_to_all(operator: 'Operator') -> None:

@@ -61,7 +61,10 @@ def test_a_renewed_old_copy_is_refused() -> None:
     superseded = init('--renew')
     with pytest.raises(UsageError, match='add --old-copy'):
         deployed(OUT)
-    install(superseded._replace(is_forced=True))
+    forced = superseded._replace(is_forced=True)
+    assert Changes('record', forced).losses
+    install(forced)
+    assert not Changes('record', forced).losses
     install(deployed(OUT))
 
 

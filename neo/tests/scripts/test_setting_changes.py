@@ -78,7 +78,7 @@ def plan(bundle: Bundle, kind: str, old: dict[str, str], new: dict[str, str]) ->
         node.check_reachable(bundle.layout, HOST, peers.certificates)
     except UsageError as error:
         return str(error)
-    return '\n'.join([*node.differences(), *node.warnings(has_fixed_logfile=True),
+    return '\n'.join([*node.differences(), *node.losses(), *node.warnings(has_fixed_logfile=True),
                       *node.ignored_by(described(), Path('neo.conf').read_text())])
 
 
@@ -104,8 +104,32 @@ def test_only_the_operators_values_are_compared_with_the_cluster(bundle: Bundle)
 
 
 def test_alerts_do_not_vanish_silently(bundle: Bundle) -> None:
-    assert 'with it those alerts' in plan(bundle, 'admin', {'alert-email': 'a@example.com'}, {})
+    assert 'would end' in plan(bundle, 'admin', {'alert-email': 'a@example.com'}, {})
+    assert 'would end' not in plan(bundle, 'admin', {'alert-command': 'none'}, {})
     assert 'would be missing' in plan(bundle, 'admin', {}, {'alert-command': '/etc/neo/absent -x'})
+
+
+def test_a_command_may_name_files_that_come_later(bundle: Bundle) -> None:
+    command = {'alert-command': 'neoctl -f /etc/neo/neoctl.conf print summary | mail root'}
+    assert 'changes from' in plan(bundle, 'admin', {}, command)
+
+
+def test_a_node_without_recorded_values_that_has_not_opened_its_data(bundle: Bundle) -> None:
+    def check() -> None:
+        options = configured(bundle, 'storage', {'database': os.path.abspath('storage.sqlite')})
+        node = NodeSettings('storage', options, restarts.values_of(options))
+        node.check_data(is_running=True, may_be_empty=False, is_recorded=False)
+
+    check()
+    Path('local.conf').write_text('[storage_1]\ndatabase = %s\n' % os.path.abspath('other'))
+    with pytest.raises(UsageError, match='data in another place'):
+        check()
+
+
+def test_settings_for_a_master_that_does_not_exist(bundle: Bundle) -> None:
+    site = Settings(Path('settings'), {'master on db4': {}, 'master on ' + HOST: {}}, {})
+    warning, = site.warnings(bundle.layout)
+    assert '[master on db4] has no effect' in warning
 
 
 def test_the_same_database_in_other_words(bundle: Bundle) -> None:
