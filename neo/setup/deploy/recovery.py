@@ -47,7 +47,7 @@ def run(options: Namespace) -> list[str]:
     hosts = [init.host_name(host) for host in options.hosts]
     if (out / sites.LAYOUT).exists():
         with locked(str(out), sites.BUSY % out):
-            return _complete(out, hosts)
+            return _complete(out, hosts, options.recover == 'stolen')
     machines, lines = _survey(hosts)
     layout = replace(machines[0].layout, backup_host=None, backup=None)
     state = Changeover(is_stolen=options.recover == 'stolen', trusts_old_ca=True,
@@ -61,12 +61,12 @@ def run(options: Namespace) -> list[str]:
     return [*init.overview(layout, out), '', 'The directory has a new CA.', *lines]
 
 
-def _complete(out: Path, hosts: list[str]) -> list[str]:
+def _complete(out: Path, hosts: list[str], is_stolen: bool) -> list[str]:
     """Add what is only on machines that were down when the directory was recovered."""
     site = sites.read_site(out)
     state = changeover.read(out)
     unread = [host for host in hosts if host in site.layout.hosts and host not in state.read]
-    if not state.old_ca or not unread:
+    if not state.old_ca or not unread or is_stolen and not state.is_stolen:
         raise UsageError('%s already has a cluster: to replace it, move it away first' % out)
     machines = []
     lines = []

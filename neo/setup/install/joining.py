@@ -110,8 +110,8 @@ class Joining:
         if not any(node.kind == NodeKind.MASTER and node.address == address
                    for node in found.nodes):
             answer = masters.change(self._ask, ChangeMasters(address, None, False), None)
-            print('added the master: %s. The other machines and the applications need the new'
-                  ' bundles, so that they know it when they start' % answer.message)
+            print('added the master: %s. Machines and applications know it at their start'
+                  ' once they have their new bundles' % answer.message)
 
     def _lacks_vote(self, found: Description) -> str | None:
         address = Address(*self._layout.address(self._host, MASTER))

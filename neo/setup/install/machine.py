@@ -175,7 +175,7 @@ class Machine:
         """Refuse harmful settings, note those that change, and collect the `warnings`."""
         record = self.changes.record
         cluster = None if self._begins_cluster else self._peers.describe()
-        warnings = []
+        warnings = revocations.leftovers(self._peers, cluster) if cluster and cluster.table else []
         self._moved = []                # services whose data is in a new place
         for name, options in self._options.items():
             previous = recorded = record.get('started', {}).get(name, {}).get('values')

@@ -69,11 +69,11 @@ class NodeSettings:
 
     # -- refusals -------------------------------------------------------------------------------
     def check_files(self, read: Reader) -> None:
-        """Refuse new relative paths, and settings that name a file which will be missing."""
+        """Refuse a change to a relative path, and settings that name a file which will be missing."""
         for key in self._new.keys() & self._changed:
             path = Path(self._new[key]) if key in PATHS else None
             named = location(self._new) if key == 'database' else path
-            if isinstance(named, Path) and not named.is_absolute():
+            if isinstance(named, Path) and not named.is_absolute() and not self._is_new:
                 raise UsageError('%s %s is a relative path: write the full path. The files of the'
                                  ' site are in %s' % (self._section, key, ETC))
         for key, text in self._new.items():
@@ -84,7 +84,7 @@ class NodeSettings:
                 is_unknown = is_needed and not os.path.exists(name)
                 if (has_content or is_unknown) and not read(name):
                     raise UsageError('%s %s needs %s, which would be missing or empty: put that'
-                                     ' file beside the site\'s settings, or remove the setting'
+                                     ' file into neo-cluster/settings, or remove the setting'
                                      % (self._section, key, name))
 
     def check_data(self, is_running: bool, may_be_empty: bool, is_recorded: bool) -> None:

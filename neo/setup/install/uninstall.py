@@ -73,8 +73,9 @@ def _check_unneeded(host: str, further_storages: list[str]) -> None:
     paths = tls_paths(ETC, 'node')
     found = describe(installed_admins(), Certificates(paths['ca'], paths['cert'], paths['key']))
     if found is None or not restarts.serves(found):
-        raise UsageError('the cluster cannot confirm that it no longer needs %s: repeat this'
-                         ' command when it is running, %s' % (host, FORCE))
+        raise UsageError('the cluster cannot confirm that it no longer needs %s: it is down, or'
+                         ' refuses this machine. Repeat this command when it answers, %s'
+                         % (host, FORCE))
     table = PartitionTable.unpack(found.table)
     configured = map(options_of, [STORAGE, *further_storages])
     needed = [node.id for node in restarts.nodes_of(found, host, configured) if (

@@ -15,11 +15,10 @@ from ...scripts import neoctl
 from ...setup.bundles import init, sites
 from ...setup.bundles.changeover import Changeover
 from ...setup.deploy import target, withdrawal
-from ..needs import ALL_CASES, need, need_package
+from ..needs import need, need_package
 from ..network import Network, NoNetwork
 from .installed import Machine
 
-__test__ = ALL_CASES            # only `make test-long` has the time
 OUT = Path('neo-cluster')
 
 

@@ -99,6 +99,7 @@ def after_a_loss(operator: mishaps.Operator) -> None:
     operator['db3'].boot()
     operator.pids()
     said = operator.refuses('neoctl deploy', 'without the settings of db3')
+    operator.refuses('neoctl init --recover stolen db3', 'move it away first')
     operator.type(mishaps.neoctl(advised(said, 'first run `neoctl init --recover %s %s%s`')))
     operator.restarts('neoctl deploy', set())
     after = [operator[host].run(SETTINGS) for host in mishaps.HOSTS]
@@ -113,6 +114,8 @@ def after_a_theft(operator: mishaps.Operator) -> None:
     recover, deploy, _, withdraw, _ = operator.lab.manual.block(*PROCEDURE)
     said = operator.type('mv neo-cluster stolen', recover.replace('lost', 'stolen'), deploy)
     mishaps.expect('neo-cluster/settings/password' in said, said)
+    operator.type('cp -a neo-cluster slip', 'neoctl init --remove db2 --dir slip')
+    operator.refuses('neoctl deploy -y --dir slip', 'db2, which is running, and still holds data')
     install(operator)
     before = operator.pids()
     for step in 'db1: update /etc/neo/node.crt', 'db1: update /etc/neo/ca.crt':

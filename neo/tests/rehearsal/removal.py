@@ -36,9 +36,10 @@ def _drop_afterwards(operator: 'Operator', keep: str) -> None:
     operator.type('neoctl init --remove db3')
     said = operator.refuses('neoctl deploy', REFUSAL)
     operator.type(*['ssh db1 ' + command for command in re.findall('`(neoctl drop .*?)`', said)])
+    operator.type('ssh db3 ' + _neoctl(advised(said, 'On %s, run `neoctl uninstall`')))
     operator.type('neoctl deploy -y')
     operator.sees(CTL + 'print summary --check', '^OK')
-    operator.type('ssh db3 neoctl uninstall --force', keep)
+    operator.type(keep)
     _deploy_to_all(operator)
 
 
@@ -67,7 +68,7 @@ def _steal_the_primary(operator: 'Operator', keep: str) -> None:
 
 def revoke_dead_machines(operator: 'Operator') -> None:
     """Revoke db1 while the cluster serves, and then db2 while it is down."""
-    for host, outcome in ('db1', 'The cluster main is RUNNING'), ('db2', 'have their bundles, but'):
+    for host, outcome in ('db1', 'still has the nodes of db1'), ('db2', 'have their bundles, but'):
         operator[host].power_off()
         operator.type('neoctl init --remove ' + host)
         output = operator.type('neoctl deploy -t 3 || true')
