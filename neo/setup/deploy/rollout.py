@@ -121,9 +121,12 @@ class Rollout:
     def _warn(self, plans: dict[Connection, Any], *losses: str) -> None:
         for warning in *losses, *read_settings(*self._site).warnings(self._site.layout):
             _say('warning: ' + warning)
-        for machine in self._chosen:
-            for warning in plans[machine]['warnings']:
-                machine.say('warning: ' + warning)
+        hosts: dict[str, list[str]] = {}
+        for machine, plan in plans.items():
+            for warning in plan['warnings']:
+                hosts.setdefault(warning, []).append(machine.host)
+        for warning, names in hosts.items():
+            _say('%s: warning: %s' % (', '.join(names), warning))
 
     # -- the plan -------------------------------------------------------------------------------
     def _show(self, plans: dict[Connection, Any], are_new: bool) -> None:

@@ -66,8 +66,8 @@ def _check_unneeded(bundle: Bundle, peers: Peers, host: str, out: Path) -> None:
         needed = _needed(table, nodes)
         if not needed:
             return
-        advice = 'still holds data or a vote. On %s, first run %s. On %s, run `neoctl uninstall`' % (
-            bundle.host, restarts.drop_commands(table, needed), host)
+        advice = ('still holds data or a vote. On %s, first run %s. On %s, run `neoctl uninstall`'
+                  % (bundle.host, restarts.drop_commands(table, needed), host))
     has_master = any(node.kind == NodeKind.MASTER for node in nodes)
     others = alternatives_to_removal(host, ' --master' * has_master, out)
     if bundle.layout.backup is None:

@@ -69,7 +69,7 @@ class NodeSettings:
 
     # -- refusals -------------------------------------------------------------------------------
     def check_files(self, read: Reader) -> None:
-        """Refuse a change to a relative path, and settings that name a file which will be missing."""
+        """Refuse a change to a relative path, and a setting whose file will be missing."""
         for key in self._new.keys() & self._changed:
             path = Path(self._new[key]) if key in PATHS else None
             named = location(self._new) if key == 'database' else path
