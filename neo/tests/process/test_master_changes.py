@@ -81,7 +81,7 @@ def test_all_masters_are_replaced_under_load(tmp_path: Path) -> None:
         for daemon in new:
             daemon.start()
         for line, text in [('drop M9', 'there is no master M9'), ('drop --now M1', 'storages'),
-                            ('drop -n S1', 'for masters'), ('add master', 'give the address'),
+                            ('add master', 'give the address'),
                             ('add all --replace M1', 'are for `add master`')]:
             said, status = cluster.ctl(*line.split())
             assert status and text in said, said

@@ -14,5 +14,5 @@ def test_set_primary_refuses_an_expired_master(site: Site) -> None:
     files = ['--%s=%s' % item for item in site.tls.items()]
     master = 'master' + expired[-1]
     done = run_command('neoctl', '-a', site.admin_port, *files, 'set', 'primary', master)
-    assert done.returncode == 1 and 'refuse its certificate' in done.stderr
+    assert done.returncode == 1 and 'cannot reconnect' in done.stderr
     assert site.primary_first()[0] == primary

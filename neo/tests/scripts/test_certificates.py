@@ -437,13 +437,16 @@ def test_json(capsys: pytest.CaptureFixture[str]) -> None:
         assert '`%s`' % field in text('reference/neoctl-output.md').partition('### cert list')[2]
 
 
-BLOCKS = re.findall(r'^```\w*\n(.*?)^```', text('security.md'), re.S | re.M)
+def block_under(heading: str) -> str:
+    _, section = text('security.md').split('# %s\n' % heading)
+    return str(re.findall(r'^```\w*\n(.*?)^```', section, re.S | re.M)[0])
 
 
 def test_what_security_shows() -> None:
     """Its commands, as they stand there."""
     need_program('openssl')
-    _, _, certificates, secret = BLOCKS
+    certificates = block_under('Enable TLS')
+    secret = block_under('A shared secret')
     for line in certificates.splitlines():
         cert(line.removeprefix('neoctl cert '))
     Certificates(*[str(FOLDER / name) for name in ('ca.crt', 'db1.crt', 'db1.key')])
@@ -474,6 +477,6 @@ def test_an_authority_without_a_revocation_list() -> None:
     know_both()
     with pytest.raises(PermissionError, match='unable to get certificate CRL'):
         serves('zope')
-    subprocess.run(['sh', '-c', BLOCKS[1]], check=True, stderr=subprocess.PIPE)
+    subprocess.run(['sh', '-c', block_under('Replace the CA')], check=True, stderr=subprocess.PIPE)
     know_both()
     serves('zope')
