@@ -24,8 +24,10 @@ def location(values: Values) -> Location:
     return Path(text).resolve() if os.path.isabs(text) else Path(text)
 
 
-def _is_in_use(path: Path) -> bool:
+def _is_in_use(path: Location) -> bool:
     """Return whether a storage has locked this database, or a master this state file."""
+    if not isinstance(path, Path):
+        return False
     for name, lock in (str(path), fcntl.lockf), ('%s.lock' % path, fcntl.flock):
         if os.path.isfile(name):
             with open(name, 'r+b') as file:
@@ -39,9 +41,10 @@ def _is_in_use(path: Path) -> bool:
 def why_not_move(old: Location, new: Location, is_running: bool, may_be_empty: bool) -> str | None:
     """Return why a node cannot start with the `new` location, or None."""
     if is_running:                      # perhaps the operator has already moved and restarted it
-        if isinstance(new, Path) and _is_in_use(new):
-            return None
-        return 'it is running with its data in another place'
+        has_moved = _is_in_use(new) and (old == new or not _is_in_use(old))
+        return None if has_moved else 'it is running with its data in another place'
+    if _is_in_use(new):
+        return 'another node is using that file'
     if may_be_empty or isinstance(new, tuple):      # only an operator creates a MySQL database
         return None
     if new is None:

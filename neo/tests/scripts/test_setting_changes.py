@@ -1,4 +1,5 @@
 """What the plan of `neoctl deploy` and `install` says about a changed setting."""
+import fcntl
 import os
 from pathlib import Path
 from typing import Any
@@ -157,6 +158,20 @@ def test_a_stopped_node_moves_only_with_its_data() -> None:
     new.unlink()
     old.rename('disk/misspelled')
     assert refusal() == 'it would start empty'
+
+
+def test_a_node_does_not_move_to_the_file_of_another() -> None:
+    old = Path('old')
+    new = Path('new')
+    for path in old, new:
+        path.write_text('data')
+    with open('old.lock', 'w') as old_lock, open('new.lock', 'w') as new_lock:
+        fcntl.flock(new_lock, fcntl.LOCK_EX)
+        assert why_not_move(old, new, True, False) is None      # it was moved and restarted
+        assert why_not_move(new, new, True, False) is None
+        assert why_not_move(old, new, False, True) == 'another node is using that file'
+        fcntl.flock(old_lock, fcntl.LOCK_EX)
+        assert why_not_move(old, new, True, False) == 'it is running with its data in another place'
 
 
 def test_advice_to_finalize(bundle: Bundle) -> None:
