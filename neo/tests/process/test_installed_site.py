@@ -1,6 +1,7 @@
 """Slips against three installed machines.  They share one test, because installing takes long."""
 import json
 import shutil
+import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from datetime import datetime, timezone
@@ -15,6 +16,7 @@ from ...scripts import neoctl
 from ...setup.bundles import init, sites
 from ...setup.bundles.changeover import Changeover
 from ...setup.deploy import target, withdrawal
+from ..daemons import wait_for
 from ..needs import need, need_package
 from ..network import Network, NoNetwork
 from .installed import Machine
@@ -57,6 +59,7 @@ def machines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[M
 @pytest.mark.long
 def test_slips(machines: list[Machine]) -> None:
     check_a_renewed_old_copy(machines[0])
+    check_an_old_bundle_for_applications(machines[1])
     check_another_database(machines[0])
     check_a_removal(machines[0], machines[2])
     check_a_change_of_the_ca(machines)
@@ -66,6 +69,17 @@ def check_a_renewed_old_copy(machine: Machine) -> None:
     run('init', '--renew', '--dir', 'old')
     with pytest.raises(UsageError, match='--old-copy'):
         target.bundles_for(sites.read_site(Path('old')), facts([machine]), False)
+
+
+def check_an_old_bundle_for_applications(machine: Machine) -> None:
+    machine.neoctl('install', OUT.resolve() / 'application.tar', '--user', 'neo')
+    old = Path('old/application.tar').resolve()
+    process = machine.start('neo.scripts.neoctl', 'install', old, '--old-copy')
+    wait_for(lambda: 'Continuing in' in process.log(), 'the countdown begins')
+    process.signal(signal.SIGINT)
+    assert process.wait() != 0
+    assert 'add --old-copy' in machine.neoctl('install', old, status=1)
+    assert 'would be undone' in machine.neoctl('install', old, '--old-copy', '-y')
 
 
 def check_another_database(machine: Machine) -> None:
