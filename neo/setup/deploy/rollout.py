@@ -100,7 +100,8 @@ class Rollout:
             self._confirm(losses, is_upgrade, pauses)
         except (Declined, KeyboardInterrupt):
             if has_changed:
-                raise UsageError('only the certificates were changed: add -y to accept the rest')
+                raise UsageError('only the certificates were changed: -n shows the rest, and -y'
+                                 ' accepts it')
             raise
         if are_new:
             writing.save(layout, out, out.resolve(), bundles)
