@@ -291,7 +291,7 @@ def growth(lab: Lab) -> None:
     db2 = lab.machine('db2')
     output = operator.type('neoctl init --add db2', 'neoctl deploy')
     expect('two copies' in output and 'added the master' in output, output)
-    operator.sees(CTL + 'print summary', 'any 1 storage, any 1 machine')
+    operator.sees(CTL + 'print summary', 'any 1 storage, no machine')
 
     # Nodes that were dropped are started again, and stay out.
     operator.refuses('ssh db2 neoctl uninstall', 'first run `neoctl set replicas 0` and')
