@@ -440,6 +440,7 @@ class Amounts(NamedTuple):
     fill_chunk: int = FILL_CHUNK
     fill_rows: int = FILL_ROWS
     bulk_run: int = BULK_RUN
+    rewrite_least: int = 16 * MiB       # that a pack must remove to rewrite an SQLite file
     ttids_ahead: int = TTIDS_AHEAD
     oids_ahead: int = OIDS_AHEAD
     oids_reserved: int = OIDS_RESERVED

@@ -88,8 +88,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self.bulk = BulkLoad(self, conditions, on_built=lambda: self.filling.packed(self),
                              served=lambda: self.activity.served() + self.readers.served())
         self.packing = PackSlices(self, transactions, damage, conditions, cells, self.space,
-                                  self.tombstones, self.bulk,
-                                  on_packed=lambda: self.filling.packed(self),
+                                  self.tombstones, on_packed=lambda: self.filling.packed(self),
                                   on_emptied=self.pruner.add)
         self.repair = Repair(self, transactions, damage, conditions, cells, origins, self.links,
                              self.packing, on_change=lambda: self.filling.tell(self))

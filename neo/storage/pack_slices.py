@@ -25,7 +25,7 @@ from .conditions import Conditions
 from .engine.interface import BrokenData, Packed
 from .full_disk import Space
 from .pack_bases import COLLECTED, SCAN, WRITTEN, PackBases
-from .replication.bulk_load import BulkLoad
+from .pack_rewrites import Rewrites
 from .replication.damage import Damage, Place
 from .replication.tombstones import Tombstones
 from .replication.watermarks import Cells
@@ -33,6 +33,7 @@ from .replication.watermarks import Cells
 PACK = 'pack'                   # background work
 START = 0, 0                    # (oid, tid): before all revisions
 PASS_WEIGHT = 0.9               # of the pass in tid order, in the progress of a scan
+REWRITE_WEIGHT = 0.9            # likewise, of a rewrite
 # Revisions.  A stage with quick slices raises the amount far beyond what the next one can do.
 LARGEST_SLICE = 5000
 
@@ -43,13 +44,12 @@ class PackSlices:
 
     def __init__(self, node: StorageBase, transactions: Transactions, damage: Damage,
                  conditions: Conditions, cells: Cells, space: Space, tombstones: Tombstones,
-                 bulk: BulkLoad, on_packed: Callable[[], None],
+                 on_packed: Callable[[], None],
                  on_emptied: Callable[[Collection[int] | None], None]) -> None:
         self._node, self._transactions, self._damage = node, transactions, damage
         self._conditions, self._cells, self._space = conditions, cells, space
         self._tombstones, self._on_packed, self._on_emptied = tombstones, on_packed, on_emptied
-        self._bulk = bulk
-        self._may_defer = True                  # once per pass, since replication may interrupt it
+        self._rewrites = Rewrites(node, conditions)
         self._reported: Pack | None = None      # to the primary, as finished
         self._reported_at = 0.0                 # the progress
         self._careful: int | None = None        # size of the next slice, after corrupt data
@@ -83,7 +83,7 @@ class PackSlices:
             self.pack, self._done = table.last_pack, frozenset()
             self._active, self._after, self._removed = (), START, 0
             self._node.state.put(passed=())
-            self._end_pass()
+            self._rewrites.reset()
         if self.pack != NO_PACK:
             self._node.state.put(marked=tuple(table.key))
         self._bases.keep(self._packable().union(self._cells.behind))
@@ -109,6 +109,8 @@ class PackSlices:
             self._early = self._early.union(cells.complete).difference(cells.copied)
 
     def _reset(self, partitions: Collection[int]) -> None:
+        if not set(partitions).isdisjoint(self._active):
+            self._rewrites.reset()
         self._bases.forget(partitions)
         self._done = self._done.difference(partitions)
         self._active = tuple([partition for partition in self._active
@@ -136,7 +138,7 @@ class PackSlices:
             return
         self._make_room()
         if not self._active:
-            self._end_pass()
+            self._rewrites.reset()
             self._active, self._after = self._bases.begin(self._packable() - self._done), START
         if self._active:
             node.want_slices(PACK)
@@ -150,11 +152,7 @@ class PackSlices:
     def stop(self) -> None:
         self._reported = None
         self._node.no_slices(PACK)
-        self._end_pass()
-
-    def _end_pass(self) -> None:
-        self._may_defer = True
-        self._bulk.end_pack()
+        self._rewrites.reset()
 
     # -- doing it -------------------------------------------------------------------------------
     def repaired(self, place: Place | None = None) -> None:
@@ -203,11 +201,13 @@ class PackSlices:
         if not self.pack.tid:           # adopted from the source of a copy: nothing is removed
             self._finish()
             return
+        if self._rewrites.is_due(self.pack, self._active, self._removed):
+            self._rewrite(amount)
+            return
         if self._bases.stage != SCAN:
             self._pack_changes(amount)
             return
-        if self._bases.may_pass(self.pack) and (self._bulk.is_packing or (
-                not self._bulk.is_building and node.engine.prefers_tid_order(self._removed))):
+        if self._bases.may_pass(self.pack) and node.engine.prefers_tid_order(self._removed):
             self._pack_superseded(amount)
             return
         try:
@@ -227,20 +227,27 @@ class PackSlices:
             self._save()
             self._report_scan()
 
+    def _rewrite(self, amount: int) -> None:
+        rewrite = self._rewrites.slice(amount)
+        if rewrite.removed is not None:
+            self._removed += rewrite.removed
+            self._bases.advance(SCAN, ())       # for the revisions that a rewrite leaves
+        elif rewrite.is_ready:
+            self._on_emptied(None)
+            self._node.durable()
+        self._save()
+        if self._node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
+            self._report(0)
+
     def _pack_superseded(self, amount: int) -> None:
         node, bases = self._node, self._bases
         try:
-            if self._may_defer:
-                self._may_defer = False
-                self._bulk.begin_pack()
             next = self._count(node.engine.pack_superseded(
                 bases.after, self.pack, node.placement, self._active, amount))
         except BrokenData as error:
             self._conditions.broken(error)
             next = None                 # the scan can skip corrupt data
         bases.advance(SCAN, next or (self.pack.tid, MAX_ID))
-        if not bases.may_pass(self.pack):
-            self._end_pass()
         self._save()
         self._report_scan()
 
@@ -305,8 +312,8 @@ class PackSlices:
         node = self._node
         is_routine = self._bases.stage != SCAN and (
             POLICIES[KEEP_HISTORY].active(node.table.policies) is not None)
-        node.log('packed %d partitions up to %s: %d revisions were removed', len(self._active),
-                 tid_text(packed_so_far(self.pack)), self._removed,
+        node.log('packed %d partitions up to %s: %d revisions were removed %s', len(self._active),
+                 tid_text(packed_so_far(self.pack)), self._removed, self._rewrites.way,
                  level=logging.DEBUG if is_routine else logging.INFO)
         self._bases.forget(self._early.union(node.state.passed))
         self._bases.finish(self._active, self.pack)
@@ -323,4 +330,5 @@ class PackSlices:
 
     def _report(self, thousandths: int) -> None:
         self._reported_at = self._node.now
+        thousandths += int((1000 - thousandths) * REWRITE_WEIGHT * self._rewrites.share)
         self._node.send(self._node.master, PackProgress(self.pack, thousandths, self._removed))

@@ -15,6 +15,7 @@ from ...storage.readers.shared import Admitted, Change, Grant, Left, Stopped
 START, STOP = 'start', 'stop'
 # … to a reader, and RELOAD to both; …
 CHANGE, CONNECTION, PING, RELOAD = 'change', 'connection', 'ping', 'reload'
+REOPEN = 'reopen'
 # … from a reader.
 PONG, LOG = 'pong', 'log'
 

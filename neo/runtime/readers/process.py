@@ -121,6 +121,12 @@ class ReaderLoop(Loop):
                 break
             if message[0] == channel.CHANGE:
                 happened.append((now, channel.change_of(*message[1:])))
+            elif message[0] == channel.REOPEN:
+                try:
+                    self.node.reopened(engine.open_snapshot_reads(message[1]))
+                except engine.EngineError as error:
+                    self.exit = 1, str(error)
+                    return []
             elif message[0] == channel.PING:
                 channel.send(self._storage, (channel.PONG, os.getpid(), time.process_time()))
             elif message[0] == channel.RELOAD and self._certificates is not None:

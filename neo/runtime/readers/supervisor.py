@@ -86,6 +86,7 @@ class Supervisor:
             return
         node.readers.begin(self._memory, self._listen())
         node.meter.readers, node.engine.stop_readers = self, self._stop_all
+        node.engine.reopen_readers = self._reopen
         loop.hand_over, loop.on_reload = self._hand_over, self._reload
         loop.on_effect(events.Publish, self._publish)
         loop.watch(self._launcher.channel, IN, self._launcher_lost)
@@ -138,6 +139,17 @@ class Supervisor:
     def _reload(self) -> None:
         self._launcher.reload()
         self._send_all((channel.RELOAD,))
+
+    def _reopen(self) -> None:
+        if self._source is None:
+            return
+        engine = self._node.engine
+        self._node.readers.renew()
+        self._source = engine.snapshot_source()
+        if self._source is None:
+            self._give_up('cannot restart readers: ' + engine.why_unshared)
+        else:
+            self._send_all((channel.REOPEN, self._source))
 
     def _send_all(self, message: tuple[Any, ...]) -> None:
         for slot in self._slots:
@@ -242,11 +254,14 @@ class Supervisor:
         slot.queue.clear()
 
     def _launcher_lost(self, mask: int, now: float) -> tuple[()]:
-        _warn_of_no_readers(self._node, 'the launcher of the reader processes has exited')
+        self._give_up('the launcher of the reader processes has exited')
+        return ()
+
+    def _give_up(self, reason: str) -> None:
+        _warn_of_no_readers(self._node, reason)
         self._source = None
         self._node.readers.end()
         self._loop.unwatch(self._launcher.channel)
         for slot in self._slots:
             self._stop(slot)
         self.close()
-        return ()

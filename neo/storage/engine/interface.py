@@ -13,9 +13,11 @@ The tids of one transaction are those from its `first` to its `tid`, and no othe
 import re
 from abc import ABC, abstractmethod
 from collections import namedtuple
+from typing import NamedTuple
 
+from ...cluster.placement import Placement
 from ...protocol.limits import FREE_SPACE_RESERVE, MAX_OBJECT, MiB
-from ...protocol.types import MAX_ID, NO_PACK
+from ...protocol.types import MAX_ID, NO_PACK, Pack
 
 # Bytes: `free` for more data, on the disk and in unused pages of the file; `reserved` beside that,
 # so that a commit never meets a full disk; `promised` to open transactions.
@@ -76,6 +78,29 @@ class Unreadable(BrokenData):
         return int(match[1], 16) if match else None
 
 
+class RewriteOrder(NamedTuple):
+    pack: Pack
+    placement: Placement
+    partitions: tuple[int, ...]
+    least: int          # bytes that it must remove to be worthwhile
+    spare: int          # bytes that it must leave free on the disk
+    run_size: int       # as for `defer_index`
+
+
+class Rewrite(ABC):
+    """A pack by rewriting.  It changes nothing until a commit swaps the files."""
+
+    TOO_LITTLE = 'there is little to remove'
+    share = 0.0         # of the work that is done
+    is_ready = False    # the next commit tries to swap the files
+    removed: int | None = None      # revisions, once it has
+    obstacle = ''       # why it was abandoned
+
+    @abstractmethod
+    def abandon(self, obstacle: str) -> None:
+        """Delete the new file, unless the rewrite has ended."""
+
+
 class Engine(ABC):
 
     wants_calls = False     # is `space` to be asked for now and then, whatever it says?
@@ -86,6 +111,8 @@ class Engine(ABC):
     # Called, perhaps repeatedly, when a reader keeps a lock for too long.  Whoever runs the readers
     # replaces it with a function that kills them.
     stop_readers = staticmethod(lambda: None)
+    # Called in a commit that has changed `snapshot_source`.  Readers miss all later commits.
+    reopen_readers = staticmethod(lambda: None)
     # The last Pack under which NEO 2.1 or 2.0 served this database.  They do not write TO_DELETION.
     unmarked_pack = NO_PACK
     may_use_files = False   # for large values, which NEO 2.2 would not find; the storage sets it
@@ -316,13 +343,17 @@ class Engine(ABC):
         About `amount` revisions are removed, and some more looked at, the first ones after `after`,
         an (oid, tid).  Returns a Packed.  BrokenData: nothing was removed."""
 
+    def begin_rewrite(self, order: RewriteOrder) -> Rewrite | None:
+        """Prepare to remove most of what `pack` would, by writing a new file.  Return None if the
+        engine cannot try that now."""
+        return None
+
+    def rewrite(self, amount: int) -> None:
+        """Continue the Rewrite with about `amount` rows.  BrokenData: it was abandoned."""
+        raise NotImplementedError
+
     def prefers_tid_order(self, removed):
         """Return whether a scan that has removed so many should make way for `pack_superseded`."""
-        return False
-
-    def defer_index_for_pack(self, run_size):
-        """Like `defer_index`, if that speeds up one pass of `pack_superseded`.  Loads may then miss
-        revisions that the pass has yet to remove.  `build_index` and `pack` end the pass."""
         return False
 
     def pack_superseded(self, after, pack, placement, rows, amount):
@@ -501,4 +532,4 @@ class Engine(ABC):
 # The methods that use the engine's own connection to the database.
 METHODS = frozenset(name for name in Engine.__abstractmethods__ if callable(getattr(Engine, name))
                     ) - {'snapshot_reads', 'hidden_from'}
-METHODS |= {'defer_index', 'defer_index_for_pack', 'build_index', 'pack_superseded'}
+METHODS |= {'defer_index', 'build_index', 'pack_superseded', 'rewrite'}

@@ -59,6 +59,11 @@ class Publisher:
                             state.history, state.term, node.session, node.table.placement,
                             readable))
 
+    def renew(self) -> None:
+        """Suspend each reader until it has received all that was sent to it so far."""
+        if self._grant is not None:
+            self._replace(self._grant._replace(number=self._words[GRANT] + 1))
+
     def admitted(self, client: Client) -> None:
         self._publish(Admitted(client.id, client.identity))
 

@@ -56,6 +56,10 @@ class Reader(Node):
         else:
             super().step(now, event)
 
+    def reopened(self, reads: SnapshotReads) -> None:
+        self._reads.close()
+        self._reads = reads
+
     # -- connections --------------------------------------------------------------------------
     def _accepted(self, peer: Peer) -> None:
         if not self.strangers:

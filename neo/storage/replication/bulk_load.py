@@ -32,7 +32,6 @@ class BulkLoad:
         self._served, self._on_built = served, on_built
         self._is_loading = node.engine.index_deferred   # or will be after this turn
         self.is_building = False
-        self.is_packing = False         # the index is deferred for a pack
         self._problem = ''
         self._is_ticking = False
         self._burst = 0                 # rewrites of bulk writers
@@ -49,7 +48,7 @@ class BulkLoad:
         """Note that a bulk writer has given records to the engine."""
         node, engine = self._node, self._node.engine
         rewrites, self._rewrites = engine.rewrites - self._rewrites, engine.rewrites
-        if not rewrites or self.is_building or self.is_packing or not is_finalized(node.table):
+        if not rewrites or self.is_building or not is_finalized(node.table):
             return
         if not self._is_ticking:        # these may be the rewrites of ordinary commits
             self._burst = self._idle_ticks = 0
@@ -66,19 +65,6 @@ class BulkLoad:
                 node.durable()
         except BrokenData as error:
             self._conditions.broken(error)
-
-    def begin_pack(self) -> None:
-        """Defer the index for a pack's pass in tid order, if that pays.  Raises BrokenData."""
-        node = self._node
-        if (is_finalized(node.table) and not self._is_loading
-                and node.engine.defer_index_for_pack(node.amounts.bulk_run)):
-            self._is_loading = self.is_packing = True
-            node.log('deferring the oid index for a large pack: readers pause until it is complete')
-            node.durable()
-
-    def end_pack(self) -> None:
-        if self.is_packing:
-            self.finish()
 
     def _reads(self) -> int:
         return self._served() + self._node.engine.lookups
@@ -97,8 +83,6 @@ class BulkLoad:
         if self.is_building:
             self._node.want_slices(BULK)
             return
-        if self.is_packing:
-            return
         run_size = self._node.amounts.bulk_run
         is_idle = (self._burst - self._burst_at_tick) * TRICKLE < run_size
         self._idle_ticks = self._idle_ticks + 1 if is_idle else 0
@@ -111,7 +95,7 @@ class BulkLoad:
         """Build the index, if it is deferred."""
         node = self._node
         if self._is_loading:
-            self._is_loading, self.is_packing, self.is_building = False, False, True
+            self._is_loading, self.is_building = False, True
             self._burst = self._burst_at_tick = 0
             node.log('bulk load: building the oid index')
             node.want_slices(BULK)

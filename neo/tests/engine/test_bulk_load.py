@@ -64,9 +64,9 @@ def test_the_same_objects_count_as_rewritten_in_each_batch(engine: Any) -> None:
 
 def test_a_commit_does_not_rewrite_the_index(engine: Any) -> None:
     def logged() -> int:
-        engine._cut_log()
+        engine._file.cut_log()
         write(engine, 200)
-        return int(engine._log._size())
+        return int(engine._file._log._size())
     write(engine, 30_000)
     ordinary = logged()
     defer(engine, 300)

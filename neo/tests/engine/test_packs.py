@@ -237,6 +237,18 @@ def test_a_pass_in_tid_order_changes_nothing_in_the_result(tmp_path, seed):
                                    ' EXCEPT SELECT large FROM obj').fetchall()
 
 
+@pytest.mark.parametrize('tid, data, is_truncated', [
+    (40, b'b', True), (60, COLLECTED, True), (71, COLLECTED, False), (60, None, False)])
+def test_the_pass_keeps_the_revision_at_the_pack(tmp_path, tid, data, is_truncated):
+    with closing(SqliteEngine(str(tmp_path / 'data.sqlite'))) as engine:
+        write(engine, 0, (10, b'a'), (20, b'a'))
+        write(engine, 1, (30, b'a'), (tid, data))
+        if is_truncated:
+            engine.truncate(tid, tid)
+        engine.pack_superseded((0, 0), Pack(50, 90, 70), Placement(1), (0,), 1000)
+        assert tids(engine, 0) == [20] and 30 in tids(engine, 1)
+
+
 @pytest.mark.long
 def test_a_collected_object_with_many_revisions_goes_in_slices(engine):
     engine.lock(1, 1, 1500, (), (), [record(1, tid=tid) for tid in range(1, 1501)])

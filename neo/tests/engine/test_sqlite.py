@@ -451,10 +451,10 @@ def test_a_killed_process_leaves_all_it_has_committed(path):
 # -- costs ----------------------------------------------------------------------------------
 def pages_written(engine, call):
     """Frames of the log that this call and a commit have made."""
-    engine._write_files('PRAGMA wal_checkpoint(TRUNCATE)')
+    engine._file._write_files('PRAGMA wal_checkpoint(TRUNCATE)')
     call()
     engine.commit()
-    return engine._write_files('PRAGMA wal_checkpoint(PASSIVE)')[0][1]
+    return engine._file._write_files('PRAGMA wal_checkpoint(PASSIVE)')[0][1]
 
 
 @pytest.mark.long
@@ -477,7 +477,7 @@ def test_locks_and_drops_cost_their_rows_and_not_their_bytes(path):
     size = os.path.getsize(path)
     engine.pend(3, [record(oid, data) for oid in range(39)])
     engine.commit()
-    engine._write_files('PRAGMA wal_checkpoint(TRUNCATE)')
+    engine._file._write_files('PRAGMA wal_checkpoint(TRUNCATE)')
     assert os.path.getsize(path) == size        # of the same pages
     engine.close()
 

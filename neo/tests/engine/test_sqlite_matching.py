@@ -127,7 +127,7 @@ def test_a_file_without_the_log_that_it_needs(log: str, shared: bool) -> None:
     with opened('live', shared=shared) as engine:
         commit(engine, 3, 20 * KiB)
         copy('-wal')
-        engine._empty_log()
+        engine._file.empty_log()
         commit(engine)
         copy('')
     if log == 'missing':
@@ -258,7 +258,7 @@ def test_no_interrupted_checkpoint_is_refused(seed: int) -> None:
             work(engine, rnd, [1, 12, 150, 3000][seed % 4])
             copy('', '-wal')
             old = Path('copy/db').read_bytes()
-            engine._empty_log()
+            engine._file.empty_log()
             copy('')
             new = Path('copy/db').read_bytes()
             for unit in 512, 4096, 8192:

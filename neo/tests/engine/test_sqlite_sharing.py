@@ -15,7 +15,7 @@ from neo.protocol.limits import KiB, MiB
 from neo.protocol.types import MAX_ID
 from neo.storage.engine import open_snapshot_reads
 from neo.storage.engine.interface import BrokenData, EngineError
-from neo.storage.engine.sqlite import sqlite, sqlite_sharing
+from neo.storage.engine.sqlite import sqlite_database, sqlite_sharing
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.storage.engine.sqlite.sqlite_files import left_behind
 
@@ -33,8 +33,8 @@ def path(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def engine(path: Path, monkeypatch: Any) -> Iterator[Any]:
-    monkeypatch.setattr(sqlite, 'CHECKPOINT_AFTER', 256 * KiB)
-    monkeypatch.setattr(sqlite, 'LOG_KEPT', MiB)
+    monkeypatch.setattr(sqlite_database, 'CHECKPOINT_AFTER', 256 * KiB)
+    monkeypatch.setattr(sqlite_database, 'LOG_KEPT', MiB)
     with closing(SqliteEngine('file:%s?synchronous=OFF' % path, shared=True)) as engine:
         commit(engine, 1)
         yield engine
@@ -73,8 +73,8 @@ def test_only_readers_get_in(path: Path, engine: Any) -> None:
             commit(engine, tid)
         printed = python(
             'import sqlite3, sys\n'
-            'from neo.storage.engine.sqlite import sqlite\n'
-            'sqlite.READERS_EXIT = 0.01\n'
+            'from neo.storage.engine.sqlite import sqlite, sqlite_database\n'
+            'sqlite_database.READERS_EXIT = 0.01\n'
             'for function in (sqlite.SqliteEngine, lambda p: sqlite.SqliteEngine(p, shared=True),\n'
             '        sqlite.reset, lambda p: sqlite3.connect(p, 0).execute("SELECT 1 FROM obj")):\n'
             '    try: function(sys.argv[1])\n'
@@ -109,7 +109,7 @@ def test_a_reader_cannot_write_the_file_or_the_index(path: Path, engine: Any) ->
 
 
 def test_a_reader_that_outlives_its_storage(path: Path, engine: Any, monkeypatch: Any) -> None:
-    monkeypatch.setattr(sqlite, 'READERS_EXIT', 0.01)
+    monkeypatch.setattr(sqlite_database, 'READERS_EXIT', 0.01)
     source = engine.snapshot_source()
     with reader(engine) as other:
         engine.close()
@@ -119,7 +119,7 @@ def test_a_reader_that_outlives_its_storage(path: Path, engine: Any, monkeypatch
         for shared in False, True:
             with pytest.raises(EngineError, match='is used by another process'):
                 SqliteEngine(str(path), shared=shared)
-        monkeypatch.setattr(sqlite, 'READERS_EXIT', 60)
+        monkeypatch.setattr(sqlite_database, 'READERS_EXIT', 60)
         Path('%s-shm' % path).touch()       # as a killed storage leaves it
         other.process.stdin.close()
         assert last_tid(path) == 1
@@ -220,8 +220,8 @@ def test_a_second_storage_changes_nothing_while_a_reader_is_let_in(path: Path, e
     os.utime('%s-wal' % path, (1, 1))
     with sqlite_sharing.admitted(engine.snapshot_source()[3]):
         printed = python('import sys\n'
-                         'from neo.storage.engine.sqlite import sqlite\n'
-                         'sqlite.READERS_EXIT = 0.01\n'
+                         'from neo.storage.engine.sqlite import sqlite, sqlite_database\n'
+                         'sqlite_database.READERS_EXIT = 0.01\n'
                          'try: sqlite.SqliteEngine(sys.argv[1], shared=True)\n'
                          'except Exception as error: print(error)\n', path)
     assert printed == '%s is used by another process\n' % path

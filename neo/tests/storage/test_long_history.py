@@ -1,4 +1,5 @@
-"""A first pack removes most of a long history in tid order, in which SQLite has stored it."""
+"""A first pack of a long history on SQLite: by rewriting the file, or else in tid order."""
+import os
 from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
@@ -9,7 +10,6 @@ from neo.cluster.nodes import events
 from neo.protocol.limits import AMOUNTS, LAZY_COMMIT, PROGRESS_INTERVAL, SLICE_MOST
 from neo.protocol.packets import PackProgress
 from neo.protocol.types import MAX_ID, Pack
-from neo.protocol.versions import FINALIZED, OLDEST
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..engine import samples
@@ -22,22 +22,22 @@ PACK = Pack(299, 299, 299)
 
 
 @pytest.fixture
-def version() -> int:
-    return OLDEST
+def rewrites() -> bool:
+    return False
 
 
 @pytest.fixture
-def script(tmp_path: Any, version: int) -> Iterator[Script]:
-    """The pack has just removed the first revision of the last object."""
+def script(tmp_path: Any, rewrites: bool) -> Iterator[Script]:
+    """The pack has just begun a new file, or removed the first revision of the last object."""
     script = beginning(engine=SqliteEngine(str(tmp_path / 'data.sqlite')),
-                       amounts=AMOUNTS._replace(bulk_run=1000))
+                       amounts=AMOUNTS._replace(rewrite_least=1 << (20 if rewrites else 40)))
     records = [samples.record(oid) for oid in OIDS]
     for tid in TIDS:
         samples.add(script.engine, tid, tid, [samples.metadata()], records)
-    put_in_force(script, packed(1, 2, PACK)._replace(version=version))
-    while revisions(script, OIDS[-1]) == len(TIDS):
+    put_in_force(script, packed(1, 2, PACK))
+    while revisions(script, OIDS[-1]) == len(TIDS) and not is_rewriting(script):
         script.step(events.Slice(1000))
-    assert script.engine.index_deferred == (version == FINALIZED)
+    assert is_rewriting(script) == rewrites
     yield script
     script.engine.close()
 
@@ -46,16 +46,20 @@ def revisions(script: Script, oid: int) -> int:
     return len(script.engine.history(oid, MAX_ID, len(TIDS)))
 
 
+def is_rewriting(script: Any) -> bool:
+    return os.path.exists(script.engine.path + '-rewrite')
+
+
 def stop(script: Script) -> None:
     script.wait(LAZY_COMMIT)
     script.engine.close()
 
 
-def restart(script: Any, version: int = OLDEST) -> None:
+def restart(script: Any) -> None:
     script.engine = SqliteEngine(script.engine.path)
     script.begin()
     script.m = script.join(term=2)
-    script.recover(script.m, 2, cells=packed(2, 3, PACK)._replace(version=version))
+    script.recover(script.m, 2, cells=packed(2, 3, PACK))
 
 
 def test_the_oldest_transactions_go_first_even_after_a_restart(script: Script) -> None:
@@ -74,38 +78,40 @@ def test_the_oldest_transactions_go_first_even_after_a_restart(script: Script) -
     assert {revisions(script, oid) for oid in OIDS} == {1}
 
 
-@pytest.mark.parametrize('version', [FINALIZED])
-@pytest.mark.parametrize('event', ['none', 'restart', 'another pack', 'replication'])
-def test_a_pack_restores_the_index_that_it_deferred(script: Any, event: str) -> None:
+@pytest.mark.parametrize('rewrites', [True])
+@pytest.mark.parametrize('event', ['none', 'restart', 'another pack', 'removal'])
+def test_an_interrupted_rewrite_begins_again(script: Any, event: str) -> None:
+    path = script.engine.path
     if event == 'restart':
         stop(script)
-        restart(script, FINALIZED)
+        restart(script)
     elif event == 'another pack':
-        put_in_force(script, packed(1, 3, Pack(300, 300, 300))._replace(version=FINALIZED))
-        assert script.node.bulk.is_building
-    elif event == 'replication':
-        script.node.bulk.finish()
-    script.slices()
-    assert told(script)[-1].done == 1000 and not script.engine.index_deferred
+        put_in_force(script, packed(1, 3, Pack(300, 300, 300)))
+    elif event == 'removal':
+        os.unlink(path + '-rewrite')
+    while script.node.background:
+        script.wait(PROGRESS_INTERVAL)
+        script.step(events.Slice(1000))
+    last = told(script)[-1]
+    assert last.done == 1000 and (event == 'another pack' or last.removed == 5 * 9 + 300 * 99)
     assert {revisions(script, oid) for oid in OIDS} == {1}
-    assert script.engine._execute('PRAGMA integrity_check').fetchall() == [(b'ok',)]
+    assert script.engine.measure()[1] < 300_000 and not is_rewriting(script)
 
 
-@pytest.mark.parametrize('version', [OLDEST, FINALIZED])
-def test_the_scan_takes_over_at_a_corrupt_page(script: Any, version: int) -> None:
+@pytest.mark.parametrize('rewrites', [False, True])
+def test_the_scan_takes_over_at_a_corrupt_page(script: Any) -> None:
     stop(script)
     samples.break_page(script.engine.path, 'obj', 30)
-    restart(script, version)
-    script.slices()
-    assert not script.engine.index_deferred
+    restart(script)
+    while script.node.background:
+        script.step(events.Slice(1000))
     assert told(script)[-1].done == 1000 and script.node.state.passed
 
 
-@pytest.mark.parametrize('version', [FINALIZED])
-def test_a_storage_that_loses_the_primary_restores_the_index(script: Any) -> None:
+@pytest.mark.parametrize('rewrites', [True])
+def test_a_storage_that_loses_the_primary_deletes_the_new_file(script: Any) -> None:
     script.m.leave()
-    script.slices()
-    assert not script.engine.index_deferred and revisions(script, OIDS[-1]) > 1
+    assert not is_rewriting(script)
 
 
 def test_a_storage_without_objects_reports_its_progress(

@@ -95,12 +95,12 @@ class LockJournal:
     def told(self) -> list[RowTid]:
         return sorted(RowTid(*watermark) for watermark in self._acknowledged.items())
 
-    def entry(self) -> tuple[int, Changes, bool]:
+    def entry(self, complete: bool = False) -> tuple[int, Changes, bool]:
         """Return the next entry: its number, its changes, and whether it replaces all others."""
         changes, self.changes = self.changes, []
         self.number = 0 if self.number is None else self.number + 1
         self._length += max(1, len(changes))
-        complete = self._length > KEPT + len(self._acknowledged) + len(self.locked)
+        complete |= self._length > KEPT + len(self._acknowledged) + len(self.locked)
         if complete:
             changes = [(ACKNOWLEDGED, *watermark) for watermark in self._acknowledged.items()]
             changes += [(LOCKED, *locked) for locked in self.locked.values()]

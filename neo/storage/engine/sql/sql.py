@@ -5,7 +5,6 @@ from .. import rows
 from ..hidden import Hidden
 from ..interface import BrokenData, EngineError
 from .lock_journal import LockJournal
-from .sql_blobs import SqlBlobs
 from .sql_copies import SqlCopies
 from .sql_index import SqlIndex
 from .sql_packs import SqlPacks
@@ -14,7 +13,7 @@ from .sql_writes import SqlWrites
 from .undo_chains import UndoChains
 
 
-class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
+class SqlEngine(SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
     """A subclass opens the database, then calls `_read_state`.  It gives `_sql` (the statements),
     `_execute(statement, values)`, which returns a cursor, `_executemany`, `_begin` and `_end`
     (a transaction of the database), `_size()` (bytes of the database), `path` (for messages),
@@ -29,7 +28,6 @@ class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
     _changed = False
     _journals_every_commit = False
     _failed = None      # why this engine must not be used any more
-    _run_size = 0       # of the bulk load that the next commit begins
     _cleanable = True   # false once that has met something broken
 
     def __init__(self):
@@ -114,8 +112,6 @@ class SqlEngine(SqlBlobs, SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
         if self._failed:
             raise EngineError(self._failed)
         if self._changed:
-            if self.index_deferred or self._run_size:
-                self._commit_load()
             has_news = self._locks.changes or self._objects != self._journaled
             if has_news or (self._journals_every_commit and self._written):
                 self._write_journal()

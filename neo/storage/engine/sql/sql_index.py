@@ -1,10 +1,13 @@
-"""How an engine on an SQL database keeps the reference index (docs/design/databases.md).
+"""What garbage collection needs of an SQL database: lists of objects, and the reference index
+(docs/design/databases.md).
 
 Blocks are rows of `large` with negative ids, which no record refers to.
 """
 from typing import Any
 
 from ....cluster.placement import Placement
+from ....protocol.limits import SCAN_ROWS
+from ....protocol.types import CHUNKS
 from ..interface import INDEXED
 from .sql_reads import oids_in
 
@@ -24,6 +27,19 @@ class SqlIndex:
     _hidden: Any
     _space: Any
     _sql: Any
+    _indexes_blobs = False      # True if an SQL index lists them; else all rows are searched
+
+    def possible_blobs(self, start: int, placement: Placement, rows: tuple[int, ...],
+                       max_rows: int) -> tuple[list[int], int | None]:
+        sql, stop = self._sql, CHUNKS
+        if not self._indexes_blobs:
+            stop, = self._execute(sql.serials_end, (start, stop, SCAN_ROWS)).fetchone() or (stop,)
+        oids = [oid for oid, in self._execute(sql.indexed_blobs if self._indexes_blobs else
+                                              sql.blobs, (start, stop, max_rows)).fetchall()]
+        if len(oids) < max_rows and stop < CHUNKS:
+            oids.append(stop)           # not searched: it may have any number of revisions
+        has_more = stop < CHUNKS or len(oids) == max_rows
+        return placement.within(oids, set(rows)), oids[-1] + 1 if has_more else None
 
     def serials(self, start: int, stop: int, before: int, placement: Placement,
                 rows: tuple[int, ...], max_rows: int) -> tuple[list[tuple[int, int]], int | None]:

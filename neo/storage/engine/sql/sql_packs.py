@@ -40,6 +40,17 @@ class SqlPacks(Engine):
         found = list(self._execute(self._sql.pack, (*after, look + 1)).fetchall())
         beyond = found.pop() if len(found) > look else None
         next = beyond and found[-1]
+        gone, special = self._gone(pack, placement, rows, found, beyond)
+        if not gone:
+            return Packed(next, 0, ()), limit
+        removed, left = self._remove_packed(gone, special, limit)
+        if len(removed) < len(gone):
+            next = removed[-1] if removed else after
+        return self._packed(next, removed, special), left
+
+    def _gone(self, pack, placement, rows, found, beyond):
+        """Return those of these consecutive keys that the pack removes, and their Special.
+        `beyond` is the next key, or None."""
         wanted, everything = map_of(placement, rows)
         keys = found if everything else [
             key for key, row in zip(found, placement.of_oids([key[0] for key in found]))
@@ -47,15 +58,11 @@ class SqlPacks(Engine):
         if self._hidden.ranges:
             keys = [key for key in keys if self._hidden.around(key[1]) is None]
         if not keys:
-            return Packed(next, 0, ()), limit
+            return [], Special((), pack)
         following = [*keys[1:], self._next(*keys[-1]) if self._hidden.ranges else
                      beyond or NO_KEY]
         special = Special(self._special(keys, following[-1]), pack)
-        gone = self._superseded(keys, following, special, pack.tid)
-        removed, left = self._remove_packed(gone, special, limit)
-        if len(removed) < len(gone):
-            next = removed[-1] if removed else after
-        return self._packed(next, removed, special), left
+        return self._superseded(keys, following, special, pack.tid), special
 
     def _packed(self, next, removed, special):
         deleted = [key[0] for key in removed if key in special.deletions]
@@ -257,6 +264,10 @@ class Special:
     def touches_current(self, oid):
         """Return whether the pack may remove or change the last revision of this object."""
         return oid in self._unusual
+
+    def targets(self):
+        """Return the keys to which undos point."""
+        return {(oid, data_tid) for (oid, _), data_tid in self._pointers}
 
     def left_by(self, removed):
         """`(key, data_tid)` of those that stay, and point to what is removed."""

@@ -93,7 +93,7 @@ def _is_at(descriptor: int, path: str) -> bool:
         return False
 
 
-def _mount_of(path: str) -> list[str]:
+def mount_of(path: str) -> list[str]:
     """Identify the mount, if /proc tells it.  Bind mounts of one file system share `st_dev`."""
     descriptor = os.open(path, os.O_PATH)   # closing another kind would release SQLite's locks
     try:
@@ -306,7 +306,7 @@ class LargeFiles(LargeDirectory):
 
     def _create(self, stamp: Stamp) -> int:
         """Create the next file.  Its name is durable before it gets a value."""
-        if _mount_of(self._database) != _mount_of(os.path.dirname(self.path)):
+        if mount_of(self._database) != mount_of(os.path.dirname(self.path)):
             raise NotDone('the database file is mounted without its directory')
         if self._stamp is None:
             makedirs_as_owner(self.path, 0o700)

@@ -6,9 +6,8 @@ import logging
 import os
 import secrets
 import sqlite3
-import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
+from copy import deepcopy
 from functools import partial
 from itertools import chain
 from urllib.parse import parse_qsl, unquote, urlsplit
@@ -18,38 +17,35 @@ import msgpack
 from ....protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from ..columns import cut, cut_sums
 from ..guard import guard
-from ..interface import FEWEST_ROWS, LARGE_COMMIT, EngineError
-from ..reserved_space import MARGIN, WORST_ROW, Reserve
+from ..interface import (FEWEST_ROWS, LARGE_COMMIT, MERGED, BrokenData, EngineError, Packed,
+                         Unreadable)
+from ..reserved_space import MARGIN, WORST_ROW
 from ..sql import schema
+from ..sql.sql import SqlEngine
+from ..sql.sql_packs import Special
+from ..sql.sql_reads import oids_in
+from ..sql.sql_writes import ROW_OF_DATA
+from . import sqlite_load_schema as load
+from . import sqlite_loading as loading
+from . import sqlite_packs
 from .large_files import LargeDirectory
-from .sqlite_files import RESCUE_TIMEOUT, Files, Watermark, left_behind
-from .sqlite_large import SqliteLarge
-from .sqlite_matching import check_matching, forget_lost_log
-from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_ids, check_leftovers,
-                             create_file, ids_of, is_busy, is_full, renew_log, uri_of, version_of)
-from .sqlite_sharing import Gate, SharedLog
-from .sqlite_snapshots import SqliteSnapshots
-from .sqlite_sorted_packs import SqliteSortedPacks
+from .rewriting.rewrite import SqliteRewrite
+from .sqlite_compaction import Compaction
+from .sqlite_database import Database, explain, wait_for_readers
+from .sqlite_files import REWRITE, left_behind
+from .sqlite_large import STATE, URGENT, LargeValues, is_in_file
+from .sqlite_matching import check_matching
+from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_leftovers, ids_of, is_busy,
+                             is_full, uri_of)
+from .sqlite_tables import TOGETHER, Tables, insert_together
 
 LOGGER = logging.getLogger(__name__)
 # SQLite's unit: pages, or KiB if negative.
 CACHE_SIZE = -64 * KiB
-# A checkpoint runs inside a commit, which is late by so much copying; a page that changes often is
-# copied once for all of its changes since the last one.
-CHECKPOINT_AFTER = 8 * MiB
-# … but for large data: they are written once, so that it only takes longer to wait for more.
+# Large data is written once, so its checkpoint gains nothing by waiting for more.
 # Bytes as `Reserve.turn` counts them, in the log and in the file, of several LARGE_COMMITs: for a
 # checkpoint after what has waited for them, and for one that is late.
 LARGE_LOG, LARGE_LOG_MOST = 4 * MiB, 8 * MiB
-# What a large transaction made of the log is given back.
-LOG_KEPT = 64 * MiB
-# Rows of one INSERT: each begins with opening the table and all of its indexes, which takes a third
-# of the time for a row of 1 KiB.  More at once gain nothing.
-TOGETHER = 50
-# Seconds for the readers of a killed storage to notice that, and exit.
-READERS_EXIT = 2.0
-# Pages.  SQLite reads the lowest byte of this setting as a boolean too.
-NEVER_SPILL = (1 << 30) - 1
 
 # OFF is not among the journal modes: close and errors need to roll back.
 SETTINGS = dict(
@@ -60,20 +56,13 @@ SETTINGS = dict(
 # With a log EXTRA is FULL; without one, the end of a commit is the removal of a file.
 DEFAULTS = dict(synchronous='EXTRA', journal_mode='WAL', cache_size=str(CACHE_SIZE))
 
-
-def _together(statement):
-    """Return the same INSERT for so many rows.  OR FAIL saves a third of its time: SQLite keeps no
-    journal to undo only this statement, and any error ends the whole transaction anyway."""
-    head, row = statement.replace('INSERT ', 'INSERT OR FAIL ').split(' VALUES ')
-    return '%s VALUES %s' % (head, ', '.join([row] * TOGETHER))
-
-
 # Errors of a page or of the disk below it, at which SQLite ends one statement.
 HARMLESS = sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_IOERR
 
 # All bytes that are written are looked up among the adapters: that there is none takes longer to
 # find out than one that does nothing.
 sqlite3.register_adapter(bytes, bytes.__bytes__)
+sqlite3.register_adapter(type(None), {None: None}.get)
 
 
 def parse(database):
@@ -108,34 +97,8 @@ def _setting(database, key, value):
     return value.upper()
 
 
-def _explain(path, error):
-    """The EngineError for what sqlite3 or the system has raised."""
-    if is_busy(error):
-        return EngineError('%s is used by another process' % path)
-    if isinstance(error, OSError):
-        return EngineError('%s: %s' % (path, error.strerror))
-    code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
-    if is_full(error):
-        return EngineError('%s: the disk is full' % path)
-    if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
-        return EngineError('%s is corrupted: %s' % (path, error))
-    if code == sqlite3.SQLITE_CANTOPEN and os.path.exists(path) and not os.access(path, os.R_OK):
-        return EngineError('no permission to read %s: check the owner of its files' % path)
-    return EngineError('%s: %s' % (path, error))
-
-
-@contextmanager
-def _unless_full() -> Iterator[None]:
-    """Postpone a checkpoint that does not fit on the disk: its commits are safe in the log."""
-    try:
-        yield
-    except sqlite3.Error as error:
-        if not is_full(error):
-            raise
-
-
 @guard
-class SqliteEngine(SqliteLarge, SqliteSortedPacks):
+class SqliteEngine(SqlEngine):
     """`database` is a path or a `file:` URI; a file is made if there is none, its folder is not.
     If it is `shared`, readers can open it too, provided that it has a write-ahead log."""
 
@@ -143,41 +106,28 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
     _journals_every_commit = True       # for sqlite_matching.py
 
     def __init__(self, database, reserve=FREE_SPACE_RESERVE, shared=False):
-        path, settings = parse(database)
-        super().__init__(path, settings['synchronous'])
-        self._connection = self._space = self._files = self._gate = self._log = None
-        self._cache_size = int(settings['cache_size'])
-        self._own_readers = []
-        self._watermark = None
-        self._large_log = 0                 # bytes that large commits have added since a checkpoint
-        self._committed_rows = 0            # the connection's count of changes at the last commit
-        self._spills = True
+        super().__init__()
+        self.path, settings = parse(database)
+        self._file = file = Database(self, self.path, settings,
+                                     lambda: self._extents.files.path if self._extents.size else '')
+        self._begin, self._undo, self._unused = file.begin, file.undo, file.unused
+        self._extents = self._rewrite = None
+        self._sql = sql = DIALECT.statements()
+        self._together = {one: insert_together(one) for one in (
+            sql.add_inline, sql.pend_inline, sql.add_metadata)}
         try:
-            if not (os.path.exists(self.path) and os.path.getsize(self.path)):
-                create_file(self.path)
-            check_file(self.path)
-            check_matching(self.path)
-            forget_lost_log(self.path)
-            wait = _wait_for_readers(self.path)
-            renew_log(self.path)
-            if shared and settings['journal_mode'] == 'WAL':
-                self._share(settings, wait)
-            else:
-                self._keep_private(settings, wait)
-            self._execute = self._connection.execute
-            self._sql = sql = DIALECT.statements()
-            self._together = {one: _together(one) for one in (
-                sql.add_inline, sql.pend_inline, sql.add_metadata)}
-            self._space = Reserve(self.path, self._unused, reserve)
+            file.open(reserve, shared)
+            self._space = file.space
+            self._tables = Tables(self.path, file.space, lambda *args: self._execute(*args),
+                                  self._write, self._write_many, self._carefully, self._survives)
+            self._extents = LargeValues(self._tables, settings['synchronous'])
+            self._connected()
             self._resume_load()
             self._read_state()
             self._locks.sign(secrets.randbits(62))
-            if settings['journal_mode'] == 'WAL' and settings['synchronous'] in ('FULL', 'EXTRA'):
-                self._watermark = Watermark(self.path)
-            self._open_large()
+            self._extents.open(self._values.get(STATE))
             self._indexes_blobs = bool(self._execute(sql.indexes_blobs).fetchall())
-            self._files = Files(self.path, settings['journal_mode'] == 'WAL',
-                                partial(version_of, self.path))
+            file.watch()
             self._end_damaged_load()
             for name in left_behind(self.path):
                 LOGGER.warning('%s was set aside when %s was replaced while in use, and may have'
@@ -186,141 +136,42 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
         except BaseException as error:
             self.close()
             if isinstance(error, (sqlite3.Error, OSError)):
-                raise _explain(self.path, error) from error
+                raise explain(self.path, error) from error
             raise
 
-    def _keep_private(self, settings, wait):
-        self._connection = _connect(self.path, settings, wait)
-        with suppress(FileNotFoundError):
-            os.unlink(self.path + '-shm')
-
-    def _share(self, settings, wait):
-        """Connect so that readers can too, unless the index of the log cannot be in a file: the
-        disk may be full, or its file system may be unable to map files."""
-        try:
-            self._connection = _connect(self.path, settings, wait, shared=True)
-        except sqlite3.Error as error:
-            if is_busy(error):
-                raise
-            self._keep_private(settings, wait)          # raises any other problem again
-            self._warn_unshared('the disk is full' if is_full(error) else
-                                'its file %s-shm is unusable (%s)' % (self.path, error))
-            return
-        self._gate = Gate(self.path)
-        if not self._gate.lock():
-            raise EngineError('%s is used by another process' % self.path)
-        self._log = SharedLog(self.path, self._connection, CHECKPOINT_AFTER, LOG_KEPT,
-                              lambda: self.stop_readers())
-        self._log.begin()
+    def _connected(self) -> None:
+        self._connection = self._file.connection
+        self._committed_rows = self._connection.total_changes
+        self._compaction = Compaction(self._tables, self._sql, self._has_room)
+        self._use_statements(is_deferred=False)
 
     def snapshot_source(self):
-        if self._log is None or self._files is None:
-            return None
-        try:
-            return 'SQLite', self.path, self._cache_size, self._gate.address(), (
-                *self._files.inodes(), self._log.index_status().st_ino)
-        except (OSError, RuntimeError) as error:        # the gate gets no socket, or no thread
-            self._gate.stop_admitting()
-            self._warn_unshared(getattr(error, 'strerror', None) or error)
-            return None
-
-    def _warn_unshared(self, reason):
-        self.why_unshared = str(reason)
-        LOGGER.warning('%s cannot be shared with readers: %s; this storage has no reader processes'
-                       ' until it is restarted', self.path, reason)
+        return self._file.snapshot_source()
 
     def snapshot_reads(self):
-        """The gate does not stop this process.  The result is closed with the engine."""
-        if self._log is None:
-            raise EngineError('%s is not shared with readers' % self.path)
-        self._own_readers.append(SqliteSnapshots(self.path, self._cache_size))
-        return self._own_readers[-1]
+        return self._file.snapshot_reads()
+
+    def close(self):
+        if self._rewrite is not None:
+            self._rewrite.abandon('the storage stops', at_once=True)
+        if self._extents is not None:
+            self._extents.files.close()
+        self._file.close()
 
     @property
     def description(self):
         return 'SQLite %s' % sqlite3.sqlite_version
 
-    def close(self):
-        while self._own_readers:
-            self._own_readers.pop().close()
-        if self._gate is not None:
-            self._gate.stop_admitting()
-        try:
-            self._check_files()
-        except EngineError as error:
-            LOGGER.error('%s', error)
-        except OSError as error:
-            LOGGER.error('%s', _explain(self.path, error))
-        is_intact = self._files is not None
-        if is_intact:
-            self._files.close()
-            self._files = None
-        if self._space is not None:
-            # First, so that it is not that of another process, and there is room for the log.
-            self._space.close()
-            self._space = None
-        self._large_files.close()
-        if self._log is not None and is_intact:
-            self._remove_log()
-        for opened in filter(None, (self._connection, self._log, self._gate, self._watermark)):
-            opened.close()              # what was not committed is rolled back
-        self._log = self._gate = self._watermark = None
-
-    def _remove_log(self):
-        """Do what SQLite does at the end only if no reader is left."""
-        with suppress(sqlite3.Error, OSError):      # the next start finds the log then
-            if self._log.empty():
-                os.unlink(self.path + '-wal')
-                os.unlink(self.path + '-shm')
-
-    def _check_files(self):
-        """Raise EngineError if a restart would not find the next commit."""
-        if self._files is None:
-            return
-        is_foreign = self._log is not None and self._log.discard_foreign_index()
-        if self._files.are_intact():
-            if is_foreign:
-                self._failed = ('%s-shm was overwritten while in use. No commit is lost: start the'
-                                ' storage again' % self.path)
-                raise EngineError(self._failed)
-            return
-        files, self._files = self._files, None
-        try:
-            self._space.release_all()
-            self._failed = files.save(self._move_log, self.gets_on)
-            if self._in_files:
-                self._failed += ('. Its large values are only in the directory %s'
-                                 % self._large_files.path)
-        except (sqlite3.Error, OSError) as error:
-            self._failed = ('%s or its write-ahead log was removed or replaced while in use, and'
-                            ' could not be saved: %s' % (self.path, error))
-        finally:
-            files.close()
-        raise EngineError(self._failed)
-
-    def _move_log(self):
-        self._undo()
-        if self._log is None:
-            self._execute('PRAGMA wal_checkpoint(TRUNCATE)').fetchall()
-            return
-        deadline = time.monotonic() + RESCUE_TIMEOUT
-        while not self._log.empty():
-            if time.monotonic() > deadline:
-                raise TimeoutError('a reader process has not finished its read')
-            LOGGER.error('%s cannot be saved until its reader processes finish or exit', self.path)
-            self.stop_readers()
-            self.gets_on()
-
     def space(self):
         """Also check the files: an idle storage commits nothing."""
-        self._check_files()
+        self._file.check_files()
         return super().space()
 
     def _failure(self, error):
         """What to raise for an error after which nothing is certain."""
         with suppress(OSError):
-            self._check_files()         # which may be the cause
-        explained = _explain(self.path, error)
+            self._file.check_files()         # which may be the cause
+        explained = explain(self.path, error)
         if getattr(error, 'sqlite_errorcode', None) == sqlite3.SQLITE_FULL:
             space = self._space.space()
             explained = EngineError(
@@ -369,19 +220,11 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
             self._write(self._together[statement], values[start:start + TOGETHER * width])
         self._write_many(statement, list(zip(*[column[together:] for column in columns])))
 
-    def _undo(self):
-        if self._connection.in_transaction:
-            self._execute('ROLLBACK')
-
-    def _unused(self):
-        return (self._execute('PRAGMA freelist_count').fetchone()[0]
-                * self._execute('PRAGMA page_size').fetchone()[0])
-
     def shrink(self, amount):
         if not self._unused():
             if not self._changed:
                 # The file ends there only when the log has been copied to it.
-                self._cut_log()
+                self._file.cut_log()
             return self._changed
         if not self._space.is_covered():
             return False
@@ -391,160 +234,267 @@ class SqliteEngine(SqliteLarge, SqliteSortedPacks):
             self._write('PRAGMA incremental_vacuum(1)', ())
         return True
 
-    def _begin(self):
-        if self._log is None:
-            self._execute('BEGIN IMMEDIATE')
-        elif not self._connection.in_transaction:
-            self._log.begin()
+    def commit(self):
+        if failed := self._file.failed or self._failed:
+            raise EngineError(failed)
+        if self._changed and (self.index_deferred or self._run_size):
+            self._commit_load()
+        if self._rewrite is None:
+            super().commit()
+        else:
+            self._commit_rewriting()
 
     def _end(self):
-        if self._touches_large:
-            self._before_commit()
+        if self._extents.is_touched:
+            self._extents.before_commit()
         try:
-            self._commit()
+            self._file.commit(self._locks.number, bool(self._locks.locked))
         except sqlite3.Error as error:
             if not is_full(error):
                 raise
             self._commit_with_reserve()
         self._committed_rows = self._connection.total_changes
-        if self._watermark is not None:
-            self._files.mark(self._watermark, self._locks.number)
-        if self._touches_large:
-            self._after_commit()
-        if self._space.is_short and self._log_size() > MARGIN:
-            self._cut_log()             # it would keep the space of the reserve
-        self._choose_spilling()
+        if self._extents.is_touched:
+            self._extents.after_commit()
+        if self._space.is_short and self._file.log_size() > MARGIN:
+            self._file.cut_log()             # it would keep the space of the reserve
+        self._file.choose_spilling()
         # `turn` allows for a page of the oid index per record, which a bulk load does not write.
         if self._space.turn > LARGE_COMMIT and not self.index_deferred:
-            self._large_log += self._space.turn
-            if self._large_log > LARGE_LOG_MOST:
-                self._empty_log()
-
-    def _commit(self) -> None:
-        if self._log is None:
-            self._write_files('COMMIT')
-        else:
-            self._write_shared(self._log.commit)
+            self._file.large_log += self._space.turn
+            if self._file.large_log > LARGE_LOG_MOST:
+                self._file.empty_log()
 
     def _commit_with_reserve(self) -> None:
         """Repeat a transaction that did not fit, with an empty log and the whole reserve."""
         self._undo()
         self._execute('PRAGMA writable_schema = RESET')     # a bulk load may have edited it
         self._space.release_all()
-        self._choose_spilling()
-        self._cut_log()
+        self._file.choose_spilling()
+        self._file.cut_log()
         self._write_again()
-        self._commit()
-
-    def _choose_spilling(self) -> None:
-        """Keep changed pages in memory while space is short.  Otherwise any statement, even a read,
-        could write to the log and fail, and only a commit can be repeated."""
-        spills = not self._space.is_short
-        if spills != self._spills:
-            self._spills = spills
-            self._execute('PRAGMA cache_spill = %d' % (1 if spills else NEVER_SPILL))
+        self._file.commit(self._locks.number, bool(self._locks.locked))
 
     def affordable(self, amount: int) -> int:
         rows: int = self._space.room() // WORST_ROW
         if self._changed:
             rows -= self._connection.total_changes - self._committed_rows
-        self._choose_spilling()
+        self._file.choose_spilling()
         return min(amount, max(FEWEST_ROWS, rows))
 
-    def _log_size(self) -> int:
-        try:
-            return os.path.getsize(self.path + '-wal')
-        except FileNotFoundError:
-            return 0
-
     def checkpoint(self):
-        if self._large_log > LARGE_LOG and not self._changed:
+        if self._file.large_log > LARGE_LOG and not self._changed:
             self._space.make_room()
-            self._empty_log()
+            self._file.empty_log()
             self._space.take_back()
 
-    def _empty_log(self):
-        with _unless_full():
-            if self._log is None:
-                self._write_files('PRAGMA wal_checkpoint(PASSIVE)')
-            else:
-                self._write_shared(self._log.checkpoint)
-        self._large_log = 0
-
-    def _cut_log(self):
-        """Also discard the old pages in the log, which may hold pruned metadata."""
-        with _unless_full():
-            if self._log is None:
-                self._write_files('PRAGMA wal_checkpoint(TRUNCATE)')
-            else:
-                self._write_shared(self._log.empty)
-        self._large_log = 0
-
-    def _write_shared(self, write):
-        """Call a method of the SharedLog that ends the transaction, and begin the next one."""
-        self._check_files()
-        try:
-            write()
-        finally:
-            if self._files is not None:
-                self._files.written()
-        if not self._locks.locked:      # else a client is waiting, and the unlock will begin one
-            self._log.begin()
-
-    def _write_files(self, statement):
-        """Execute a statement that may run a checkpoint."""
-        self._check_files()
-        try:
-            return self._execute(statement).fetchall()
-        finally:
-            if self._files is not None:
-                self._files.written()
-
     def _size(self):
-        return (self._execute('PRAGMA page_count').fetchone()[0]
-                * self._execute('PRAGMA page_size').fetchone()[0]) + self._in_files
+        return self._file.size() + self._extents.size
 
+    def _has_room(self, rows: int, size: int) -> bool:
+        if self.affordable(rows) < rows:
+            return False
+        free = self.free_space()
+        return free is None or free > size
 
-def _wait_for_readers(path):
-    """Return how many seconds to wait for other processes to close the database."""
-    return READERS_EXIT if os.path.exists(path + '-shm') else 0
+    def promise(self, ttid: int, size: int, count: int, frees: bool = False) -> bool:
+        """Do not refuse a write for space that a pack has just freed, or is using."""
+        if self._space.promise(ttid, size, count, frees):
+            return True
+        if self._rewrite is not None:
+            self._rewrite.abandon('commits need the free space', at_once=True)
+        self.release(URGENT + 4 * size // ROW_OF_DATA)
+        return self._space.promise(ttid, size, count, frees)
 
+    # -- large values: in a file, or else in the table ----------------------------------------
+    @property
+    def has_dropped(self):
+        return self._extents.has_dropped
 
-def _connect(path, settings, wait, shared=False):
-    """Open a database of ours that nobody else has open.  Unless it is `shared`, keep everybody
-    else out for as long as it is open."""
-    connection = sqlite3.connect(uri_of(path), uri=True, timeout=wait, isolation_level=None,
-                                 check_same_thread=False)
-    connection.text_factory = bytes
-    try:
-        execute = connection.execute
-        if not shared:
-            # Before the first access: so the index of the log is in private memory.
-            execute('PRAGMA locking_mode = EXCLUSIVE')
-        mode, = execute('PRAGMA journal_mode = %s' % settings['journal_mode']).fetchone()
-        if mode.decode().upper() != settings['journal_mode']:
-            raise EngineError('%s: journal_mode cannot be %s here'
-                              % (path, settings['journal_mode']))
-        execute('PRAGMA user_version').fetchall()       # opens a log that is new
-        for locking_mode in ('EXCLUSIVE', 'NORMAL') if shared else ('EXCLUSIVE',):
-            # The lock on the file follows the mode with the next write transaction.
-            execute('PRAGMA locking_mode = %s' % locking_mode)
-            execute('BEGIN EXCLUSIVE')
-            execute('COMMIT')
-        check_ids(path, execute('PRAGMA application_id').fetchone()[0],
-                   execute('PRAGMA user_version').fetchone()[0])
-        execute('PRAGMA synchronous = %s' % settings['synchronous'])
-        execute('PRAGMA cache_size = %d' % int(settings['cache_size']))
-        execute('PRAGMA temp_store = MEMORY')
-        # Erase deleted rows only in pages that are written anyway.  `shrink` drops the free pages.
-        execute('PRAGMA secure_delete = FAST')
-        execute('PRAGMA journal_size_limit = %d' % LOG_KEPT)
-        page_size, = execute('PRAGMA page_size').fetchone()
-        execute('PRAGMA wal_autocheckpoint = %d' % (CHECKPOINT_AFTER // page_size))
-    except BaseException:
-        connection.close()
-        raise
-    return connection
+    def release(self, amount):
+        return self._extents.release(amount)
+
+    def lost_files(self):
+        return self._extents.lost_files(self.needs_cleaning)
+
+    def _large(self, key):
+        return self._extents.read(key) if is_in_file(key) else super()._large(key)
+
+    def _large_to_keep(self, key: int) -> bytes:
+        """Fail as on a corrupt page, so that the original stays: its file may come back."""
+        try:
+            return self._large(key)
+        except Unreadable as error:
+            failure = sqlite3.OperationalError(str(error))
+            failure.sqlite_errorcode = sqlite3.SQLITE_IOERR
+            raise failure from error
+
+    def _large_size(self, key):
+        return self._extents.size_of(key) if is_in_file(key) else super()._large_size(key)
+
+    def _add_large(self, data):
+        key = self._extents.add(data) if self.may_use_files else None
+        return key or super()._add_large(data)
+
+    def _drop_large(self, keys):
+        for key, in keys:
+            if is_in_file(key):
+                self._extents.drop(key)
+        super()._drop_large([row for row in keys if not is_in_file(row[0])])
+
+    def pend(self, *args):
+        """A crash forgets pending records, so the commits of others need not sync them."""
+        needs_sync = self._extents.needs_sync
+        super().pend(*args)
+        self._extents.needs_sync = needs_sync
+
+    def _lock_pended(self, *args):
+        self._extents.is_touched = self._extents.needs_sync = True
+        super()._lock_pended(*args)
+
+    def _carefully(self, change, *args):
+        savepoint = self._extents.savepoint()
+        try:
+            return super()._carefully(change, *args)
+        except BrokenData as error:
+            if isinstance(error.__cause__, sqlite3.Error):      # else nothing was rolled back
+                self._extents.rolled_back(savepoint)
+            raise
+
+    # -- the deferred index -------------------------------------------------------------------
+    def _resume_load(self) -> None:
+        if self._execute(load.IS_DEFERRED).fetchall():
+            self._undo()        # no later rollback may take the temporary tables away
+            load.create_recent(self._execute)
+            self._use_statements(is_deferred=True)
+            try:
+                self.last_oid()
+            except BrokenData:
+                self._change()
+                if not self._loader.rescue(self._survives):
+                    raise
+
+    def _end_damaged_load(self) -> None:
+        """Without the last page of `obj`, new rows would go unnoticed: end the load before any."""
+        while self._loader.corrupt_end:
+            if self.build_index(loading.LARGEST_SLICE) is None:
+                raise EngineError('%s: the oid index cannot be built: the disk is full' % self.path)
+            self.commit()
+
+    def _use_statements(self, is_deferred: bool) -> None:
+        self.index_deferred = is_deferred
+        self._run_size = 0              # of the load that the next commit begins
+        self._is_built = False          # the next commit ends the load
+        self._execute = self._execute_deferred if is_deferred else self._connection.execute
+        self._loader = loading.Loader(self.path, self._execute, self._write, self._space.wrote)
+        ordinary = vars(DIALECT.statements())
+        for name, statement in (load.LOOKUPS | load.OWN_READS).items():
+            setattr(self._sql, name, statement if is_deferred else ordinary[name])
+
+    def _execute_deferred(self, statement, values=()):
+        is_lookup = statement in loading.LOOKUPS
+        if (is_lookup or statement in loading.OWN_READS) and not self._loader.corrupt_end:
+            self.lookups += is_lookup
+            for update in load.SEE_RECENT:
+                self._connection.execute(update)
+        return self._connection.execute(statement, values)
+
+    def defer_index(self, rewrites: int, run_size: int) -> bool:
+        if self.index_deferred or self._rewrite is not None or not load.is_supported():
+            return False
+        rows, = self._execute(self._sql.last_row).fetchone()
+        if rewrites * loading.WORTHWHILE < (rows or 0):
+            return False
+        self._change()
+        self._run_size = run_size
+        return True
+
+    def _commit_load(self) -> None:
+        """Only here does the schema change, so that no rollback has to undo that."""
+        if self._run_size:
+            load.detach_index(self._write, self._run_size, self._objects)
+            self._use_statements(is_deferred=True)
+            return
+        is_built, self._is_built = self._is_built, False
+        with suppress(BrokenData):      # the rows stay recent, and `build_index` reports it
+            self._carefully(self._loader.index_recent)
+            if is_built:
+                self._objects = self._loader.state().objects
+                load.attach_index(self._write)
+                self._use_statements(is_deferred=False)
+
+    def build_index(self, amount: int) -> bool | None:
+        self._run_size = 0
+        if not self.index_deferred:
+            return False
+        amount = min(amount, loading.LARGEST_SLICE)
+        if not self.promise(MERGED, loading.KEY_SIZE * loading.PASSED * amount, 0):
+            return None
+        self._space.release(MERGED)     # each stage accounts for what it really writes
+        self._is_built = False
+        try:
+            self._is_built = not self._carefully(self._loader.build, amount)
+        except BrokenData:
+            self._loader.rolled_back()
+            raise
+        return not self._is_built
+
+    # -- packs --------------------------------------------------------------------------------
+    def pack_written(self, *args):
+        packed = super().pack_written(*args)
+        if not self.index_deferred:     # its keys would keep the old rowids
+            self._compaction.removed(packed.removed)
+        return packed
+
+    def prefers_tid_order(self, removed: int) -> bool:
+        if self.index_deferred:         # each lookup would scan the table
+            return False
+        return removed >= max(sqlite_packs.MANY, self._objects // sqlite_packs.OBJECTS_PER_REMOVAL)
+
+    def pack_superseded(self, *args):
+        return self._carefully(self._pack_superseded, *args)
+
+    def _pack_superseded(self, after, pack, placement, rows, amount):
+        upto, collected = pack.tid, pack.collected
+        if (hidden := self.hidden_from()) is not None:
+            upto, collected = min(upto, hidden - 1), min(collected, hidden - 1)
+        limit = min(amount, sqlite_packs.LARGEST_SLICE)
+        positions = self._execute(self._sql.written, (*after, upto, limit)).fetchall()
+        if not positions:
+            return Packed(None, 0, ())
+        last = positions[-1]
+        gone = self._execute(sqlite_packs.SUPERSEDED, (
+            *after, *last, upto, collected, *oids_in(placement, rows))).fetchall()
+        among = self._as_set([oid for oid, _ in gone]), last[0]
+        special = Special(self._execute(self._sql.special_of, among).fetchall(), pack)
+        removed, _ = self._remove_packed(gone, special, amount)
+        if len(removed) < len(gone):
+            oid, tid = removed[-1]
+            last = tid, oid
+        return self._packed(last, removed, special)
+
+    def begin_rewrite(self, order):
+        if self.index_deferred or self._run_size or self._rewrite is not None:
+            return None
+        find_gone = partial(self._gone, order.pack, order.placement, order.partitions)
+        self._rewrite = SqliteRewrite(self._file, self._tables, order, find_gone)
+        return self._rewrite
+
+    def rewrite(self, amount):
+        self._rewrite.advance(amount)
+
+    def _commit_rewriting(self) -> None:
+        rewrite = self._rewrite
+        if rewrite.obstacle:
+            self._carefully(rewrite.drop_triggers)
+            self._rewrite = None
+        super().commit()
+        if rewrite.is_ready:
+            locks = deepcopy(self._locks)
+            if rewrite.swap(locks, self._objects):
+                self._locks, self._rewrite = locks, None
+                self._chains.clear()
+            self._connected()
 
 
 # -- as an adapter, see __init__.py -----------------------------------------------------------
@@ -573,7 +523,7 @@ def check(database, engine, wait):
         if there:
             check_file(path)
     except (sqlite3.Error, OSError) as error:
-        raise _explain(path, error) from error
+        raise explain(path, error) from error
     for needed in [path, folder] if there else [folder]:
         if not os.access(needed, os.W_OK):
             raise EngineError('no permission to write %s' % needed)
@@ -588,7 +538,7 @@ def check_complete(database):
         else:
             check_leftovers(path)
     except OSError as error:
-        raise _explain(path, error) from error
+        raise explain(path, error) from error
 
 
 def _peek(path, name):
@@ -619,16 +569,16 @@ def reset(database, dry_run=False):
         if has_file:
             _delete(path)
         large.delete()
-        for suffix in ('', '-wal', '-journal', '-shm', '-reserve'):
+        for suffix in ('', '-wal', '-journal', '-shm', '-reserve', REWRITE):
             if os.path.exists(path + suffix):
                 os.unlink(path + suffix)
         return exists
     except (sqlite3.Error, OSError) as error:
-        raise _explain(path, error) from error
+        raise explain(path, error) from error
 
 
 def _delete(path):
-    connection = sqlite3.connect(uri_of(path), uri=True, timeout=_wait_for_readers(path),
+    connection = sqlite3.connect(uri_of(path), uri=True, timeout=wait_for_readers(path),
                                  isolation_level=None)
     try:
         try:

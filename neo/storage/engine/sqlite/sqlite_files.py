@@ -10,6 +10,7 @@ import glob
 import logging
 import os
 import struct
+import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -20,6 +21,7 @@ from ....protocol.limits import MiB
 
 LOGGER = logging.getLogger(__name__)
 RESCUED, OVERWRITTEN = '.rescued-', '.overwritten-'     # follow the path, and precede a time
+REWRITE = '-rewrite'        # follows the path of the file that a pack is writing
 RESCUE_TIMEOUT = 3600       # seconds for the operator to make room for a rescued copy
 RESCUE_RETRY = 1.0
 RESCUE_MARGIN = 32 * MiB    # left free for others
@@ -30,6 +32,16 @@ _state = attrgetter('st_size', 'st_mtime_ns')
 def left_behind(path: str) -> list[str]:
     return sorted(name for kind in (RESCUED, OVERWRITTEN)
                   for name in glob.glob(glob.escape(path + kind) + '*[0-9]'))
+
+
+def close_later(descriptor: int, delay: float = 0) -> None:
+    """Close it in a thread: the last descriptor of a large, removed file takes seconds."""
+    timer = threading.Timer(delay, os.close, [descriptor])
+    timer.daemon = True
+    try:
+        timer.start()
+    except RuntimeError:
+        os.close(descriptor)
 
 
 def lock_log(descriptor: int, mode: int) -> None:

@@ -12,7 +12,7 @@ import os
 import secrets
 import sqlite3
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -20,9 +20,10 @@ from ....disk import fsync_path
 from ....protocol.limits import KiB
 from .. import rows
 from ..interface import BrokenData, EngineError, Unreadable
-from ..sql.sql import SqlEngine
+from ..sql.schema import STATEMENTS
 from ..sql.sql_writes import ROW_OF_DATA
 from .large_files import FIRST_KEY, HELP, LargeFiles, NotDone, Stamp, address_of, key_of, padded
+from .sqlite_tables import Tables
 
 LOGGER = logging.getLogger(__name__)
 SMALLEST = 32 * KiB         # of a value in a file: smaller ones would waste much of a block
@@ -66,14 +67,14 @@ def is_in_file(key: object) -> bool:
     return type(key) is int and key >= FIRST_KEY
 
 
-class SqliteLarge(SqlEngine):
+class LargeValues:
 
-    def __init__(self, path: str, synchronous: str) -> None:
-        super().__init__()
-        self.path, self._synchronous = path, synchronous
-        self._large_files = LargeFiles(path, syncs=synchronous != 'OFF')
+    def __init__(self, tables: Tables, synchronous: str) -> None:
+        self._tables, self._synchronous = tables, synchronous
+        self.has_dropped = False
+        self.files = LargeFiles(tables.path, syncs=synchronous != 'OFF')
         self._stamp = Stamp(secrets.token_hex(16), 0)       # as of the last commit
-        self._in_files = 0                  # bytes
+        self.size = 0                       # bytes
         self._has_extents = False           # the tables exist
         # Numbers in `dropped_extent`: the last one, the last durable one, the last one released.
         self._dropped = self._releasable = self._released = 0
@@ -83,29 +84,30 @@ class SqliteLarge(SqlEngine):
         self._patrolled = 0                 # `lost_files` continues below this file
         self._warned: set[str] = set()
         # Since the last commit:
-        self._touches_large = False         # any of the following has changed
+        self.is_touched = False             # any of the following has changed
         self._offered = 0                   # bytes of values of at least SMALLEST
         self._appended: list[tuple[int, int]] = []          # key, size
         self._dropped_from: set[int] = set()                # numbers of files
-        self._needs_sync = False
+        self.needs_sync = False
 
     def _warn_once(self, text: str) -> None:
         if text not in self._warned:
             self._warned.add(text)
-            LOGGER.warning('%s: %s', self._large_files.path, text)
+            LOGGER.warning('%s: %s', self.files.path, text)
 
     # -- opening ----------------------------------------------------------------------------
-    def _open_large(self) -> None:
+    def open(self, state: tuple[str, int, int, int] | None) -> None:
         """Refuse a directory that does not match the database, and clean up after a crash."""
-        files = self._large_files
-        self._has_extents = bool(self._execute(HAS_TABLES).fetchall())
+        files = self.files
+        self._has_extents = bool(self._tables.execute(HAS_TABLES).fetchall())
         if self._has_extents:
-            if STATE not in self._values:
-                raise EngineError('%s: the state of its large values is corrupt' % self.path)
-            identity, generation, files.last, self._in_files = self._values[STATE]
+            if state is None:
+                raise EngineError('%s: the state of its large values is corrupt'
+                                  % self._tables.path)
+            identity, generation, files.last, self.size = state
             self._stamp = Stamp(identity, generation)
         expected = self._stamp if self._has_extents else None
-        if files.matching_stamp(expected, self._in_files) is None and self._in_files:
+        if files.matching_stamp(expected, self.size) is None and self.size:
             self._warn_once('its stamp is empty or corrupt, and is written again')
         try:
             with suppress(FileNotFoundError):
@@ -114,21 +116,22 @@ class SqliteLarge(SqlEngine):
             raise EngineError('no permission to write %s' % files.stamp_path) from None
         if self._has_extents or os.path.exists(files.stamp_path):
             self._recover()
-            self._space.take_back()
+            self._tables.space.take_back()
 
     def _recover(self) -> None:
-        self._space.make_room()
+        self._tables.space.make_room()
         self._sync_commits()
-        self._large_files.write_stamp(self._stamp, durably=True)
+        self.files.write_stamp(self._stamp, durably=True)
         try:
             end: int | None = 0
             if self._has_extents:
-                self._dropped = self._releasable = self._execute(LAST_DROPPED).fetchone()[0] or 0
+                last, = self._tables.execute(LAST_DROPPED).fetchone()
+                self._dropped = self._releasable = last or 0
                 self.has_dropped = self._dropped > 0
-                end = self._end_of(self._large_files.last)
-            self._large_files.trim(end)
+                end = self._end_of(self.files.last)
+            self.files.trim(end)
         except (sqlite3.DatabaseError, NotDone) as error:
-            if not isinstance(error, NotDone) and not self._survives(error):
+            if not isinstance(error, NotDone) and not self._tables.survives(error):
                 raise
             self._warn_once('unused space cannot be released: %s' % error)
 
@@ -136,10 +139,10 @@ class SqliteLarge(SqlEngine):
         """Return where the last value of a file ends: 0 if it has none, None if that is unknown.
         Any corrupt key can mislead SQLite's search, so the rows on both sides are verified."""
         limit = key_of(number + 1)
-        following = self._execute(FROM, (limit,)).fetchone()
+        following = self._tables.execute(FROM, (limit,)).fetchone()
         if following and (size_in(following) is None or following[0] < limit):
             return None
-        row = self._execute(BELOW, (limit,)).fetchone()
+        row = self._tables.execute(BELOW, (limit,)).fetchone()
         if row is None:
             return 0
         size, (found, offset) = size_in(row), address_of(row[0])
@@ -148,32 +151,21 @@ class SqliteLarge(SqlEngine):
         return offset + size if found == number else 0
 
     # -- reading ----------------------------------------------------------------------------
-    def _large(self, key: int) -> bytes:
-        if not is_in_file(key):
-            return super()._large(key)
-        size = self._large_size(key)
+    def read(self, key: int) -> bytes:
+        size = self.size_of(key)
         try:
-            return b'' if size is None else self._large_files.read(key, size)
+            return b'' if size is None else self.files.read(key, size)
         except OSError as error:
             raise Unreadable('%s cannot be read: %s. %s' % (
-                self._large_files.path_of(address_of(key)[0]), error.strerror, HELP)) from error
+                self.files.path_of(address_of(key)[0]), error.strerror, HELP)) from error
 
-    def _large_to_keep(self, key: int) -> bytes:
-        """Fail as on a corrupt page, so that the original stays: its file may come back."""
-        try:
-            return self._large(key)
-        except Unreadable as error:
-            failure = sqlite3.OperationalError(str(error))
-            failure.sqlite_errorcode = sqlite3.SQLITE_IOERR
-            raise failure from error
+    def size_of(self, key: int) -> int | None:
+        if self._has_extents:
+            return size_in(self._tables.execute(EXTENT, (key,)).fetchone())
+        return None
 
-    def _large_size(self, key: int) -> int | None:
-        if is_in_file(key) and self._has_extents:
-            return size_in(self._execute(EXTENT, (key,)).fetchone())
-        return super()._large_size(key)
-
-    def lost_files(self) -> list[str]:
-        files = self._large_files
+    def lost_files(self, needs_cleaning: bool) -> list[str]:
+        files = self.files
         if not self._has_extents:
             return []
         files.check_stamp()
@@ -181,13 +173,13 @@ class SqliteLarge(SqlEngine):
             self._retry_in -= 1
             if not self._retry_in:
                 self._released, self.has_dropped = 0, True
-        if not self.needs_cleaning:         # else a crash may have cut off values of nobody
+        if not needs_cleaning:              # else a crash may have cut off values of nobody
             try:
                 suspects = {*sorted(self._lost_files)[:PATROL], *self._next_files()}
                 lost = set(filter(self._is_lost, suspects))
                 self._lost_files = self._lost_files - suspects | lost
             except sqlite3.Error as error:
-                if not self._survives(error):
+                if not self._tables.survives(error):
                     raise
                 self._patrolled = 0
         return [files.path_of(number) for number in sorted(self._lost_files)]
@@ -195,15 +187,16 @@ class SqliteLarge(SqlEngine):
     def _next_files(self) -> list[int]:
         """Circle through the files that have values, newest first."""
         numbers: list[int] = []
-        below = self._patrolled or self._large_files.last + 1
-        while len(numbers) < PATROL and (row := self._execute(BELOW, (key_of(below),)).fetchone()):
+        below = self._patrolled or self.files.last + 1
+        while len(numbers) < PATROL and (
+                row := self._tables.execute(BELOW, (key_of(below),)).fetchone()):
             below, _ = address_of(row[0])
             numbers.append(below)
         self._patrolled = below if len(numbers) == PATROL else 0
         return numbers
 
     def _is_lost(self, number: int) -> bool:
-        end, path = self._end_of(number), self._large_files.path_of(number)
+        end, path = self._end_of(number), self.files.path_of(number)
         if not end:
             return False
         try:
@@ -212,135 +205,113 @@ class SqliteLarge(SqlEngine):
             return True
 
     # -- writing ----------------------------------------------------------------------------
-    def _add_large(self, data: bytes) -> int:
-        if self.may_use_files and len(data) >= SMALLEST:
-            self._touches_large = True
+    def add(self, data: bytes) -> int | None:
+        """Return the key of a new value, or None if it belongs in the database file."""
+        if len(data) >= SMALLEST:
+            self.is_touched = True
             self._offered += len(data)
             if self._offered >= WORTH_A_SYNC and self._has_room_beside():
                 try:
                     return self._add_extent(data)
                 except NotDone as error:
                     self._warn_once('%s; large values go into the database file instead' % error)
-        return super()._add_large(data)
+        return None
 
     def _has_room_beside(self) -> bool:
         """Files must not fill the disk while the pages that a pack has freed stay unused."""
-        if not self._appended and self._space.is_mostly_inside():
+        if not self._appended and self._tables.space.is_mostly_inside():
             return False
-        return self._space.is_ample()
+        return self._tables.space.is_ample()
 
     def _add_extent(self, data: bytes) -> int:
         size = len(data)
-        self._space.make_room()
-        key = self._large_files.append(data, self._stamp)
-        self._space.wrote_beside(size)
+        self._tables.space.make_room()
+        key = self.files.append(data, self._stamp)
+        self._tables.space.wrote_beside(size)
         self._appended.append((key, size))
-        self._in_files += padded(size)
-        self._needs_sync = True
+        self.size += padded(size)
+        self.needs_sync = True
         if not self._has_extents:
             self._create_extents()
-        self._write(ADD, _row(key, size))
+        self._tables.write(ADD, _row(key, size))
         return key
 
     def _create_extents(self) -> None:
         for statement in CREATE:
-            self._write(statement, ())
+            self._tables.write(statement, ())
         self._has_extents = True
 
-    def pend(self, *args: Any) -> None:
-        """A crash forgets pending records, so the commits of others need not sync them."""
-        needs_sync = self._needs_sync
-        super().pend(*args)
-        self._needs_sync = needs_sync
-
-    def _lock_pended(self, *args: Any) -> None:
-        self._touches_large = self._needs_sync = True
-        super()._lock_pended(*args)
-
-    def _drop_large(self, keys: Sequence[tuple[int]]) -> None:
+    def drop(self, key: int) -> None:
         if self._has_extents:
-            for key, in keys:
-                if is_in_file(key):
-                    size = self._large_size(key) or 0
-                    self._write(DROP, (key,))
-                    self._in_files -= padded(size)
-                    self._add_dropped(key, size)
-        super()._drop_large([row for row in keys if not is_in_file(row[0])])
+            size = self.size_of(key) or 0
+            self._tables.write(DROP, (key,))
+            self.size -= padded(size)
+            self._add_dropped(key, size)
 
     def _add_dropped(self, key: int, size: int) -> None:
-        self._touches_large = self.has_dropped = True
+        self.is_touched = self.has_dropped = True
         self._dropped_from.add(address_of(key)[0])
         self._dropped += 1
-        self._write(ADD_DROPPED, (self._dropped, *_row(key, size)))
+        self._tables.write(ADD_DROPPED, (self._dropped, *_row(key, size)))
 
-    def _carefully(self, change: Callable[..., Any], *args: Any) -> Any:
-        """Also drop the values that a change has appended before it was rolled back."""
-        appended, in_files = len(self._appended), self._in_files
-        try:
-            return super()._carefully(change, *args)
-        except BrokenData as error:
-            if isinstance(error.__cause__, sqlite3.Error):      # else nothing was rolled back
-                self._in_files = in_files
-                for key, size in self._appended[appended:]:
-                    self._create_extents()
-                    self._add_dropped(key, size)
-            raise
+    def savepoint(self) -> tuple[int, int]:
+        return len(self._appended), self.size
+
+    def rolled_back(self, savepoint: tuple[int, int]) -> None:
+        """Drop the values that a change has appended before it was rolled back."""
+        appended, self.size = savepoint
+        for key, size in self._appended[appended:]:
+            self._create_extents()
+            self._add_dropped(key, size)
 
     # -- committing -------------------------------------------------------------------------
-    def _before_commit(self) -> None:
-        files = self._large_files
-        if self._needs_sync:
+    def before_commit(self) -> None:
+        files = self.files
+        if self.needs_sync:
             files.sync()
         if self._appended or self._dropped_from:
             files.check_stamp()
             identity, generation = self._stamp
-            state = rows.packb((identity, generation + 1, files.last, self._in_files))
-            self._write(UPDATE_STATE if generation else self._sql.put,
-                        (STATE, state, rows.value_sum(STATE.encode(), state)))
+            state = rows.packb((identity, generation + 1, files.last, self.size))
+            self._tables.write(UPDATE_STATE if generation else STATEMENTS['put'],
+                               (STATE, state, rows.value_sum(STATE.encode(), state)))
 
-    def _after_commit(self) -> None:
+    def after_commit(self) -> None:
         if self._appended or self._dropped_from:
             self._sync_commits()
             identity, generation = self._stamp
             self._stamp = Stamp(identity, generation + 1)
-            self._large_files.write_stamp(self._stamp, durably=not generation)
+            self.files.write_stamp(self._stamp, durably=not generation)
             self._releasable = self._dropped
-        self._touches_large = self._needs_sync = False
+        self.is_touched = self.needs_sync = False
         self._offered, self._appended, self._dropped_from = 0, [], set()
 
     def _sync_commits(self) -> None:
         """With these settings, a power failure could undo a commit that the directory relies on."""
         if self._synchronous in ('NORMAL', 'FULL'):
-            self._large_files.with_descriptor(self._sync_log)
+            self.files.with_descriptor(self._sync_log)
 
     def _sync_log(self) -> None:
         try:
-            fsync_path(self.path + '-wal')
+            fsync_path(self._tables.path + '-wal')
         except FileNotFoundError:
             with suppress(FileNotFoundError):
-                fsync_path(self.path + '-journal')
-            fsync_path(os.path.dirname(self.path))
+                fsync_path(self._tables.path + '-journal')
+            fsync_path(os.path.dirname(self._tables.path))
 
     # -- releasing space --------------------------------------------------------------------
-    def promise(self, ttid: int, size: int, count: int, frees: bool = False) -> bool:
-        """Do not refuse a write for space that a pack has just freed."""
-        if self._space.promise(ttid, size, count, frees):
-            return True
-        self.release(URGENT + 4 * size // ROW_OF_DATA)
-        return self._space.promise(ttid, size, count, frees)
-
     def release(self, amount: int) -> bool:
         if self._released < self._releasable:
-            self._space.make_room()
-            self._large_files.check_stamp()
+            self._tables.space.make_room()
+            self.files.check_stamp()
             # From here on, older copies of the database file lack values, and must be refused.
-            self._large_files.write_stamp(self._stamp, durably=True)
+            self.files.write_stamp(self._stamp, durably=True)
             try:
-                self._carefully(self._release, amount)
+                self._tables.carefully(self._release, amount)
             except BrokenData as error:
                 self._released, self._retry_in = self._releasable, RETRY
                 self._warn_once('unused space cannot be released: %s' % error)
-            self._space.take_back()
+            self._tables.space.take_back()
         self.has_dropped = self._released < self._dropped
         if not self.has_dropped and not self._retry_in:
             self._removed_files.clear()
@@ -354,12 +325,12 @@ class SqliteLarge(SqlEngine):
                 self._retry_in = RETRY
                 self._warn_once('unused space cannot be released: %s' % error)
             else:
-                self._write_many(RELEASED, [(number,) for number in released])
-                self._space.removed(len(released))
+                self._tables.write_many(RELEASED, [(number,) for number in released])
+                self._tables.space.removed(len(released))
 
     def _release_in(self, file: int, extents: dict[int, tuple[int, int]]) -> list[int]:
         """Release these extents, and return the numbers of the rows that are no longer needed."""
-        files = self._large_files
+        files = self.files
         is_unused = self._end_of(file) == 0 and file not in self._dropped_from
         if file not in self._removed_files and not os.path.lexists(files.path_of(file)):
             # It may come back.  One row is enough to remove a whole file then.
@@ -375,7 +346,8 @@ class SqliteLarge(SqlEngine):
     def _next_dropped(self, amount: int) -> dict[int, dict[int, tuple[int, int]]]:
         """Take about `amount` rows of work: `{file: {number of the row: (key, size)}}`."""
         by_file: dict[int, dict[int, tuple[int, int]]] = {}
-        found = self._execute(DROPPED, (self._released, self._releasable, amount)).fetchall()
+        found = self._tables.execute(
+            DROPPED, (self._released, self._releasable, amount)).fetchall()
         if not found:
             self._released = self._releasable
         for number, *row in found:

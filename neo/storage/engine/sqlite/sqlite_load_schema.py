@@ -8,16 +8,14 @@ The key (oid, tid) of each row of `obj` is in at least one of these tables:
     load_recent     the rows above the mark; in memory, and filled only when a read needs it
 """
 import sqlite3
-from collections.abc import Callable
 from contextlib import closing
 from functools import cache
-from typing import Any
 
 from ....protocol.types import CHUNKS
 from ..sql.schema import MAYBE_BLOB, OID_WANTED
 from .sqlite_opening import DIALECT, OID_INDEX
+from .sqlite_tables import Execute
 
-Execute = Callable[..., Any]
 LOADING, MERGING, CLEARING, PACKING = range(4)      # `load_state.stage`
 
 _KEYS = '(oid INTEGER, tid INTEGER, id INTEGER, PRIMARY KEY (oid, tid)) WITHOUT ROWID'
@@ -29,7 +27,7 @@ _REVISION = 'encoding, checksum, data, data_tid, large'
 
 
 # -- switching ------------------------------------------------------------------------------------
-def detach_index(execute: Execute, run_size: int, objects: int, stage: int = LOADING) -> None:
+def detach_index(execute: Execute, run_size: int, objects: int) -> None:
     """Declare the oid index as a table.  The tid index keeps the keys unique meanwhile."""
     _redeclare(execute, {
         'obj': f"sql = REPLACE(sql, '{_PRIMARY_KEY}', '')",
@@ -41,7 +39,7 @@ def detach_index(execute: Execute, run_size: int, objects: int, stage: int = LOA
             ' PRIMARY KEY (run, oid, tid)) WITHOUT ROWID')
     # `objects` counts those of load_index, into which all runs are merged up to the given key.
     execute('CREATE TABLE load_state (stage, run_size, mark, objects, merged_oid, merged_tid)')
-    execute(f'INSERT INTO load_state VALUES ({stage:d}, ?, {_LAST_ROW}, ?, -1, -1)',
+    execute(f'INSERT INTO load_state VALUES ({LOADING}, ?, {_LAST_ROW}, ?, -1, -1)',
             (run_size, objects))
     # SQLite reuses the rowids at the end of a table, so deletions may lower the mark.
     execute(f"""CREATE TRIGGER load_deletion AFTER DELETE ON obj BEGIN
@@ -110,7 +108,6 @@ _RECENT = 'obj NOT INDEXED WHERE rowid > (SELECT mark FROM load_state)'
 IS_DEFERRED = "SELECT 1 FROM sqlite_master WHERE name = 'load_state'"
 STATE = f'SELECT *, CASE WHEN ?1 THEN ?1 ELSE {_LAST_ROW} END FROM load_state'
 SET_STAGE = 'UPDATE load_state SET stage = ?'
-END_PACKING = f'UPDATE load_state SET stage = {MERGING} WHERE stage = {PACKING}'
 FORGET_EMPTY_RUNS = ('DELETE FROM load_runs'
                      ' WHERE NOT EXISTS (SELECT 1 FROM load_keys WHERE run = number)')
 RUNS = 'SELECT number FROM load_runs'
@@ -149,13 +146,12 @@ CLEAR = 'DELETE FROM load_keys WHERE (run, oid, tid) <= (?, ?, ?)'
 
 # -- reading --------------------------------------------------------------------------------------
 def _extreme(function: str, column: str, condition: str) -> str:
-    """Return the expression for a MIN or MAX of all keys, which descends each run once.  The runs
-    of a pack are skipped, as if their revisions were removed already."""
+    """Return the expression for a MIN or MAX of all keys, which descends each run once."""
     select = f'SELECT {function}({column}) AS found FROM'
     return (f'(SELECT {function}(found) FROM ({select} load_index WHERE {condition}'
             f' UNION ALL {select} load_recent WHERE {condition} UNION ALL SELECT'
             f' ({select} load_keys WHERE run = load_runs.number AND {condition})'
-            f' FROM load_state CROSS JOIN load_runs WHERE stage != {PACKING}))')
+            ' FROM load_runs))')
 
 
 def _last(condition: str) -> str:

@@ -46,13 +46,17 @@ class SqliteSnapshots(SnapshotReads):
 
     def __init__(self, path: str, cache_size: int) -> None:
         self._path, self._large = path, LargeDirectory(path)
+        self._cache_size = cache_size
+        self.open()
+
+    def open(self) -> None:
         self._connection = sqlite3.connect(
-            'file:%s?mode=ro&readonly_shm=1' % quote(path), uri=True, timeout=0,
+            'file:%s?mode=ro&readonly_shm=1' % quote(self._path), uri=True, timeout=0,
             isolation_level=None, check_same_thread=False)
         self._execute: Any = self._connection.cursor().execute
         try:
             self._retry('SELECT 1 FROM obj WHERE 0', ())
-            self._retry('PRAGMA cache_size = %d' % cache_size, ())
+            self._retry('PRAGMA cache_size = %d' % self._cache_size, ())
         except BaseException:
             self.close()
             raise
