@@ -491,6 +491,10 @@ class Engine(ABC):
         """Return the `(tid, oid)` of a record of these partitions, after < (tid, oid) <= last, that
         `records` finds but `load` would not, or None.  The caller bounds the range."""
 
+    def expect_check(self, stop, amount):       # noqa: B027
+        """Announce that `unindexed` will be asked about all tids below `stop`, so that each call
+        may verify `amount` keys in advance.  Forget what was verified before."""
+
     @abstractmethod
     def earlier(self, before, count):
         """The tid that is `count` places before `before` among those of all metadata, hidden ones
