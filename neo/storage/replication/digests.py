@@ -25,6 +25,7 @@ NOTHING = checksum(b'')
 COMPARED = 'compared'           # timer
 QUIET = 10.0                    # seconds without a request, after which a check has ended
 OVERHEAD = 60                   # bytes that a row takes in the database besides its data, at least
+INDEX_PACE = 10                 # pages' worth of index keys that are verified with each page
 Range = Digest | DigestRows | ListEntries
 
 
@@ -157,6 +158,7 @@ def _read(node: Checked, peer: Peer, packet: Range, partitions: Collection[int])
 
 
 def _metadata(node: Checked, packet: Range, partitions: Collection[int]) -> Page:
+    node.engine.expect_check(0, 0)      # each check begins here, and must not trust an earlier one
     found, next = node.engine.transactions(
         packet.start.tid, packet.stop.tid, node.placement, partitions, *_chunk(node))
     size = sum([OVERHEAD + len(txn.user) + len(txn.description) + len(txn.extension)
@@ -173,6 +175,8 @@ def _records(node: Checked, packet: Range, partitions: Collection[int]) -> Page:
                for oid, tid, encoding, sum, data, data_tid in found if (tid, oid) <= last]
     if next is None or len(content) < len(found) or next.place > last:
         next = stop
+    if start.tid == 0 and next != stop and 2 * len(partitions) > len(node.readable):
+        node.engine.expect_check(stop.tid, INDEX_PACE * node.amounts.fill_rows)
     if content:
         _check_index(node, start.place, next.place, partitions)
     size = sum([OVERHEAD + len(record[4] or b'') for record in found[:len(content)]])

@@ -100,6 +100,7 @@ def test_every_statement_has_an_index(engine: Any) -> None:
     def needing(plan: bytes) -> set[str]:
         return {name for name, text in vars(engine._sql).items() if text and any(
             row[3].startswith(plan) for row in _plan(engine, text))}
+    del engine._sql.oid_index_end, engine._sql.oid_index_digest     # unused while it is deferred
     scans = needing(b'SCAN obj')
     defer(engine, 10)
     assert needing(b'SCAN obj') <= scans

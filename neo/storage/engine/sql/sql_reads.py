@@ -2,6 +2,7 @@
 
 Ranges of hidden tids are rare: a look whether there are any is all they cost otherwise.
 """
+from collections.abc import Iterator
 from contextlib import closing
 from json import dumps
 
@@ -13,9 +14,12 @@ from ..interface import SMALL, BrokenData, Engine, Outline, Unreadable
 from ..rows import KEYS, as_json, parts, read_metadata
 
 _new = tuple.__new__        # of a named tuple, in half of the time
+NEWER_SLICES = 2            # a check that omits more slices of newer keys counts as partial
 
 
 class SqlReads(Engine):
+
+    _index_comparison: Iterator[int] = iter(())
 
     # -- one object -----------------------------------------------------------------------
     def load(self, oid, before):
@@ -283,8 +287,31 @@ class SqlReads(Engine):
             return found, RecordPosition(found[-1].tid, found[-1].oid)
         return found, end and RecordPosition(*end)
 
+    def expect_check(self, stop: int, amount: int) -> None:
+        self._index_comparison = self._compare_indexes(stop, amount) if stop else iter(())
+
+    def _compare_indexes(self, stop: int, amount: int) -> Iterator[int]:
+        """Read one slice per step.  Yield the tid below which both indexes are known to agree."""
+        sql = self._sql
+        end = MAX_ID, MAX_ID
+        if self._execute(sql.records_end, (stop, -1, *end, NEWER_SLICES * amount)).fetchone():
+            return
+        difference = 0
+        for sign, slice_end, digest in ((1, sql.records_end, sql.tid_index_digest),
+                                        (-1, sql.oid_index_end, sql.oid_index_digest)):
+            after = -1, -1
+            while after != end:
+                yield 0
+                last = self._execute(slice_end, (*after, *end, amount)).fetchone() or end
+                value, = self._execute(digest, (stop, *after, *last)).fetchone()
+                difference += sign * (value or 0)
+                after = last
+        while not difference:           # otherwise the lookups decide: a pack may be the cause
+            yield stop
+
     def unindexed(self, after, last, placement, rows):
-        if self._sql.unindexed:
+        if self._sql.unindexed and (
+                self.index_deferred or last[0] >= next(self._index_comparison, 0)):
             return self._execute(self._sql.unindexed,
                                  (*after, *last, *oids_in(placement, rows))).fetchone()
 

@@ -18,6 +18,11 @@ from .sqlite_files import left_behind, lock_log
 APPLICATION_ID = 0x4E454F53         # "NEOS": tells our files from those of other applications
 PAGE_SIZE = 8 * KiB
 OID_INDEX = 'sqlite_autoindex_obj_1'
+_INDEXED = (f'EXISTS (SELECT 1 FROM obj INDEXED BY {OID_INDEX}'
+            ' WHERE oid = found.oid AND tid = found.tid AND +rowid = found.rowid)')
+# A product modulo a prime, of factors that are never 0, so that each column counts.
+_DIGEST = ('SELECT SUM((oid % 2147483646 + 1) * (tid % 2147483646 + 1) % 2147483647'
+           ' * (rowid % 2147483646 + 1) % 2147483647) FROM obj AS found')
 
 
 class SqliteDialect(schema.Dialect):
@@ -41,8 +46,13 @@ class SqliteDialect(schema.Dialect):
         move_row='UPDATE obj SET rowid = ? WHERE rowid = ?',
         unindexed='SELECT tid, oid FROM obj AS found INDEXED BY obj_tid_oid'
                   f' WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?) AND {schema.OID_WANTED}'
-                  f' AND NOT EXISTS (SELECT 1 FROM obj INDEXED BY {OID_INDEX}'
-                  ' WHERE oid = found.oid AND tid = found.tid AND +rowid = found.rowid) LIMIT 1')
+                  f' AND NOT {_INDEXED} LIMIT 1',
+        tid_index_digest=f'{_DIGEST} INDEXED BY obj_tid_oid'
+                         ' WHERE +tid < ? AND (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)',
+        oid_index_digest=f'{_DIGEST} INDEXED BY {OID_INDEX} WHERE +tid < ?'
+                         f' AND (oid, tid) > (?, ?) AND (oid, tid) <= (?, ?) AND {_INDEXED}',
+        oid_index_end='SELECT oid, tid FROM obj WHERE (oid, tid) > (?, ?) AND (oid, tid) <= (?, ?)'
+                      ' ORDER BY oid, tid LIMIT 1 OFFSET ?')
 
     def create(self) -> Iterator[str]:
         yield from super().create()
