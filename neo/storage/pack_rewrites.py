@@ -25,7 +25,7 @@ class Rewrites:
         if self._rewrite is not None:
             self._rewrite.abandon('the pack was interrupted')
             self._rewrite = None
-        self.way = 'in place'           # for the log
+        self.way = ''                   # for the log, once a rewrite has ended
         self.share = 0.0                # of a rewrite, unless it was abandoned
         self._due: float = self._node.amounts.rewrite_least // IN_PLACE     # revisions removed
 
@@ -65,6 +65,7 @@ class Rewrites:
         way = 'in place, because ' + obstacle
         if obstacle == Rewrite.TOO_LITTLE:
             self._due = inf
+            way = self.way or way       # an earlier obstacle explains why little is left
         elif way != self.way or self.share:
             self._node.log('the pack continues %s', way)
         self._rewrite, self.way, self.share = None, way, 0.0

@@ -32,8 +32,7 @@ from .replication.watermarks import Cells
 
 PACK = 'pack'                   # background work
 START = 0, 0                    # (oid, tid): before all revisions
-PASS_WEIGHT = 0.9               # of the pass in tid order, in the progress of a scan
-REWRITE_WEIGHT = 0.9            # likewise, of a rewrite
+PASS_WEIGHT = 0.9               # of a rewrite or the pass in tid order, in the progress of a scan
 # Revisions.  A stage with quick slices raises the amount far beyond what the next one can do.
 LARGEST_SLICE = 5000
 
@@ -312,8 +311,9 @@ class PackSlices:
         node = self._node
         is_routine = self._bases.stage != SCAN and (
             POLICIES[KEEP_HISTORY].active(node.table.policies) is not None)
+        way = self._rewrites.way or 'in place'
         node.log('packed %d partitions up to %s: %d revisions were removed %s', len(self._active),
-                 tid_text(packed_so_far(self.pack)), self._removed, self._rewrites.way,
+                 tid_text(packed_so_far(self.pack)), self._removed, way,
                  level=logging.DEBUG if is_routine else logging.INFO)
         self._bases.forget(self._early.union(node.state.passed))
         self._bases.finish(self._active, self.pack)
@@ -330,5 +330,5 @@ class PackSlices:
 
     def _report(self, thousandths: int) -> None:
         self._reported_at = self._node.now
-        thousandths += int((1000 - thousandths) * REWRITE_WEIGHT * self._rewrites.share)
+        thousandths += int((1000 - thousandths) * PASS_WEIGHT * self._rewrites.share)
         self._node.send(self._node.master, PackProgress(self.pack, thousandths, self._removed))

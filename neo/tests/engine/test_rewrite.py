@@ -22,7 +22,7 @@ from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from .. import former
 from .samples import (add, all_records, all_transactions, break_page, build_index, clean, lock,
                       metadata, pack_all, record)
-from .test_packs import COLLECTED, LARGE, tids, write
+from .test_packs import COLLECTED, HUGE, LARGE, tids, write
 
 PACK = Pack(50, 90, 70)
 ORDER = RewriteOrder(PACK, UNPARTITIONED, (0,), least=0, spare=0, run_size=8)
@@ -154,6 +154,29 @@ def test_a_truncated_revision_supersedes_none(engine: Any) -> None:
                                            (ORDER._replace(spare=1 << 60), 'of free space')])
 def test_it_says_why_it_does_not_begin(engine: Any, order: RewriteOrder, reason: str) -> None:
     assert reason in prepare(engine, order).obstacle
+
+
+@pytest.mark.parametrize('kind', ['after a value in a file', 'later than the pack'])
+def test_revisions_that_it_would_keep_are_no_reason_to_rewrite(tmp_path: Path, kind: str) -> None:
+    with closing(opened(tmp_path / 'data.sqlite')) as engine:
+        if kind == 'later than the pack':
+            write(engine, 0, *[(tid, LARGE) for tid in range(51, 70)], (70, COLLECTED))
+        else:
+            engine.may_use_files = True
+            write(engine, 0, (1, HUGE), *[(tid, bytes(4000)) for tid in HISTORY[1:]])
+        assert 'little to remove' in prepare(engine, ORDER._replace(least=1)).obstacle
+
+
+def test_a_backlog_of_commits_is_copied_in_short_slices(engine: Any) -> None:
+    """The stage before it has quick slices, which raise the amount."""
+    rewrite = engine.begin_rewrite(ORDER)
+    while not rewrite.share:
+        engine.rewrite(5000)
+    add(engine, 95, 95, records=[record(oid) for oid in range(3000)])
+    while not rewrite.is_ready:
+        before = rewrite._records.copied
+        engine.rewrite(5000)
+        assert rewrite._records.copied - before <= 1000
 
 
 @pytest.mark.parametrize('table', ['obj', 'trans', 'large'])

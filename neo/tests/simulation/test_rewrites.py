@@ -18,6 +18,9 @@ def simulate(seed: int, folder: Path) -> tuple[list[str], list[Rewrite]]:
             rewrites.append(super().begin_rewrite(order._replace(spare=0)))
             return rewrites[-1]
 
+        def rewrite(self, amount: int) -> None:
+            super().rewrite(5 * amount)     # it has five passes, and simulated slices never grow
+
     class Disk(SqliteDisk):
         kind = Engine
 

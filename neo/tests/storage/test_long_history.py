@@ -114,6 +114,20 @@ def test_a_storage_that_loses_the_primary_deletes_the_new_file(script: Any) -> N
     assert not is_rewriting(script)
 
 
+def test_the_log_ends_with_the_obstacle_although_a_retry_has_found_little(tmp_path: Any) -> None:
+    script: Any = beginning(engine=SqliteEngine(str(tmp_path / 'data.sqlite')),
+                            amounts=AMOUNTS._replace(rewrite_least=80_000))
+    with closing(script.engine):
+        os.link(script.engine.path, tmp_path / 'link')
+        for tid in TIDS[:5]:
+            samples.add(script.engine, tid, tid, records=[samples.record(oid) for oid in OIDS])
+        put_in_force(script, packed(1, 2, PACK))
+        while script.node.background:
+            script.wait(LAZY_COMMIT)
+            script.step(events.Slice(100))
+        assert 'removed in place, because the file has other hard links' in script.logged[-1]
+
+
 def test_a_storage_without_objects_reports_its_progress(
         tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr('neo.storage.engine.sqlite.sqlite_packs.MANY', 0)

@@ -239,10 +239,12 @@ class SqliteEngine(SqlEngine):
             raise EngineError(failed)
         if self._changed and (self.index_deferred or self._run_size):
             self._commit_load()
-        if self._rewrite is None:
-            super().commit()
-        else:
-            self._commit_rewriting()
+        if self._rewrite is not None and self._rewrite.obstacle:
+            self._carefully(self._rewrite.drop_triggers)
+            self._rewrite = None
+        super().commit()
+        if self._rewrite is not None and self._rewrite.is_ready:
+            self._swap()
 
     def _end(self):
         if self._extents.is_touched:
@@ -431,11 +433,10 @@ class SqliteEngine(SqlEngine):
         if not self.promise(MERGED, loading.KEY_SIZE * loading.PASSED * amount, 0):
             return None
         self._space.release(MERGED)     # each stage accounts for what it really writes
-        self._is_built = False
         try:
             self._is_built = not self._carefully(self._loader.build, amount)
         except BrokenData:
-            self._loader.rolled_back()
+            self._use_statements(is_deferred=True)      # the loader is ahead of the rollback
             raise
         return not self._is_built
 
@@ -483,18 +484,12 @@ class SqliteEngine(SqlEngine):
     def rewrite(self, amount):
         self._rewrite.advance(amount)
 
-    def _commit_rewriting(self) -> None:
-        rewrite = self._rewrite
-        if rewrite.obstacle:
-            self._carefully(rewrite.drop_triggers)
-            self._rewrite = None
-        super().commit()
-        if rewrite.is_ready:
-            locks = deepcopy(self._locks)
-            if rewrite.swap(locks, self._objects):
-                self._locks, self._rewrite = locks, None
-                self._chains.clear()
-            self._connected()
+    def _swap(self) -> None:
+        locks = deepcopy(self._locks)
+        if self._rewrite.swap(locks, self._objects):
+            self._locks, self._rewrite = locks, None
+            self._chains.clear()
+        self._connected()
 
 
 # -- as an adapter, see __init__.py -----------------------------------------------------------

@@ -107,9 +107,6 @@ class Loader:
             return False
         return True
 
-    def rolled_back(self) -> None:
-        self._fences = None
-
     def _merge(self, state: State, amount: int) -> None:
         start = state.merged_oid, state.merged_tid
         end, keys = self._slice_end(start, amount, max(1, state.run_size // FENCES))

@@ -5,7 +5,6 @@ SQLite does the work for each key, and Python only sees the survivors.
 import json
 from collections.abc import Callable, Iterator
 
-from .....protocol.types import MAX_ID
 from ...interface import BrokenData, RewriteOrder
 from ...sql.schema import OID_WANTED, POINTING, SPECIAL
 from ...sql.sql_packs import Special
@@ -26,8 +25,12 @@ INDEXES = {OID_INDEX: 'oid, tid', 'obj_tid_oid': 'tid, oid'}
 DIGEST = "IFNULL(SUM((tid - oid) % (rowid + 2147483647) + rowid % 2147483647 + (oid < '')), 0)"
 FURTHER = 'SELECT {1} FROM obj INDEXED BY {0} WHERE ({1}) > (?, ?) ORDER BY {1} LIMIT 2 OFFSET ?'
 _SPAN = 'obj INDEXED BY {0} WHERE ({1}) > (?1, ?2) AND ({1}) <= (?3, ?4)'
-INDEX_DIGEST = f'SELECT {DIGEST} FROM {_SPAN} AND +rowid <= ?5'
 _BY_OID = _SPAN.format(OID_INDEX, 'oid, tid')
+HAS_ROW = ('EXISTS (SELECT 1 FROM obj AS it NOT INDEXED'
+           ' WHERE it.rowid = obj.rowid AND it.oid = obj.oid AND it.tid = obj.tid)')
+# A key above the rowid ?5 was committed meanwhile, unless the table has lost its last rows.
+OLD_INDEX_DIGEST = f'SELECT {DIGEST} FROM {_BY_OID} AND (+rowid <= ?5 OR NOT {HAS_ROW})'
+NEW_INDEX_DIGEST = f'SELECT {DIGEST} FROM {_SPAN}'
 UNUSUAL = (f"SELECT DISTINCT oid FROM {_SPAN.format('obj_special', 'oid, tid')} AND {SPECIAL}"
            f' AND ({POINTING} OR large >= {FIRST_KEY})')
 KEYS = f'SELECT oid, tid, rowid FROM {_BY_OID} AND +oid IN (SELECT value FROM JSON_EACH(?5))'
@@ -37,10 +40,11 @@ NEXT_ROW = 'SELECT MIN(rowid) FROM obj WHERE rowid > ?'
 # ?3 has the digits of the marks, ?4 is the pack's tid, and ?5 stands for all partitions.
 _GOES = f"tid <= ?4 AND SUBSTR(?3, rowid % {BLOCK} + 1, 1) = x'30' AND (?5 OR {OID_WANTED})"
 SIFT = f"""SELECT COUNT(*), {DIGEST}, JSON_GROUP_ARRAY(rowid) FILTER (WHERE NOT goes),
-        JSON_GROUP_ARRAY(large) FILTER (WHERE large < {FIRST_KEY} AND goes)
-    FROM (SELECT rowid AS rowid, oid, tid, CAST(large AS INTEGER) AS large, {_GOES} AS goes
+        JSON_GROUP_ARRAY(large) FILTER (WHERE TYPEOF(large) = 'integer' AND large < {FIRST_KEY}
+                                        AND data IS NULL AND goes)
+    FROM (SELECT rowid AS rowid, oid, tid, data, large, {_GOES} AS goes
           FROM obj NOT INDEXED WHERE rowid >= ?1 AND rowid <= ?2)"""
-ADDED = 'SELECT oid, tid, rowid FROM obj NOT INDEXED WHERE rowid > ? ORDER BY rowid LIMIT ?'
+ADDED = 'SELECT oid, tid FROM obj NOT INDEXED WHERE rowid > ? ORDER BY rowid LIMIT ?'
 # Consecutive rowids tell sqlite_compaction.py that the pages are full.
 RENUMBERED = 'SELECT ? + key, obj.* FROM JSON_EACH(?) CROSS JOIN obj ON obj.rowid = value'
 NEW_DIGEST = f'SELECT {DIGEST} FROM obj NOT INDEXED WHERE rowid > ?'
@@ -60,7 +64,7 @@ class Records:
         self.omitted_large = Rowids()   # of the table `large`
         self._spared = -1               # the oid whose further revisions are all copied
         self._passed = 0                # the last rowid that was copied or omitted
-        self._old_digest = 0            # of the oid index
+        self._old_digest = 0            # of the oid index, minus that of the rows passed
         self._new_digest = 0            # of the table
         self.copied = self.removed = 0
 
@@ -81,9 +85,8 @@ class Records:
         """Most objects keep their last revision up to the pack.  The rules of the scan decide about
         unusual ones, and about those that reach beyond the slice."""
         execute = self._old.execute
-        digest = INDEX_DIGEST.format(OID_INDEX, INDEXES[OID_INDEX])
         for span, beyond in self._spans(execute, OID_INDEX):
-            self._old_digest += execute(digest, (*span, self._top)).fetchone()[0]
+            self._old_digest += execute(OLD_INDEX_DIGEST, (*span, self._top)).fetchone()[0]
             unusual = execute(UNUSUAL, span).fetchall()
             self._check_types(unusual)
             oids = str([span[0], span[2], *[oid for oid, in unusual]])
@@ -110,7 +113,6 @@ class Records:
         """Pass the rows up to `top`."""
         execute = self._old.execute
         is_everything = len(self._order.partitions) == self._order.placement.partitions
-        total = 0
         while self._passed < self._top:
             first, = execute(NEXT_ROW, (self._passed,)).fetchone()
             if first is None or first <= self._passed:
@@ -119,21 +121,21 @@ class Records:
             count, digest, kept, large = execute(SIFT, (
                 first, self._passed, self._marks.digits(first), self._order.pack.tid,
                 is_everything, *self._wanted)).fetchone()
-            total += digest
+            self._old_digest -= digest
             self.omitted_large.update(json.loads(large))
             before = self.copied
             self._copy(json.loads(kept))
             self._new_digest += self._new.fetch(NEW_DIGEST, (before,))[0][0]
             self.removed += count - (self.copied - before)
             yield count
-        if total != self._old_digest:
+        if self._old_digest:
             raise self._corrupt()       # the marks may be wrong, and so may the new indexes
 
     def verify(self) -> Iterator[int]:
         for index, columns in INDEXES.items():
             total = 0
             for span, _ in self._spans(self._new.fetch, index):
-                total += self._new.fetch(INDEX_DIGEST.format(index, columns), (*span, MAX_ID))[0][0]
+                total += self._new.fetch(NEW_INDEX_DIGEST.format(index, columns), span)[0][0]
                 yield self._amount()
             if total != self._new_digest:
                 raise Obstacle('an index of %s does not match its records' % self._new.path)
@@ -143,7 +145,7 @@ class Records:
         keys = self._old.execute(ADDED, (self._passed, amount)).fetchall()
         self._check_types(keys)
         pack, placement, partitions, *_ = self._order
-        early = [oid for oid, tid, _ in keys if tid <= max(pack.tid, pack.collected)]
+        early = [oid for oid, tid in keys if tid <= max(pack.tid, pack.collected)]
         if placement.within(early, set(partitions)):
             raise Obstacle(DISTURBED)
         self._copy([self._passed + 1 + place for place in range(len(keys))])

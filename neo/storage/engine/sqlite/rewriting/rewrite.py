@@ -10,6 +10,7 @@ from ...interface import BrokenData, Rewrite, RewriteOrder
 from ...sql.lock_journal import LockJournal
 from ...sql.sql_reads import oids_in
 from .. import sqlite_load_schema as load
+from ..large_files import FIRST_KEY
 from ..sqlite_database import Database
 from ..sqlite_loading import Loader
 from ..sqlite_packs import REMOVABLE
@@ -22,14 +23,18 @@ from .table_copy import TableCopy
 SAMPLES = 400           # rowids, from which the outcome is estimated
 WORTHWHILE = 8          # a rewrite must remove one such part of the file
 MOST_RUNS = 4000
-MOST_EXTRA = 5000       # rows that a slice copies to keep up with commits
+MOST_BACKLOG = 1000     # rows in a slice that follows: each may write a page of the oid index
+MOST_EXTRA = 5000       # further rows, to keep up with commits
 OUTGROWN = 256 * MiB    # beyond the size of the old file, a rewrite has lost its race with commits
 JOURNAL_GAP = 100       # entries, so that sqlite_matching.py never takes one file for the other
+UNEXPECTED = None, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_TOOBIG      # these roll nothing back
 
 ROWIDS = 'SELECT IFNULL((SELECT MIN(rowid) FROM obj), 1), IFNULL((SELECT MAX(rowid) FROM obj), 0)'
-# With its keys, a row takes about 90 bytes besides its data.
-SAMPLE = f"""SELECT COUNT(*), TOTAL(CASE WHEN {REMOVABLE} THEN 90 + COALESCE(
-        LENGTH(data), (SELECT LENGTH(data) FROM large WHERE id = found.large), 0) END)
+_OLDEST_LARGE = '(SELECT IFNULL(large, 0) FROM obj WHERE oid = found.oid ORDER BY tid LIMIT 1)'
+# A row takes about 90 bytes besides its data.  From a value in a file on, all revisions stay.
+SAMPLE = f"""SELECT COUNT(*), TOTAL(CASE
+        WHEN tid <= ?5 AND {REMOVABLE} AND MAX(IFNULL(large, 0), {_OLDEST_LARGE}) < {FIRST_KEY} THEN
+        90 + COALESCE(LENGTH(data), (SELECT LENGTH(data) FROM large WHERE id = found.large), 0) END)
     FROM obj AS found WHERE rowid IN (SELECT value FROM JSON_EACH(?1))"""
 SCHEMA = "SELECT type, name, sql FROM sqlite_master WHERE name NOT LIKE 'sqlite%' ORDER BY rowid"
 TRIGGERS = "SELECT name FROM sqlite_temp_master WHERE name LIKE 'rewrite %'"
@@ -59,6 +64,10 @@ class SqliteRewrite(Rewrite):
         except BrokenData:
             self.abandon('the file has corrupt data')
             raise
+        except (sqlite3.Error, UnicodeError) as error:
+            if getattr(error, 'sqlite_errorcode', None) not in UNEXPECTED:
+                raise
+            self.abandon('the file has unexpected contents: %s' % error)
         self._changes = self._file.connection.total_changes
 
     def _resume(self) -> None:
@@ -93,11 +102,10 @@ class SqliteRewrite(Rewrite):
         pack, placement, partitions, least, *_ = self._order
         first, last = self._old.execute(ROWIDS).fetchone()
         rowids = range(max(1, first), last + 1)
-        sample = Random(pack.tid).sample(rowids, min(SAMPLES, len(rowids)))
-        scale = len(rowids) / max(1, len(sample))
+        sample = iter(Random(pack.tid).sample(rowids, min(SAMPLES, len(rowids))))
+        scale = max(1, len(rowids) / SAMPLES)
         count = removable = 0
-        unseen = iter(sample)
-        while some := list(islice(unseen, 1 + self._amount // 4)):
+        while some := list(islice(sample, 1 + self._amount // 4)):
             found, size = self._old.execute(SAMPLE, (
                 str(some), None, None, None, pack.tid, pack.collected,
                 *oids_in(placement, partitions))).fetchone()
@@ -125,9 +133,6 @@ class SqliteRewrite(Rewrite):
             if name not in ('obj', 'lock_journal'):
                 omitted = self._records.omitted_large if name == 'large' else Rowids()
                 self._copies[name] = TableCopy(name, self._old, self._new, omitted)
-        self._create_triggers()
-
-    def _create_triggers(self) -> None:
         self._file.connection.create_function('changed', 2, self._changed)
         self._old.execute('PRAGMA recursive_triggers = ON')     # for rows that REPLACE deletes
         for table, event in ('obj', 'UPDATE'), ('obj', 'DELETE'), *product(self._copies, EVENTS):
@@ -137,7 +142,7 @@ class SqliteRewrite(Rewrite):
 
     def drop_triggers(self) -> None:
         for name, in self._old.execute(TRIGGERS).fetchall():
-            self._old.write('DROP TRIGGER "%s"' % name.decode())
+            self._old.write('DROP TRIGGER IF EXISTS "%s"' % name.decode())
 
     def _changed(self, table: str, rowid: int) -> None:
         pack = self._order.pack
@@ -173,7 +178,7 @@ class SqliteRewrite(Rewrite):
         if self._old.execute(SCHEMA).fetchall() != self._schema:
             raise Obstacle('a table was added meanwhile')
         extra = min(MOST_EXTRA, self._file.connection.total_changes - self._changes)
-        amount = self._amount + extra
+        amount = min(self._amount, MOST_BACKLOG) + extra
         return self._records.step(amount) and all(
             copy.step(amount) for copy in self._copies.values())
 
