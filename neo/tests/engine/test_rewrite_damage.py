@@ -5,12 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from neo.protocol.types import MAX_ID
+from neo.cluster.placement import UNPARTITIONED
+from neo.protocol.types import MAX_ID, NO_PACK
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.sqlite.sqlite_opening import PAGE_SIZE
 
-from .samples import pack_all
-from .test_packs import COLLECTED, LARGE, write
+from .samples import pack_all, pack_changes
+from .test_packs import COLLECTED, LARGE, tids, write
 from .test_rewrite import ORDER, PACK, opened, prepare
 
 GARBAGE, LIVE = 6, 7
@@ -52,6 +53,23 @@ def test_a_record_that_the_last_page_has_lost_is_reported(path: Path, reuses_row
             write(engine, 3, (95, b'a'))
         while not (rewrite.is_ready or rewrite.obstacle):
             engine.rewrite(1)
+
+
+@pytest.mark.parametrize('way', ['rewrite', 'scan', 'changes', 'tid order'])
+def test_a_corrupt_index_does_not_collect_another_object(path: Path, way: str) -> None:
+    for index in 'obj_special', 'obj_pointing':
+        replace_bytes(path, index, [GARBAGE, 60], [LIVE, 60])
+    with closing(opened(path)) as engine:
+        if way == 'rewrite':
+            prepare(engine)
+        elif way == 'scan':
+            pack_all(engine, PACK)
+        elif way == 'changes':
+            pack_changes(engine, NO_PACK, PACK)
+        else:
+            engine.pack_superseded((0, 0), PACK, UNPARTITIONED, (0,), 100)
+        engine.commit()
+        assert tids(engine, LIVE)[-2:] == [30, 80]
 
 
 def test_a_corrupt_old_revision_does_not_take_the_value_of_another_object(path: Path) -> None:

@@ -18,6 +18,8 @@ from .sqlite_files import left_behind, lock_log
 APPLICATION_ID = 0x4E454F53         # "NEOS": tells our files from those of other applications
 PAGE_SIZE = 8 * KiB
 OID_INDEX = 'sqlite_autoindex_obj_1'
+HAS_ROW = ('EXISTS (SELECT 1 FROM obj AS it NOT INDEXED'
+           ' WHERE it.rowid = obj.rowid AND it.oid = obj.oid AND it.tid = obj.tid)')
 _INDEXED = (f'EXISTS (SELECT 1 FROM obj INDEXED BY {OID_INDEX}'
             ' WHERE oid = found.oid AND tid = found.tid AND +rowid = found.rowid)')
 # A product modulo a prime, of factors that are never 0, so that each column counts.
@@ -53,6 +55,9 @@ class SqliteDialect(schema.Dialect):
                          f' AND (oid, tid) > (?, ?) AND (oid, tid) <= (?, ?) AND {_INDEXED}',
         oid_index_end='SELECT oid, tid FROM obj WHERE (oid, tid) > (?, ?) AND (oid, tid) <= (?, ?)'
                       ' ORDER BY oid, tid LIMIT 1 OFFSET ?')
+    # With a corrupt key in an index, a deletion would take the revisions of another object.
+    for name in 'special', 'pointing', 'special_of', 'pointing_of':
+        others[name] = f'{schema.STATEMENTS[name]} AND {HAS_ROW}'
 
     def create(self) -> Iterator[str]:
         yield from super().create()

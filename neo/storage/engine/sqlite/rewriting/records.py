@@ -12,7 +12,7 @@ from ...sql.sql_reads import oids_in
 from ...sql.sql_writes import EVERYTHING, NOTHING
 from ..large_files import FIRST_KEY
 from ..sqlite_large import is_in_file
-from ..sqlite_opening import OID_INDEX, PAGE_SIZE
+from ..sqlite_opening import HAS_ROW, OID_INDEX, PAGE_SIZE
 from ..sqlite_tables import Execute, Key, Tables
 from .new_file import NewFile, Obstacle
 from .rowids import BLOCK, Rowids
@@ -26,8 +26,6 @@ DIGEST = "IFNULL(SUM((tid - oid) % (rowid + 2147483647) + rowid % 2147483647 + (
 FURTHER = 'SELECT {1} FROM obj INDEXED BY {0} WHERE ({1}) > (?, ?) ORDER BY {1} LIMIT 2 OFFSET ?'
 _SPAN = 'obj INDEXED BY {0} WHERE ({1}) > (?1, ?2) AND ({1}) <= (?3, ?4)'
 _BY_OID = _SPAN.format(OID_INDEX, 'oid, tid')
-HAS_ROW = ('EXISTS (SELECT 1 FROM obj AS it NOT INDEXED'
-           ' WHERE it.rowid = obj.rowid AND it.oid = obj.oid AND it.tid = obj.tid)')
 # A key above the rowid ?5 was committed meanwhile, unless the table has lost its last rows.
 OLD_INDEX_DIGEST = f'SELECT {DIGEST} FROM {_BY_OID} AND (+rowid <= ?5 OR NOT {HAS_ROW})'
 NEW_INDEX_DIGEST = f'SELECT {DIGEST} FROM {_SPAN}'
