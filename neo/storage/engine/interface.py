@@ -104,6 +104,7 @@ class Rewrite(ABC):
 class Engine(ABC):
 
     wants_calls = False     # is `space` to be asked for now and then, whatever it says?
+    has_exact_size = False  # `used` and `measure` follow each change at once
     longest_metadata = MAX_OBJECT       # bytes of those of one transaction, with 9 for each oid
     # What may take seconds calls this again and again, unless it hangs.  Who drives the storage
     # replaces it.

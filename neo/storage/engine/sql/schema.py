@@ -58,6 +58,9 @@ _inline = 'encoding, checksum, data'         # of nearly all of them: the rest i
 _special = 'oid, tid, encoding, checksum, data_tid, large'
 _metadata = 'status, user, description, extension, oids, checksum'
 _moved = 'FROM pending_obj WHERE number = ? AND (oid, tid) > (?, ?) AND (oid, tid) <= (?, ?)'
+# Mentioning `t` makes the database compute the partition for each object, not for each revision.
+_serials = ('SELECT oid AS o, MAX(tid) AS t FROM obj WHERE oid >= ? AND oid < ? AND tid < ?'
+            f' GROUP BY oid HAVING t IS NULL OR {OID_WANTED} ORDER BY oid')
 
 # Revisions that have no data with them, or have or had them from another one: few of all.
 SPECIAL = '(data IS NULL OR data_tid IS NOT NULL)'
@@ -193,17 +196,15 @@ STATEMENTS = dict(
     large_of='SELECT large FROM obj WHERE oid = ? AND tid = ?',
     first_oid='SELECT MIN(oid) FROM obj WHERE oid >= ?',
     serials_end='SELECT oid FROM obj WHERE oid >= ? AND oid < ? ORDER BY oid LIMIT 1 OFFSET ?',
-    serials='SELECT oid, MAX(tid) FROM obj WHERE oid >= ? AND oid < ? AND tid < ?'
-            f' AND {OID_WANTED} GROUP BY oid ORDER BY oid',
+    serials=_serials,
     index_ids='SELECT id FROM large WHERE id >= ? AND id <= ? ORDER BY id DESC LIMIT ?',
     put_index_block='REPLACE INTO large (id, data) VALUES (?, ?)',
     # An encoding that is corrupt may have been that of a blob.
     blobs='SELECT DISTINCT oid FROM obj WHERE oid >= ? AND oid < ?'
           f' AND {MAYBE_BLOB} ORDER BY oid LIMIT ?',
     # The inner part reads an index only, however many revisions there are.
-    objects=f'SELECT o, t, {_revision} FROM (SELECT oid AS o, MAX(tid) AS t FROM obj'
-            f" WHERE oid >= ? AND oid < ? AND tid < ? AND {OID_WANTED}"
-            ' GROUP BY oid ORDER BY oid LIMIT ?) AS found CROSS JOIN obj ON oid = o AND tid = t',
+    objects=f'SELECT o, t, {_revision} FROM ({_serials} LIMIT ?) AS found'
+            ' CROSS JOIN obj ON oid = o AND tid = t',
     # Of the first one of these, what stands in an index, so that the row is not read.
     first_record='SELECT tid, oid FROM obj WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)'
                  f" AND {OID_WANTED} ORDER BY tid, oid LIMIT 1",

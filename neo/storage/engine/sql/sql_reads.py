@@ -351,7 +351,7 @@ class SqlReads(Engine):
             revision = self._execute(self._sql.revision, (oid, tid)).fetchone()
         if revision[0] == Encoding.CHUNK:
             return StoredRecord(oid, tid, Encoding.CHUNK, revision[1], None, None)
-        return StoredRecord(oid, tid, *self._whole(oid, tid, *revision))
+        return _new(StoredRecord, (oid, tid) + self._whole(oid, tid, *revision))
 
     def _first(self, span, wanted, placement):
         """The position of the first record wanted, or None if that can't be known."""

@@ -103,6 +103,7 @@ class SqliteEngine(SqlEngine):
     If it is `shared`, readers can open it too, provided that it has a write-ahead log."""
 
     Error = sqlite3.Error
+    has_exact_size = True
     _journals_every_commit = True       # for sqlite_matching.py
 
     def __init__(self, database, reserve=FREE_SPACE_RESERVE, shared=False):
