@@ -18,7 +18,7 @@ from ..protocol.packets import ListCurrent, LoadIndex, LoadObjects, StoreIndex, 
 from ..protocol.types import MAX_ID, ClusterState, NodeKind, StoredRecord
 from .engine.interface import INDEXED, BrokenData
 from .queries import Queried
-from .reads import LOOKED_UP, not_readable, range_must_wait, scan_must_wait, small_chunk_for
+from .reads import LOOKED_UP, chunk_for, not_readable, range_must_wait, scan_must_wait
 
 CLIENT, RUNNING = NodeKind.CLIENT, ClusterState.RUNNING
 KEYS_PER_RECORD = 10            # an SQL index yields so many keys in the time of one record
@@ -50,12 +50,11 @@ def list_current(node: Queried, peer: Peer, packet: ListCurrent, request_id: int
 
 @handles(LoadObjects, sender=CLIENT, phase=RUNNING)
 def load_objects(node: Queried, peer: Peer, packet: LoadObjects, request_id: int) -> None:
-    for partition in set(node.placement.of_oids(packet.oids)) - node.readable:
+    for partition in node.placement.of_any(packet.oids) - node.readable:
         raise not_readable(node, partition)
     if not _must_wait(node, peer, packet, request_id):
         node.answer(peer, request_id, LoadObjects.Answer(*node.query(
-            _scan if _is_dense(node, packet) else _load, node, packet,
-            small_chunk_for(node, peer)[1])))
+            _scan if _is_dense(node, packet) else _load, node, packet, chunk_for(node, peer)[1])))
 
 
 def _is_dense(node: Queried, packet: LoadObjects) -> bool:

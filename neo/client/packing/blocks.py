@@ -53,17 +53,18 @@ class Block:
         """Return a block in which these slots have another entry, or none."""
         if not changes:
             return self
+        added = _block_of({slot: entry for slot in sorted(changes) if (entry := changes[slot])})
         if not self:
-            entries = {slot: entry for slot, entry in sorted(changes.items()) if entry is not None}
-            return _block_of(entries)
+            return added
         new, done, slots = Block(), 0, self.slots
         for slot in sorted(changes):
             i = bisect_left(slots, slot, done)
             if i > done:
                 new._extend(self, done, i)
             done = i + (i < len(slots) and slots[i] == slot)
-            if (entry := changes[slot]) is not None:
-                new._append(slot, *entry)
+            if changes[slot] is not None:
+                position = bisect_left(added.slots, slot)
+                new._extend(added, position, position + 1)
         new._extend(self, done, len(slots))
         return new
 
@@ -71,15 +72,6 @@ class Block:
         for mine, theirs in zip(self._columns[:-1], other._columns):
             mine += theirs[start:stop]
         self.targets += other.targets[other.starts[start]:other.starts[stop]]
-
-    def _append(self, slot: int, tid: int, kind: int, size: int, references: bytes) -> None:
-        self.slots.append(slot)
-        self.tids.append(tid)
-        self.kinds.append(kind)
-        self.sizes.append(size)
-        self.counts.append(len(references) >> 3)
-        if references:
-            self.targets += _swapped(array('Q', references))
 
     def deletions(self) -> list[tuple[int, int, int]]:
         """Return the `(slot, tid, kind)` of the entries that are not LIVE."""
@@ -103,7 +95,7 @@ class Block:
 
 def _block_of(entries: Mapping[int, Entry]) -> Block:
     """Build a block column by column, which is several times faster than entry by entry."""
-    tids, kinds, sizes, references = zip(*entries.values()) if entries else ((),) * 4
+    tids, kinds, sizes, references = ([entry[i] for entry in entries.values()] for i in range(4))
     counts = [len(packed) >> 3 for packed in references]
     return Block([*map(array, TYPES, (entries, tids, kinds, sizes, counts)),
                   _swapped(array('Q', b''.join(references)))])

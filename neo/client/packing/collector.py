@@ -37,6 +37,7 @@ LITTLE = 100            # revisions that came meanwhile: what follows is not wor
 OVERTAKEN = 20          # times in a row that other packs may pass what has been read
 SHOWN = 10              # oids in a report
 SAID = 10.0             # seconds between two lines in the log
+BLOB, CHUNK = Encoding.BLOB, Encoding.CHUNK     # members of an enum are slow to look up
 
 Garbage = namedtuple('Garbage', 'objects bytes oids')
 Garbage.__doc__ = """What nothing refers to: how many objects, bytes as they are stored, and some
@@ -231,17 +232,17 @@ class Collector:
         """As Marks want them, without deletions."""
         found, referencesf, decode = [], self._referencesf, self._decode
         for oid, tid, encoding, checksum, data, _ in records:
-            if encoding == Encoding.CHUNK:
+            if encoding == CHUNK:
                 found.append((oid, tid, 0, b''))
-            if encoding == Encoding.CHUNK or data is None:
+            if encoding == CHUNK or data is None:
                 continue
             references = b''
             try:
                 plain = decode(encoding, checksum, data, oid, tid)
-                if encoding == Encoding.BLOB:
+                if encoding == BLOB:
                     references = b''.join(map(p64, self._chunks(checksum, data, oid, tid)))
             except BrokenData as error:
-                self._note_unreadable(oid, tid, error, encoding == Encoding.BLOB)
+                self._note_unreadable(oid, tid, error, encoding == BLOB)
             else:
                 try:
                     oids = referencesf(plain)

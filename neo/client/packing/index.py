@@ -8,7 +8,7 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
-from itertools import compress, islice, repeat
+from itertools import chain, compress, islice, repeat, zip_longest
 from operator import ne
 from random import Random
 from typing import Any, NamedTuple
@@ -26,6 +26,7 @@ from .fingerprint import STANDARD
 from .unreadable import ROOT
 
 SAMPLES = 8                     # entries of a block that are verified, unless ZODB reads them
+STREAM = INDEX_SPAN // 4        # oids; several streams keep a storage busy while the client works
 _new = tuple.__new__            # takes half the time of a NamedTuple's constructor
 
 # Returns `(oid, tid, size, references)` for the records that have data.
@@ -130,7 +131,7 @@ class Index:
         self._load_around_damage(base, changes, sorted(expected), expected)
         doubtful = [base + slot for slot, entry in changes.items()
                     if (entry.tid if entry else 0) < expected[slot]]
-        for storage in self._storages() if doubtful else ():
+        for storage in self._history.table().readers() if doubtful else ():
             self._load(base, changes, sorted(doubtful), storage)
         older = []
         for oid in doubtful:
@@ -159,10 +160,6 @@ class Index:
             if entry and known and entry.tid == known.tid and entry.references != known.references:
                 raise Misleading('object %#x' % (base + slot))
 
-    def _storages(self) -> list[str]:
-        return sorted({storage for storages in self._history.table().readable
-                       for storage in storages})
-
     def _load_around_damage(self, base: int, entries: dict[int, Entry | None], slots: list[int],
                             tids: dict[int, int]) -> None:
         """A storage refuses a whole request for one record that it cannot read: find that one."""
@@ -183,6 +180,19 @@ class Index:
               storage: str | None) -> None:
         """Load these sorted oids, from any copy or from those on `storage`, and put their entries
         into `entries` unless it has newer ones."""
+        streams = [self._stream(oids[first:first + STREAM], storage)
+                   for first in range(0, len(oids), STREAM)]
+        for records in chain.from_iterable(zip_longest(*streams, fillvalue=[])):
+            self.loaded += len(records)
+            described = {oid: _new(Entry, (tid, LIVE, size, references))
+                         for oid, tid, size, references in self._describe(records)}
+            for oid, tid, encoding, _, _, _ in records:
+                known = entries[oid - base]
+                if known is None or known.tid < tid:
+                    entries[oid - base] = described.get(oid) or Entry(
+                        tid, COLLECTED if encoding == Encoding.COLLECTED else DELETED)
+
+    def _stream(self, oids: list[int], storage: str | None) -> Iterator[list[StoredRecord]]:
         table = self._history.table()
         partitions = table.placement.of_oids(oids)
         needed = set(partitions)
@@ -196,15 +206,7 @@ class Index:
                                             self._background, storage))
         groups = [tuple(partition for partition in group if partition in needed)
                   for group in groups]
-        for records in chunks(self._access, fetch, filter(None, groups), base):
-            self.loaded += len(records)
-            described = {oid: _new(Entry, (tid, LIVE, size, references))
-                         for oid, tid, size, references in self._describe(records)}
-            for record in records:
-                known = entries[record.oid - base]
-                if known is None or known.tid < record.tid:
-                    entries[record.oid - base] = described.get(record.oid) or Entry(
-                        record.tid, COLLECTED if record.encoding == Encoding.COLLECTED else DELETED)
+        yield from chunks(self._access, fetch, filter(None, groups), oids[0])
 
     # -- the blocks on the storages ---------------------------------------------------------------
     def _label(self, number: int) -> bytes:

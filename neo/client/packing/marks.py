@@ -223,10 +223,6 @@ class Marks:
                         return referrer, min(found)
         return None
 
-    def unreached(self):
-        """`(oid, tid, size)` of all objects that nothing refers to, as of when each is given."""
-        yield from self._all(FOUND)
-
     def missed(self):
         """The oids of those that have to come back."""
         for number in sorted(self._missed):
@@ -236,15 +232,16 @@ class Marks:
             else:
                 yield from [number << BITS | slot for slot in range(PAGE) if page[slot] == MISSED]
 
-    def _all(self, wanted):
+    def unreached(self):
+        """`(oid, tid, size)` of all objects that nothing refers to, as of when each is given."""
         self._file.flush()
         for number in sorted(self._pages):
             page = self._pages[number]
-            if wanted in page:
+            if FOUND in page:
                 for slots, _, sizes, tids, _ in self._segments(number):
-                    slot = page.find(wanted, slots[0])
+                    slot = page.find(FOUND, slots[0])
                     while 0 <= slot <= slots[-1]:
                         i = bisect_left(slots, slot)
                         if slots[i] == slot:
                             yield number << BITS | slot, tids[i], sizes[i]
-                        slot = page.find(wanted, max(slot + 1, slots[i]))
+                        slot = page.find(FOUND, max(slot + 1, slots[i]))

@@ -1,16 +1,35 @@
-"""What records refer to, where that is known without taking them apart."""
+"""A faster equivalent of ZODB's `referencesf`, which takes most of the time of a collection."""
+from io import BytesIO
 from pickle import BINPERSID, PERSID, PROTO, STOP
 
 from ZODB.serialize import referencesf
+from zodbpickle.pickle import Unpickler
+
+
+class _Record(BytesIO):
+    def peek(self, size: int) -> bytes:
+        """Without this, an unpickler calls `read` for each opcode."""
+        return self.getvalue()[self.tell():]
 
 
 def of_record(data):
-    """As `referencesf` of ZODB.  To read a pickle takes most of the time of a pack, and most of
-    them refer to nothing: a reference needs one of two opcodes, whose bytes are there then."""
-    if (BINPERSID not in data and PERSID not in data and data.startswith(PROTO)
+    """Return what `referencesf` does.  A reference needs one of two opcodes, so a record without
+    their bytes is not parsed."""
+    if (BINPERSID[0] not in data and PERSID[0] not in data and data.startswith(PROTO)
             and data.endswith(STOP)):
         return ()
-    return referencesf(data)
+    references = []
+    unpickler = Unpickler(_Record(data))
+    unpickler.persistent_load = references.append
+    unpickler.noload()          # the class
+    unpickler.noload()          # the state
+    oids = []
+    for reference in references:
+        oid = reference[0] if type(reference) is tuple else reference
+        if type(oid) is not bytes:      # weak, to another database, or written by Python 2
+            return referencesf(data)
+        oids.append(oid)
+    return oids
 
 
 def fast(function):
