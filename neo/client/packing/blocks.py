@@ -56,22 +56,23 @@ class Block:
         added = _block_of({slot: entry for slot in sorted(changes) if (entry := changes[slot])})
         if not self:
             return added
-        new, done, slots = Block(), 0, self.slots
+        runs, done, slots = [], 0, self.slots
         for slot in sorted(changes):
             i = bisect_left(slots, slot, done)
             if i > done:
-                new._extend(self, done, i)
+                runs.append((self, slice(done, i)))
             done = i + (i < len(slots) and slots[i] == slot)
             if changes[slot] is not None:
                 position = bisect_left(added.slots, slot)
-                new._extend(added, position, position + 1)
-        new._extend(self, done, len(slots))
+                runs.append((added, slice(position, position + 1)))
+        runs.append((self, slice(done, len(slots))))
+        new = Block()
+        for number, column in enumerate(new._columns[:-1]):
+            for block, run in runs:
+                column += block._columns[number][run]
+        for block, run in runs:
+            new.targets += block.targets[block.starts[run.start]:block.starts[run.stop]]
         return new
-
-    def _extend(self, other: 'Block', start: int, stop: int) -> None:
-        for mine, theirs in zip(self._columns[:-1], other._columns):
-            mine += theirs[start:stop]
-        self.targets += other.targets[other.starts[start]:other.starts[stop]]
 
     def deletions(self) -> list[tuple[int, int, int]]:
         """Return the `(slot, tid, kind)` of the entries that are not LIVE."""
