@@ -41,6 +41,11 @@ def duration(seconds: float) -> str:
     return '%d h %d min' % (hours, minutes) if hours else '%d min' % minutes
 
 
+def progress_text(part: float, seconds_left: float | None) -> str:
+    text = '%d %% done' % (100 * part)
+    return '%s, about %s left' % (text, duration(max(1, seconds_left))) if seconds_left else text
+
+
 def size_text(size: float, decimal: bool = False) -> str:
     """Format a size as `512 bytes` or `1.5 MiB`; with `decimal`, as `512 B` or `1.5 MB`."""
     base, units = (1000, 'B kB MB GB TB PB') if decimal else (1024, 'bytes KiB MiB GiB TiB PiB')

@@ -729,6 +729,7 @@ class Measure:
     class Answer:
         objects: Count
         bytes: Count
+        used: New(Optional(Count), None, since=5)       # of `bytes`; None: they are an estimate
 
 
 @request(code=47, route='client -> storage')
@@ -1367,6 +1368,7 @@ class PackAdvanced:
     done: Part
     removed: Count                  # revisions, each copy counted
     awaits_standby: New(Bool, False, since=4)   # the storages have not begun
+    seconds: New(Count, 0, since=5)             # left on the slowest storage; 0: not known
 
 
 @packet(code=87, route='storage -> master')

@@ -419,6 +419,7 @@ class Measure(_Packet):
     class Answer(_Packet):
         objects: int
         bytes: int
+        used: int | None = ...
 
 class ListObjects(_Packet):
     start: int
@@ -793,6 +794,7 @@ class PackAdvanced(_Packet):
     done: int
     removed: int
     awaits_standby: bool = ...
+    seconds: int = ...
 
 class PackProgress(_Packet):
     pack: Pack

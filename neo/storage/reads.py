@@ -286,4 +286,5 @@ def find_missing(node, peer, packet, request_id):
 
 @handles(Measure, sender=CLIENT, phase=RUNNING)
 def measure(node, peer, packet, request_id):
-    node.answer(peer, request_id, Measure.Answer(*node.query(node.engine.measure)))
+    used = node.query(node.engine.used) if node.engine.has_exact_size else None
+    node.answer(peer, request_id, Measure.Answer(*node.query(node.engine.measure), used))

@@ -3,9 +3,8 @@
 import logging
 from typing import Any, Protocol
 
-from ...cluster.ids import tid_text
+from ...cluster.formatting import progress_text
 from ...cluster.nodes.node import Peer, handles
-from ...cluster.table.collecting import WORKER
 from ...cluster.table.facts import Facts
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (AdoptFacts, Error, MayBeAhead, NextOid, OrderPack, PackAdvanced,
@@ -16,7 +15,7 @@ from .invalidations import Invalidations
 from .operation import LOOK, Operation
 from .wait_timeout import Waiter
 
-AWAITS_STANDBY = 'a standby is still copying the history that is to be packed'
+AWAITS_STANDBY = 'waiting: a standby is still copying the history that is to be packed'
 KEEP = 'keep garbage'           # timer
 AGAIN = 60.0                    # seconds until a refused KeepGarbage is repeated
 PROMOTION = 5.0                 # seconds in which clients reconnect to a promoted standby
@@ -70,7 +69,7 @@ class PackRequest(PrimaryRequest):
     prepared.  With `garbage` it is valid only while the cluster collects garbage; otherwise the
     result is None."""
 
-    __slots__ = 'packet', 'past', 'garbage', 'part', 'removed', 'awaits_standby'
+    __slots__ = 'packet', 'past', 'garbage', 'progress'
 
     def __init__(self, tid: int, collected: int, past: object = None,
                  garbage: bool = False) -> None:
@@ -78,9 +77,7 @@ class PackRequest(PrimaryRequest):
         self.packet = OrderPack(tid, collected)
         self.past = past
         self.garbage = garbage
-        self.part = 0.0                 # progress, from 0 to 1
-        self.removed = 0                # revisions so far
-        self.awaits_standby = False
+        self.progress = 'storages are packing'
 
     def send(self, client: Requester) -> None:
         self.past = self.past or client.past
@@ -92,22 +89,15 @@ class PackRequest(PrimaryRequest):
             self.fail(client, RequestRefused(REVERTED))
 
     def waits_for(self, client: Requester) -> str:
-        if self.awaits_standby:
-            return client.missing() or AWAITS_STANDBY
-        return client.missing() or 'storages are packing up to %s (%d %%, %d revisions removed)' % (
-            tid_text(self.packet.tid), 100 * self.part, self.removed)
-
-    def lacks(self, client: Requester) -> str | None:
-        return client.missing()
+        return client.missing() or self.progress
 
     def is_routine(self, client: Requester) -> bool:
-        return client.name == WORKER and not self.lacks(client)
+        return bool(self.packet.tid) and not self.lacks(client)     # the Packer logs the progress
 
     def counts(self, client: Requester) -> bool:
         return client.phase != ClusterState.RUNNING
 
     def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
-        self.part, self.removed = 1.0, answer.removed
         self.succeed(client, answer.removed)
 
 
@@ -147,10 +137,11 @@ class KeepGarbage(PrimaryRequest):
 
 @handles(PackAdvanced, sender=NodeKind.MASTER)
 def advanced(client: Requester, peer: Peer, packet: PackAdvanced, request_id: int) -> None:
+    progress = 'storages are packing: %d revisions were removed, %s' % (
+        packet.removed, progress_text(packet.done / 1000, packet.seconds))
     for operation in client.operations.unfinished:
         if isinstance(operation, PackRequest):
-            operation.part, operation.removed = packet.done / 1000, packet.removed
-            operation.awaits_standby = packet.awaits_standby
+            operation.progress = AWAITS_STANDBY if packet.awaits_standby else progress
 
 
 class WhenReady(PrimaryRequest):

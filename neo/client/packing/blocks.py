@@ -5,6 +5,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 from hashlib import blake2b
 from itertools import accumulate, compress
+from operator import itemgetter
 from typing import NamedTuple
 
 from ...cluster.records import columns
@@ -96,7 +97,7 @@ class Block:
 
 def _block_of(entries: Mapping[int, Entry]) -> Block:
     """Build a block column by column, which is several times faster than entry by entry."""
-    tids, kinds, sizes, references = ([entry[i] for entry in entries.values()] for i in range(4))
+    tids, kinds, sizes, references = (list(map(itemgetter(i), entries.values())) for i in range(4))
     counts = [len(packed) >> 3 for packed in references]
     return Block([*map(array, TYPES, (entries, tids, kinds, sizes, counts)),
                   _swapped(array('Q', b''.join(references)))])

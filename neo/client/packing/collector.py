@@ -14,8 +14,10 @@ from collections import namedtuple
 from contextlib import suppress
 from itertools import islice
 
+from ZODB import serialize
 from ZODB.utils import p64
 
+from ...cluster.formatting import progress_text
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
 from ..core.client import Client
@@ -27,7 +29,7 @@ from .deletions import Change, check, deletion, return_of
 from .fingerprint import fingerprint
 from .index import Index, Misleading
 from .marks import Marks
-from .references import fast
+from .references import of_record
 from .unreadable import KEPT, MOST, ROOT, Unreadable
 
 OID = 8                 # bytes
@@ -54,6 +56,7 @@ class Collector:
     collects = True                 # False once the cluster was told to keep garbage
     background = False              # True: storages serve other clients first
     only_blobs = False              # True: storages of 2.2 send no ordinary records
+    total = 0                       # objects to scan, later those to delete; 0: not known
 
     def __init__(self, access, history, referencesf, say, directory=None):
         self._access = access
@@ -63,7 +66,7 @@ class Collector:
         self._decode = history.decode
         self._chunks = history.chunks
         self._history = history
-        self._referencesf = fast(referencesf)
+        self._referencesf = of_record if referencesf is serialize.referencesf else referencesf
         self._fingerprint = None if self.only_blobs else fingerprint(referencesf)
         self._say = say
         self._directory = directory
@@ -77,7 +80,7 @@ class Collector:
         self._completed = self._table().last_pack.collected     # up to there nothing comes back
         self.interrupted = False        # another pack has deleted something, and has not ended
         self._deleted = 0               # objects
-        self._said = time.monotonic()
+        self._said = self._began = time.monotonic()
 
     def close(self):
         self._marks.close()
@@ -119,7 +122,7 @@ class Collector:
             self._marks.find(found)
             self._collected(records)
             count += len(found)
-            self._progress('%d objects were scanned', count)
+            self._progress('%d objects were scanned', count, self.total)
         return count
 
     def _scan_index(self, tid, dry_run):
@@ -166,7 +169,7 @@ class Collector:
                           ' objects that it refers to are kept. Applications read an older'
                           ' revision: write the object again, with the correct state' % oid)
             count += len(live)
-            self._progress('%d objects were scanned', count)
+            self._progress('%d objects were scanned', count, self.total)
         return count
 
     def _objects(self, before):
@@ -289,11 +292,15 @@ class Collector:
             return self._unreadable[oid].error(referrer)
         return None
 
-    def _progress(self, message, *args):
+    def _progress(self, message, count, total=0):
         now = time.monotonic()
         if now - self._said >= SAID:
             self._said = now
-            self._say(message % args)
+            text = message % count
+            if 0 < count < total:
+                left = (now - self._began) * (total - count) / count
+                text += ', ' + progress_text(count / total, left)
+            self._say(text)
 
     # -- what goes --------------------------------------------------------------------------
     def _may_delete(self):
@@ -311,6 +318,7 @@ class Collector:
             size += one
             if len(oids) < SHOWN:
                 oids.append(oid)
+        self.total = count
         return Garbage(count, size, oids)
 
     def bring_back(self):
@@ -326,6 +334,7 @@ class Collector:
         """Delete what can't be reached, unless that is to be kept; how many objects that were."""
         self.bring_back()
         self._deleted = 0
+        self._said = self._began = time.monotonic()
         unreached, change = self._marks.unreached(), None
         hindrance = self.hindrance
 
@@ -357,7 +366,7 @@ class Collector:
             self._take_in(tid)          # without what was just deleted
             self.known = tid
             self._bring_back()
-        self._progress('%d objects were deleted', self._deleted)
+        self._progress('%d objects were deleted', self._deleted, self.total)
 
     def _bring_back(self):
         """What is missed by now; whether that was anything."""

@@ -7,12 +7,13 @@ from contextlib import closing, suppress
 from functools import partial
 
 from ...cluster.durations import period_words
+from ...cluster.formatting import size_text
 from ...cluster.ids import tid_at, tid_text, time_of, utc
 from ...cluster.table.timelines import binding, is_removed
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...runtime.system.locks import reentrant_lock
 from ..core.client import Client
-from ..core.primary_requests import AWAITS_STANDBY, KeepGarbage
+from ..core.primary_requests import KeepGarbage
 from ..exception import BrokenData, NEOStorageError, RequestRefused
 from ..reading.iteration import chunks
 from .collector import SAID, ChunkCollector, Collector
@@ -35,6 +36,7 @@ class Packer:
         self._history = history
         self._log = log
         self._keeps = False             # garbage, whatever the cluster was told
+        self._objects = 0               # in the database when the pack began; 0: not known
         self.forget()
 
     def forget(self):
@@ -100,6 +102,7 @@ class Packer:
         if gc and self._lacks_history(seconds):
             self._log(logging.WARNING, UNKNOWN_AGE % utc(time_of(packed)))
             gc = dry_run
+        self._objects, size, used = self._measure()
         garbage = None
         if gc:
             garbage = self._collect(tid, dry_run, Collector, referencesf)
@@ -112,7 +115,21 @@ class Packer:
             self._pack_revisions(tid)
         if not dry_run:
             self._access.call(_forget_past)
+            self._say_freed(size, used)
         return garbage
+
+    def _measure(self):
+        with suppress(NEOStorageError):         # the figures are only for the log
+            return self._access.run(Client.measure)
+        return 0, 0, None
+
+    def _say_freed(self, size_before: int, used_before: int | None) -> None:
+        _, size, used = self._measure()
+        if used is not None and used_before is not None:
+            returned = max(0, size_before - size)
+            freed = max(returned, used_before - used)
+            self._say('about %s freed per copy: %s for the file system, %s for later writes' % (
+                size_text(freed), size_text(returned), size_text(freed - returned)))
 
     def _lacks_history(self, seconds):
         """Return whether automatic packs have removed history that this pack is asked to keep.  It
@@ -167,6 +184,7 @@ class Packer:
         """Nothing is removed before all references were read, and nothing deleted while an undo
         could still refer to it."""
         with closing(collector):
+            collector.total = 0 if collector.only_blobs else self._objects
             collector.find(tid, dry_run)
             garbage = collector.garbage()
             self._say('%d %s are unreferenced, %d bytes' % (
@@ -219,11 +237,7 @@ class Packer:
 
     def _report(self, operation, ended):
         while not ended.wait(SAID):
-            if operation.awaits_standby:
-                self._say('waiting: ' + AWAITS_STANDBY)
-                continue
-            self._say('storages are %d %% done, and have removed %d revisions'
-                      % (100 * operation.part, operation.removed))
+            self._say(operation.progress)
 
     def _say(self, message):
         self._log(logging.INFO, 'pack: ' + message)

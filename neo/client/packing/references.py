@@ -13,8 +13,7 @@ class _Record(BytesIO):
 
 
 def of_record(data):
-    """Return what `referencesf` does.  A reference needs one of two opcodes, so a record without
-    their bytes is not parsed."""
+    """Return what `referencesf` does.  Without the bytes of two opcodes, there is no reference."""
     if (BINPERSID[0] not in data and PERSID[0] not in data and data.startswith(PROTO)
             and data.endswith(STOP)):
         return ()
@@ -30,8 +29,3 @@ def of_record(data):
             return referencesf(data)
         oids.append(oid)
     return oids
-
-
-def fast(function):
-    """`function`, or one that gives the same in less time."""
-    return of_record if function is referencesf else function

@@ -282,14 +282,15 @@ def test_a_list_of_objects_that_makes_no_sense(records, next):
     assert not found.done and c.closed
 
 
-def test_copies_are_measured_once():
+@pytest.mark.parametrize('second, average', [(600, 700), (None, None)])
+def test_copies_are_measured_once(second, average):
     c = Conversation(storages=2, replicas=1)
     storages = c.up()
     measure = c.do('measure')
-    for storage in storages:
+    for storage, used in zip(storages, (800, second)):
         _, answer = storage.hears(Measure)
-        answer(Measure.Answer(10, 1000))
-    assert measure.result == (10, 1000)
+        answer(Measure.Answer(10, 1000, used))
+    assert measure.result == (10, 1000, average)
 
 
 def test_a_copy_that_is_being_filled_is_not_measured():
@@ -299,7 +300,7 @@ def test_a_copy_that_is_being_filled_is_not_measured():
     measure = c.do('measure')
     _, answer = one.hears(Measure)
     answer(Measure.Answer(10, 1000))
-    assert measure.result == (10, 1000)
+    assert measure.result == (10, 1000, None)
 
 
 @pytest.mark.parametrize('dies', [False, True])
@@ -317,7 +318,7 @@ def test_who_is_left_behind_is_not_measured_any_more(dies):
             c.outdates('S3')
             c.wait(1)
     # Of three rows, two copies each, one is left of two of them.
-    assert measure.result == (15, 1500)
+    assert measure.result == (15, 1500, None)
 
 
 def test_rows_that_one_storage_does_not_have_together_are_grouped_anew():

@@ -6,7 +6,7 @@ from persistent.wref import WeakRef
 from ZODB.MappingStorage import DB
 from ZODB.serialize import referencesf
 
-from neo.client.packing.references import fast, of_record
+from neo.client.packing.references import of_record
 
 
 def test_the_same_as_zodb():
@@ -30,5 +30,12 @@ def test_what_is_no_pickle_is_noticed(data):
         of_record(data)
 
 
-def test_functions_of_others_are_called():
-    assert fast(referencesf) is of_record and fast(len) is len
+@pytest.mark.parametrize('reference', [b'C\x0812345678', b'U\x0812345678', b'C\x0812345678N\x86'])
+@pytest.mark.parametrize('padding', [0, 300_000])
+def test_long_and_truncated_records(reference, padding):
+    state = b'(B%b%b%bQt.' % (padding.to_bytes(4, 'little'), bytes(padding), reference)
+    data = b'\x80\x03cmodule\nQueue\n.' + state
+    assert of_record(data) == of_record(data + b'ignored') == referencesf(data) == [b'12345678']
+    for end in *range(30), -2, -1:
+        with pytest.raises(Exception):          # noqa: B017
+            of_record(data[:end])

@@ -7,9 +7,8 @@ from ...client.core.node import NO_PRIMARY
 from ...client.core.operation import Operation
 from ...client.exception import ClusterUnavailable, OutcomeUnknown
 from ...cluster.nodes import events
-from ...cluster.table.collecting import WORKER
 from ...protocol import limits
-from ...protocol.packets import ClusterStateChanged, Identify, OrderPack, Sync
+from ...protocol.packets import ClusterStateChanged, Identify, OrderPack, PackAdvanced, Sync
 from ...protocol.types import ClusterState, ErrorCode
 from .conversation import MASTER, METADATA, Conversation, only_hears, record
 
@@ -142,13 +141,17 @@ def test_a_pack_that_can_not_begin_yet_is_ordered_again():
     assert packing.result == 3
 
 
-@pytest.mark.parametrize('name', ['zope', WORKER])
-def test_an_automatic_collection_does_not_warn_that_storages_are_packing(name):
-    c = Conversation(name=name)
+@pytest.mark.parametrize('tid', [0, 10])
+def test_only_waiting_for_the_pack_of_another_client_is_a_warning(tid):
+    c = Conversation()
     c.up(last_tid=10)
-    c.do('order_pack', 10)
+    packing = c.do('order_pack', tid)
+    c.master.says(PackAdvanced(0, 0, awaits_standby=True))
+    assert 'a standby is still copying' in packing.progress
+    c.master.says(PackAdvanced(250, 7, seconds=130))
+    assert packing.progress.endswith('7 revisions were removed, 25 % done, about 2 min left')
     c.wait(limits.WAITING_SAID + 2)
-    assert bool(waiting(c)) == (name != WORKER)
+    assert bool(waiting(c)) == (not tid)
 
 
 def test_a_finish_of_unknown_outcome():

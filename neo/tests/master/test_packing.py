@@ -30,6 +30,20 @@ class Packed(Checked):
             storage.say(PackProgress(pack, thousandths, removed))
 
 
+def test_the_time_left_is_that_of_the_slowest_storage_since_it_started_over():
+    desk = Packed()
+    desk.order()
+    desk.written()
+    desk.take()
+    _, pack = desk.written()
+    for done in (100, 600), (500, 0), (900, 200):
+        desk.talk.now += 1
+        desk.tell(pack, *done)
+    while desk.client.hears(PackAdvanced):
+        last, _ = desk.client.take(PackAdvanced)
+    assert last.seconds == 4
+
+
 def test_it_begins_when_all_clients_know_and_ends_when_all_storages_have_done_it():
     desk = Packed()
     other, told = desk.talk.client(), desk.told

@@ -219,12 +219,18 @@ class SetAfterOneTimeout(threading.Event):
 
 def test_a_long_pack_logs_the_progress_of_the_storages() -> None:
     said, request = [], PackRequest(1, 0)
-    request.part, request.removed = .25, 7
     Packer(None, None, lambda level, text: said.append(text))._report(request, SetAfterOneTimeout())
-    assert said == ['pack: storages are 25 % done, and have removed 7 revisions']
-    request.awaits_standby = True
-    Packer(None, None, lambda level, text: said.append(text))._report(request, SetAfterOneTimeout())
-    assert 'a standby is still copying' in said[-1]
+    assert said == ['pack: storages are packing']
+
+
+def test_the_deletions_estimate_the_time_left(scene: Scene) -> None:
+    scene.add('more', 3)
+    scene.remove('more')
+    with scene.found(scene.last()) as collector:
+        assert collector.garbage().objects == 4
+        collector.deleted_at_once = 1
+        collector.delete()
+    assert '1 objects were deleted, 25 % done, about ' in ' '.join(scene.said)
 
 
 class FindingCorruptMetadata(Packer):

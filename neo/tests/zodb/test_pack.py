@@ -497,6 +497,14 @@ def test_the_command():
         assert 'the bytes exclude the contents of blobs' in said
         assert application.count(gone) == 0
         assert cluster.ctl('pack', '--days', '-1')[1] == 2
+        for size in 2 << 20, 0:
+            application.root['large'] = os.urandom(size)
+            application.manager.commit()
+        said, _ = cluster.ctl('pack', '--no-gc')
+        if os.environ.get('NEO_TEST_DATABASE') == 'mysql':
+            assert 'freed' not in said
+        else:
+            assert re.search(r'about 2\.. MiB freed per copy: 2\.. MiB for the file system', said)
 
 
 def test_the_command_says_why_it_fails():

@@ -40,15 +40,15 @@ class MeasureStorage(Read):
 
 
 class Measurement(Operation):
-    """Result: the approximate `(objects, bytes)` of the cluster, counting one copy."""
+    """Result: the approximate `(objects, bytes, used bytes or None)`, counting one copy."""
 
-    __slots__ = 'parts', 'copies', 'objects', 'bytes'
+    __slots__ = 'parts', 'copies', 'answers'
 
     def __init__(self) -> None:
         super().__init__()
         self.parts: list[MeasureStorage] | None = None      # the unfinished ones
         self.copies = 0.0               # of each object, on average
-        self.objects = self.bytes = 0
+        self.answers: list[Sequence[int]] = []
 
     def resume(self, client: Fetcher) -> None:
         if client.phase != ClusterState.RUNNING:
@@ -66,7 +66,7 @@ class Measurement(Operation):
         if self.done:
             return
         previous, self.parts = self.parts or [], None
-        self.objects = self.bytes = 0
+        self.answers = []
         for part in previous:
             part.fail(client, RequestRefused('the answer is no longer needed'))
         self.resume(client)
@@ -78,9 +78,7 @@ class Measurement(Operation):
         if part.error is not None:
             self.fail(client, part.error)
             return
-        objects, size = part.result
-        self.objects += objects
-        self.bytes += size
+        self.answers.append(part.result)
         if not self.parts:
-            self.succeed(client, (round(self.objects / self.copies),
-                                  round(self.bytes / self.copies)))
+            self.succeed(client, tuple(None if None in values else round(sum(values) / self.copies)
+                                       for values in zip(*self.answers)))

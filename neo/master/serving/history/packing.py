@@ -257,14 +257,15 @@ class Packing:
         before = self._progress.get(peer)
         if packet.pack != self._tables.in_force.last_pack:
             return                      # a report on an earlier pack
-        if before is None or before.pack != packet.pack:
+        if before is None or before.pack != packet.pack or packet.done < before.done:
             self._first[peer] = self._node.now, packet.done
         if before is None or before.pack != packet.pack or before.done < DONE:
             self._progress[peer] = packet       # partitions replicated later arrive packed
         progress = self.progress()
         if progress:
+            seconds = max(report.seconds or 0 for report in progress)
             self._tell(PackAdvanced(sum(report.done for report in progress) // len(progress),
-                                    _removed(progress)))
+                                    _removed(progress), seconds=seconds))
         self.advance()
 
     def _tell(self, packet: PackAdvanced) -> None:
