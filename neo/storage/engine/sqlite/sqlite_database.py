@@ -207,7 +207,11 @@ class Database:
             obstacle = self._rename()
             self._disconnect()          # SQLite leaves the log of a replaced file alone
             unlock_new()
+            self.space.make_room()      # for the index of the new log
             self._connect(is_shared, READERS_EXIT)
+            self.space.take_back()
+            # For the name of the new log too: SQLite ignores a failure of its own sync of that.
+            fsync_path(os.path.dirname(self.path))
         finally:
             close_later(old, READERS_REOPEN if is_shared else 0)
         self.watch()
@@ -218,17 +222,15 @@ class Database:
 
     def _rename(self) -> str:
         """Both files are locked meanwhile.  The old log must never meet the new file."""
-        directory = os.path.dirname(self.path)
         for suffix in '-wal', '-journal', '-shm':
             with suppress(FileNotFoundError):
                 os.unlink(self.path + suffix)
-        fsync_path(directory)
+        fsync_path(os.path.dirname(self.path))
         try:
             os.rename(self.path + REWRITE, self.path)
         except OSError as error:
             self._engine.stop_readers()         # they would keep the next connection out
             return 'the file cannot be replaced: %s' % error.strerror
-        fsync_path(directory)
         return ''
 
     def _remove_log(self) -> None:
