@@ -6,6 +6,9 @@
  * it fails, as it does while LOSSY_DISK/fails is there, they count as clean, as they do for Linux.
  * With LOSSY_STOP=N the process ends before its N-th such call; with LOSSY_FAIL=N its N-th sync fails.
  * The names of large values' files and directories have a NAME.unnamed until their parent is synced.
+ * With LOSSY_NAMES all new names do, and a removed or replaced file stays as NAME.former until then.
+ * With LOSSY_PAUSE the process stops itself before each sync, unlink and rename, and with
+ * LOSSY_PAUSE=writes before each write too.  A rename counts and fails like a sync.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -14,6 +17,7 @@
 #include <glob.h>
 #include <limits.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,6 +32,29 @@ static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER;
 
 struct range { long long start, size; };
 
+static void pause_before(int is_write)
+{
+    const char *wanted = getenv("LOSSY_PAUSE");
+    if (wanted && (!is_write || !strcmp(wanted, "writes")))
+        raise(SIGSTOP);
+}
+
+static int is_failing(void)
+{
+    const char *fail = getenv("LOSSY_FAIL");
+    return fail && ++syncs == atol(fail);
+}
+
+/* Return whether `path` is one of the files, and put its path on the disk into `there`. */
+static int on_disk(const char *path, char *there, const char *suffix)
+{
+    const char *files = getenv("LOSSY_FILES");
+    if (!files || strncmp(path, files, strlen(files)) || path[strlen(files)] != '/'
+            || strstr(path, "-reserve") || strstr(path, "-shm"))
+        return 0;
+    return snprintf(there, PATH_MAX, "%s%s%s", getenv("LOSSY_DISK"), path + strlen(files), suffix);
+}
+
 /* The path on the disk of what is open as fd, if it is one of the files; counts the call. */
 static int watched(int fd, char *path, const char *suffix)
 {
@@ -41,7 +68,7 @@ static int watched(int fd, char *path, const char *suffix)
     found[size] = 0;
     size_t length = strlen(files);
     if (strncmp(found, files, length) || (found[length] && found[length] != '/')
-            || strstr(found, "-reserve") || strstr(found, "-shm"))
+            || strstr(found, "-reserve") || strstr(found, "-shm") || strstr(found, " (deleted)"))
         return 0;
     if (stop && ++calls == atol(stop))
         _exit(9);
@@ -54,6 +81,7 @@ static void note(int fd, long long start, long long size)
     char path[PATH_MAX];
     struct range range = {start, size};
     if (size > 0 && watched(fd, path, ".dirty")) {
+        pause_before(1);
         int dirty = open(path, O_WRONLY | O_APPEND | O_CREAT, 0600);
         if (syscall(SYS_write, dirty, &range, sizeof range) != sizeof range)
             abort();
@@ -94,10 +122,8 @@ int fallocate64(int fd, int mode, off64_t start, off64_t size)
 
 static void created(const char *path, int is_directory)
 {
-    const char *files = getenv("LOSSY_FILES");
     char there[PATH_MAX];
-    if (files && !strncmp(path, files, strlen(files)) && strstr(path + strlen(files), "-large")) {
-        snprintf(there, sizeof there, "%s%s", getenv("LOSSY_DISK"), path + strlen(files));
+    if (on_disk(path, there, "") && (getenv("LOSSY_NAMES") || strstr(path, "-large"))) {
         if (is_directory)
             syscall(SYS_mkdirat, AT_FDCWD, there, 0700);
         else
@@ -118,11 +144,12 @@ int mkdir(const char *path, mode_t mode)
 int open64(const char *path, int flags, ...)
 {
     REAL(open64);
+    int is_new = flags & O_EXCL || (flags & O_CREAT && getenv("LOSSY_NAMES") && access(path, F_OK));
     va_list rest;
     va_start(rest, flags);
     int fd = real(path, flags, va_arg(rest, int));
     va_end(rest);
-    if (fd >= 0 && flags & O_EXCL)
+    if (fd >= 0 && is_new)
         created(path, 0);
     return fd;
 }
@@ -130,7 +157,7 @@ int open64(const char *path, int flags, ...)
 static int sync_names(char *directory)
 {
     glob_t found;
-    if (!glob(strcat(directory, "/*.unnamed"), 0, NULL, &found)) {
+    if (!glob(strcat(directory, "/*.{unnamed,former}"), GLOB_BRACE, NULL, &found)) {
         for (size_t i = 0; i < found.gl_pathc; i++)
             unlink(found.gl_pathv[i]);
         globfree(&found);
@@ -147,8 +174,8 @@ static int sync_file(int fd)
         return 0;
     snprintf(path, sizeof path, "%.*s", (int)(strlen(dirty) - 6), dirty);
     snprintf(fails, sizeof fails, "%s/fails", getenv("LOSSY_DISK"));
-    const char *fail = getenv("LOSSY_FAIL");
-    if (!access(fails, F_OK) || (fail && ++syncs == atol(fail))) {
+    pause_before(0);
+    if (!access(fails, F_OK) || is_failing()) {
         unlink(dirty);
         errno = EIO;
         return -1;
@@ -181,16 +208,42 @@ int fsync(int fd)
 
 int fdatasync(int fd) { return fsync(fd); }
 
+/* Take the name `path` from its file on the disk. */
+static void unname(const char *path)
+{
+    char there[PATH_MAX], former[PATH_MAX];
+    on_disk(path, there, "");
+    on_disk(path, former, ".former");
+    if (getenv("LOSSY_NAMES") && link(there, former) && errno != EEXIST && errno != ENOENT)
+        abort();
+    unlink(there);
+    unlink(strcat(there, ".dirty"));
+}
+
 int unlink(const char *path)
 {
     REAL(unlink);
-    const char *files = getenv("LOSSY_FILES");
     char there[PATH_MAX];
-    if (files && !strncmp(path, files, strlen(files)) && path[strlen(files)] == '/') {
-        snprintf(there, sizeof there, "%s%s", getenv("LOSSY_DISK"), path + strlen(files));
-        real(there);
-        strcat(there, ".dirty");
-        real(there);
+    if (on_disk(path, there, "") && !access(path, F_OK)) {
+        pause_before(0);
+        unname(path);
     }
     return real(path);
+}
+
+int rename(const char *source, const char *target)
+{
+    REAL(rename);
+    char from[PATH_MAX], to[PATH_MAX];
+    if (getenv("LOSSY_NAMES") && on_disk(source, from, "") && on_disk(target, to, "")) {
+        pause_before(0);
+        if (is_failing()) {
+            errno = EIO;
+            return -1;
+        }
+        unname(target);
+        real(from, to);
+        real(strcat(from, ".dirty"), strcat(to, ".dirty"));
+    }
+    return real(source, target);
 }

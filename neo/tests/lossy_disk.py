@@ -8,6 +8,7 @@ import os
 import shutil
 import struct
 import subprocess
+from collections.abc import Collection
 from functools import cache
 from pathlib import Path
 from random import Random
@@ -62,8 +63,14 @@ class LossyDisk:
             shutil.copytree(getattr(self, name), getattr(other, name), dirs_exist_ok=True)
         return other
 
-    def cut_power(self, rnd: Random) -> None:
-        """Files are what the disk has of them, and some pages that were written just now."""
+    def unsynced_names(self) -> list[Path]:
+        """Return a mark for each change of a directory that a power cut may undo."""
+        created = sorted(self.disk.rglob('*.unnamed'), key=lambda path: -len(path.parts))
+        return [mark.relative_to(self.disk) for mark in (*created, *self.disk.rglob('*.former'))]
+
+    def cut_power(self, rnd: Random, lost: Collection[Path] | None = None) -> None:
+        """Files are what the disk has of them, and some pages that were written just now.  `lost`
+        are some of the `unsynced_names`, by default a random half."""
         for dirty in self.disk.rglob('*.dirty'):
             name = dirty.relative_to(self.disk).with_suffix('')
             with open(self.files / name, 'rb') as cached, open(self.disk / name, 'ab'):
@@ -75,9 +82,15 @@ class LossyDisk:
                                 file.seek(page * PAGE)
                                 file.write(cached.read(PAGE))
             dirty.unlink()
-        for mark in sorted(self.disk.rglob('*.unnamed'), key=lambda path: -len(path.parts)):
-            mark.unlink()
-            if mark.with_suffix('').exists() and rnd.random() < .5:
+        if lost is None:
+            lost = [name for name in self.unsynced_names() if rnd.random() < .5]
+        for name in self.unsynced_names():
+            mark = self.disk / name
+            if name in lost and mark.with_suffix('').exists():
                 remove(mark.with_suffix(''))
+            if name in lost and mark.suffix == '.former':
+                mark.rename(mark.with_suffix(''))
+            else:
+                mark.unlink()
         shutil.rmtree(self.files)
         shutil.copytree(self.disk, self.files)

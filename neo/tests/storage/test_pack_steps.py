@@ -1,4 +1,6 @@
 """What a storage remembers of packs and of pruning, and what survives a crash."""
+from contextlib import closing
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,6 +12,7 @@ from neo.protocol.packets import (ClusterStateChanged, ConditionChanged, FindRec
 from neo.protocol.types import MAX_ID, ClusterState, ErrorCode, Pack
 from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import BrokenData
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.storage.pruning import DOUBT
 from neo.storage.replication.tombstones import ANY_OID, Tombstones
 
@@ -285,6 +288,19 @@ def test_a_later_pack_makes_a_kept_transaction_a_candidate_again(pruned: Script)
     allow_pruning(pruned, 4, pack=Pack(111, 111, 111))
     pruned.slices()
     assert first_candidate(pruned) == 109
+
+
+def test_a_rewrite_makes_all_transactions_candidates_again(tmp_path: Path) -> None:
+    with closing(SqliteEngine('file:%s/data?synchronous=OFF' % tmp_path, 0)) as engine:
+        script = beginning(engine=engine, amounts=AMOUNTS._replace(rewrite_least=0))
+        allow_pruning(script, 2)
+        script.slices()
+        assert first_candidate(script) == 0
+        script.m.say(PrunedUpTo(1, 105))
+        assert first_candidate(script) == 105
+        allow_pruning(script, 3, pack=LATER)
+        script.slices()
+        assert first_candidate(script) == 0
 
 
 @pytest.mark.parametrize('collected, first', [(109, 105), (110, 0)])

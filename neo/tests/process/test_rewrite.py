@@ -1,0 +1,65 @@
+"""Real storages rewrite their files, while a client commits and their readers serve."""
+import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+from ZODB.utils import p64, u64, z64
+
+from ...protocol.packets import ReadSnapshot
+from ...runtime.threads.blocking import BlockingConnection
+from ..daemons import wait_for
+from ..zodb.calls import commit
+from .test_readers import files_of, site_with
+
+REWRITTEN = 'were removed by rewriting the file'
+
+
+def test_readers_continue_with_the_new_file() -> None:
+    with site_with('--readers', '2', storages=2, replicas=1, admin=True, mysql=()) as site:
+        cluster, database = site.cluster, site.cluster.databases[0]
+        data, tid = os.urandom(8000), z64
+        for _ in range(40):
+            tid = commit(site.client, *[(p64(oid), tid, data) for oid in range(10, 110)])
+        pids = site.readers(2)
+        connections = site.connect(), site.connect()        # one to each reader
+
+        def ask() -> None:
+            nonlocal tid
+            tid = commit(site.client, (p64(10), tid, b'new'))
+            for connection in connections:
+                connection.send(ReadSnapshot(u64(tid) + 1, 10, (), None))
+
+        def is_served(connection: BlockingConnection) -> bool:
+            """A reader may leave a read to the storage, but never answer with old data."""
+            found = [(it.tid, it.data) for it in connection.receive(ReadSnapshot).records]
+            assert found in ([], [(u64(tid), b'new')])
+            return bool(found)
+
+        def all_serve() -> bool:
+            ask()
+            return all([is_served(connection) for connection in connections])
+
+        inode = os.stat(database).st_ino
+        with ThreadPoolExecutor(1) as pool:
+            pack = pool.submit(cluster.ctl, 'pack', '--no-gc', '--days', '0')
+            while 'the pack rewrites' not in site.daemon.log() and not pack.done():
+                all_serve()
+            # This reader will find a request before it learns of the swap.
+            os.kill(pids[0], signal.SIGSTOP)
+            while os.stat(database).st_ino == inode and not pack.done():
+                tid = commit(site.client, (p64(10), tid, b'new'))
+            ask()
+            os.kill(pids[0], signal.SIGCONT)
+            for connection in connections:
+                is_served(connection)
+            wait_for(all_serve, 'the readers serve again')
+            assert pack.result()[1] == 0, pack.result()
+        for storage in cluster.storages:
+            cluster.wait_log(storage, REWRITTEN)
+        assert cluster.ctl('check', ':')[1] == 0
+        cluster.wait_log(cluster.master, 'the check of 12 partitions has finished')
+        assert 'all copies are equal' in cluster.master.log()
+        wait_for(lambda: not any('%s (deleted)' % database in files_of(pid)
+                                 for pid in (site.daemon.pid, *pids)), 'the old file is freed')
+        assert all_serve() and site.readers() == pids
+        assert site.client.load(p64(109))[0] == data
