@@ -4,6 +4,7 @@ import os
 import shutil
 import sqlite3
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from itertools import product
@@ -168,6 +169,25 @@ def test_a_reader_hangs_in_a_read(engine: Any, monkeypatch: pytest.MonkeyPatch,
         process.ask('hang')
         commit_next(engine)
     assert is_rewritten(engine) == exits
+
+
+RESET = '''
+import sys
+from neo.storage.engine.sqlite import sqlite, sqlite_database
+sqlite_database.READERS_EXIT = 60
+sys.addaudithook(lambda event, _: event == 'sqlite3.connect/handle' and print(flush=True))
+sqlite.reset(sys.argv[1])
+'''
+
+
+def test_a_reset_that_waits_for_the_old_file_deletes_nothing(engine: Any) -> None:
+    prepare(engine)
+    with subprocess.Popen([sys.executable, '-c', RESET, engine.path], text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+        assert process.stdout and process.stdout.read(2) == '\n\n'      # it opens the file twice
+        commit_next(engine)
+        said = process.stdout.read()
+    assert is_rewritten(engine) and 'used by another process' in said
 
 
 def test_a_file_that_is_mounted_alone_stays(disk: SmallDisk, tmp_path: Path) -> None:

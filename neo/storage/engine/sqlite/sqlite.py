@@ -31,7 +31,7 @@ from . import sqlite_packs
 from .large_files import LargeDirectory
 from .rewriting.rewrite import SqliteRewrite
 from .sqlite_compaction import Compaction
-from .sqlite_database import Database, explain, wait_for_readers
+from .sqlite_database import Database, check_not_replaced, explain, wait_for_readers
 from .sqlite_files import REWRITE, left_behind
 from .sqlite_large import STATE, URGENT, LargeValues, is_in_file
 from .sqlite_matching import check_matching
@@ -574,6 +574,7 @@ def reset(database, dry_run=False):
 
 
 def _delete(path):
+    before = os.stat(path)
     connection = sqlite3.connect(uri_of(path), uri=True, timeout=wait_for_readers(path),
                                  isolation_level=None)
     try:
@@ -581,12 +582,14 @@ def _delete(path):
             connection.execute('PRAGMA locking_mode = EXCLUSIVE')
             connection.execute('BEGIN EXCLUSIVE')
             connection.execute('COMMIT')
+            check_not_replaced(path, before)
             # A log that outlives its database stands in the way of the next one.
             connection.execute('PRAGMA wal_checkpoint(TRUNCATE)')
         except sqlite3.DatabaseError as error:
             if is_busy(error):
                 raise
             # Corrupted: a reason to delete it.  It was locked before that showed.
+            check_not_replaced(path, before)
         os.unlink(path)
     finally:
         connection.close()

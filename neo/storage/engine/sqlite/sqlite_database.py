@@ -88,8 +88,7 @@ class Database:
         wait = wait_for_readers(self.path)
         renew_log(self.path)
         self._connect(shared, wait)
-        if not os.path.samestat(checked, os.stat(self.path)):       # its storage has rewritten it
-            raise EngineError('%s is used by another process' % self.path)
+        check_not_replaced(self.path, checked)
         with suppress(OSError):
             os.unlink(self.path + REWRITE)
         fsync_path(os.path.dirname(self.path))      # the last process may have died in `replace`
@@ -357,6 +356,12 @@ class Database:
 
     def _pragma(self, name: str) -> int:
         return int(self.connection.execute('PRAGMA ' + name).fetchone()[0])
+
+
+def check_not_replaced(path: str, before: os.stat_result) -> None:
+    """Call this after waiting for the lock, which a storage also releases by rewriting its file."""
+    if not os.path.samestat(before, os.stat(path)):
+        raise EngineError('%s is used by another process' % path)
 
 
 def wait_for_readers(path: str) -> float:
