@@ -22,7 +22,7 @@ from ..protocol.types import CHUNKS, MAX_ID, NO_PACK, ClusterState, Pack
 from .base import StorageBase
 from .commit.transactions import Transactions
 from .conditions import Conditions
-from .engine.interface import BrokenData, Packed
+from .engine.interface import LARGE_COMMIT, BrokenData, Packed
 from .full_disk import Space
 from .pack_bases import COLLECTED, SCAN, WRITTEN, PackBases
 from .pack_rewrites import Rewrites
@@ -282,6 +282,7 @@ class PackSlices:
                 self._finish()
                 return
         self._save()
+        node.lazily(LARGE_COMMIT)       # these rows are scattered, and each dirties its own pages
         if node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
             self._report(bases.thousandths(self.pack))
 
@@ -311,6 +312,7 @@ class PackSlices:
         node = self._node
         is_routine = self._bases.stage != SCAN and (
             POLICIES[KEEP_HISTORY].active(node.table.policies) is not None)
+        node.engine.trims_log = not is_routine
         way = self._rewrites.way or 'in place'
         node.log('packed %d partitions up to %s: %d revisions were removed %s', len(self._active),
                  tid_text(packed_so_far(self.pack)), self._removed, way,

@@ -118,6 +118,7 @@ class Engine(ABC):
     unmarked_pack = NO_PACK
     may_use_files = False   # for large values, which NEO 2.2 would not find; the storage sets it
     has_dropped = False     # `release` has work, at the latest after the next commit
+    trims_log = False       # set it to have the next commit release the space of a long log
     pack_lacks = 0          # bytes for which a pack has found no space; its caller resets this
 
     def _points_to_deletion(self, oid, tid, data_tid):

@@ -206,6 +206,13 @@ def test_a_corrupt_record_is_carried_over(engine: Any) -> None:
             engine.load(0, MAX_ID)
 
 
+def test_the_end_of_a_pack_releases_a_long_log(engine: Any) -> None:
+    write(engine, 2, (95, bytes(17 << 20)))
+    engine.trims_log = True
+    engine.commit()
+    assert not os.path.getsize(engine.path + '-wal')
+
+
 SORTED_PACK = '''
 import sys
 from neo.cluster.placement import UNPARTITIONED

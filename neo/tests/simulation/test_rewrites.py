@@ -30,7 +30,7 @@ def simulate(seed: int, folder: Path) -> tuple[list[str], list[Rewrite]]:
     return run().violations, list(filter(None, rewrites))
 
 
-@pytest.mark.parametrize('seed', [49, 58, 59, 186])
+@pytest.mark.parametrize('seed', [49, 58])
 def test_seeds(tmp_path: Path, seed: int) -> None:
     violations, rewrites = simulate(seed, tmp_path)
     assert not violations

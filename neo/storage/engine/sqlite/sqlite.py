@@ -259,8 +259,9 @@ class SqliteEngine(SqlEngine):
         self._committed_rows = self._connection.total_changes
         if self._extents.is_touched:
             self._extents.after_commit()
-        if self._space.is_short and self._file.log_size() > MARGIN:
-            self._file.cut_log()             # it would keep the space of the reserve
+        if (self._space.is_short or self.trims_log) and self._file.log_size() > MARGIN:
+            self._file.cut_log()
+        self.trims_log = False
         self._file.choose_spilling()
         # `turn` allows for a page of the oid index per record, which a bulk load does not write.
         if self._space.turn > LARGE_COMMIT and not self.index_deferred:

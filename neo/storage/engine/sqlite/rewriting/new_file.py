@@ -24,7 +24,7 @@ BY_ROWID = 'SELECT it.rowid, it.* FROM JSON_EACH(?) j CROSS JOIN "%s" it ON it.r
 # No journal: a file that is not complete is never used.
 PRAGMAS = ('locking_mode = EXCLUSIVE', 'journal_mode = OFF', 'page_size = %d' % PAGE_SIZE,
            'auto_vacuum = INCREMENTAL', 'synchronous = FULL', 'temp_store = MEMORY',
-           'cache_size = %d' % (-16 * KiB))
+           'secure_delete = OFF', 'cache_size = %d' % (-16 * KiB))
 
 
 class Obstacle(Exception):

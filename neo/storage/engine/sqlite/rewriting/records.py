@@ -22,7 +22,7 @@ DISTURBED = 'other work has changed old records'
 INDEXES = {OID_INDEX: 'oid, tid', 'obj_tid_oid': 'tid, oid'}
 
 # It does not depend on the order of the keys.  The last term tells an empty value from oid 0.
-DIGEST = "IFNULL(SUM((tid - oid) % (rowid + 2147483647) + rowid % 2147483647 + (oid < '')), 0)"
+DIGEST = "IFNULL(SUM((tid - oid) % (rowid + 2147483647) + (rowid & 2147483647) + (oid < '')), 0)"
 FURTHER = 'SELECT {1} FROM obj INDEXED BY {0} WHERE ({1}) > (?, ?) ORDER BY {1} LIMIT 2 OFFSET ?'
 _SPAN = 'obj INDEXED BY {0} WHERE ({1}) > (?1, ?2) AND ({1}) <= (?3, ?4)'
 _BY_OID = _SPAN.format(OID_INDEX, 'oid, tid')
@@ -35,13 +35,13 @@ KEYS = f'SELECT oid, tid, rowid FROM {_BY_OID} AND +oid IN (SELECT value FROM JS
 CURRENT = (f'SELECT JSON_GROUP_ARRAY(id) FROM (SELECT rowid AS id, MAX(tid) FROM {_BY_OID}'
            ' AND +tid <= ?5 GROUP BY oid)')
 NEXT_ROW = 'SELECT MIN(rowid) FROM obj WHERE rowid > ?'
-# ?3 has the digits of the marks, ?4 is the pack's tid, and ?5 stands for all partitions.
-_GOES = f"tid <= ?4 AND SUBSTR(?3, rowid % {BLOCK} + 1, 1) = x'30' AND (?5 OR {OID_WANTED})"
-SIFT = f"""SELECT COUNT(*), {DIGEST}, JSON_GROUP_ARRAY(rowid) FILTER (WHERE NOT goes),
-        JSON_GROUP_ARRAY(large) FILTER (WHERE TYPEOF(large) = 'integer' AND large < {FIRST_KEY}
-                                        AND data IS NULL AND goes)
-    FROM (SELECT rowid AS rowid, oid, tid, data, large, {_GOES} AS goes
-          FROM obj NOT INDEXED WHERE rowid >= ?1 AND rowid <= ?2)"""
+# The digest, the rows that are not subject to the pack, and the large values by rowid.  ?3 is the
+# pack's tid, and ?4 stands for all partitions.
+SIFT = f"""SELECT COUNT(*), {DIGEST},
+        JSON_GROUP_ARRAY(rowid) FILTER (WHERE tid > ?3 OR NOT (?4 OR {OID_WANTED})),
+        JSON_GROUP_ARRAY(JSON_ARRAY(rowid, large)) FILTER (
+            WHERE large < {FIRST_KEY} AND TYPEOF(large) = 'integer' AND data IS NULL)
+    FROM obj NOT INDEXED WHERE rowid >= ?1 AND rowid <= ?2"""
 ADDED = 'SELECT oid, tid FROM obj NOT INDEXED WHERE rowid > ? ORDER BY rowid LIMIT ?'
 # Consecutive rowids tell sqlite_compaction.py that the pages are full.
 RENUMBERED = 'SELECT ? + key, obj.* FROM JSON_EACH(?) CROSS JOIN obj ON obj.rowid = value'
@@ -116,15 +116,15 @@ class Records:
             if first is None or first <= self._passed:
                 raise self._corrupt()
             self._passed = min(self._top, first + self._amount() - 1, first | BLOCK - 1)
-            count, digest, kept, large = execute(SIFT, (
-                first, self._passed, self._marks.digits(first), self._order.pack.tid,
-                is_everything, *self._wanted)).fetchone()
+            count, digest, others, larges = execute(SIFT, (
+                first, self._passed, self._order.pack.tid, is_everything, *self._wanted)).fetchone()
             self._old_digest -= digest
-            self.omitted_large.update(json.loads(large))
+            kept = {*self._marks.between(first, self._passed), *json.loads(others)}
+            self.omitted_large.update(key for rowid, key in json.loads(larges) if rowid not in kept)
             before = self.copied
-            self._copy(json.loads(kept))
+            self._copy(sorted(kept))
             self._new_digest += self._new.fetch(NEW_DIGEST, (before,))[0][0]
-            self.removed += count - (self.copied - before)
+            self.removed += count - len(kept)
             yield count
         if self._old_digest:
             raise self._corrupt()       # the marks may be wrong, and so may the new indexes

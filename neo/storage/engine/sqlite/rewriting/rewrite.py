@@ -85,11 +85,11 @@ class SqliteRewrite(Rewrite):
         count, expected = yield from self._estimate()
         self._begin(expected)
         records = self._records
-        yield from self._stage(records.mark(), count, 0.2)
-        yield from self._stage(self._load(count), count, 0.6)
+        yield from self._stage(records.mark(), count, 0.15)
+        yield from self._stage(self._load(count), count, 0.7)
         yield from self._stage(self._merge(), 2 * records.copied, 0.1)      # merged, and cleared
         yield from self._stage(records.verify(), 2 * records.copied, 0.03)
-        yield from self._stage(self._follow(), expected - self._new.size(), 0.07)
+        yield from self._stage(self._follow(), expected - self._new.size(), 0.02)
 
     def _stage(self, slices: Iterator[int], total: int, weight: float) -> Iterator[float]:
         start = self.share

@@ -19,7 +19,8 @@ class Rowids:
         block = self._blocks.get(rowid // BLOCK)
         return block is not None and bool(block[rowid % BLOCK >> 3] & 1 << (rowid & 7))
 
-    def digits(self, rowid: int) -> bytes:
-        """Return the block of this rowid, with the digit 1 for each member and 0 for the others."""
-        bits = int.from_bytes(self._blocks.get(rowid // BLOCK, b''), 'little')
-        return format(bits, 'b').zfill(BLOCK).encode()[::-1]
+    def between(self, first: int, last: int) -> list[int]:
+        """Return the members from `first` to `last`, which are in the same block."""
+        bits = int.from_bytes(self._blocks.get(first // BLOCK, b''), 'little') >> first % BLOCK
+        digits = reversed(format(bits, 'b'))
+        return [rowid for rowid, digit in zip(range(first, last + 1), digits) if digit == '1']
