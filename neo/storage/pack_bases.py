@@ -53,9 +53,12 @@ class PackBases:
         """Return whether collected deletions count for this pack that did not for the base."""
         return pack.collected > min(self._since.collected, self._since.last)
 
-    def thousandths(self, pack: Pack) -> int:
-        if self.stage != WRITTEN:
-            return 999 if self.stage == COLLECTED else 0
+    def thousandths(self, pack: Pack, last_oid: int) -> int:
+        """Return the progress of the current stage."""
+        if self.stage == SCAN:
+            return 0
+        if self.stage == COLLECTED:
+            return int(min(999, 1000 * (self.after[0] + 1) // (last_oid + 2)))
         done: int = 999 * (self.after[0] - self._since.tid) // max(1, pack.tid - self._since.tid)
         return max(0, done)
 

@@ -284,7 +284,7 @@ class PackSlices:
         self._save()
         node.lazily(LARGE_COMMIT)       # these rows are scattered, and each dirties its own pages
         if node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
-            self._report(bases.thousandths(self.pack))
+            self._report(bases.thousandths(self.pack, node.engine.last_oid()))
 
     def _count(self, packed: Packed) -> tuple[int, ...] | None:
         """Account for what was removed, and return where to continue."""

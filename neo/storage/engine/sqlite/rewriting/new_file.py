@@ -78,8 +78,8 @@ class NewFile:
     def _check_space(self, wanted: int) -> None:
         free = shutil.disk_usage(os.path.dirname(self.path)).free
         if free < wanted + self._spare:
-            raise Obstacle('a rewrite needs %s of free space, and the disk has %s'
-                           % (size_text(wanted + self._spare), size_text(free)))
+            raise Obstacle('a new file would leave less than %s of free space'
+                           % size_text(self._spare))
 
     def _state(self) -> tuple[int, ...]:
         found = os.lstat(self.path)

@@ -19,6 +19,7 @@ from .rowids import BLOCK, Rowids
 
 FindGone = Callable[[list[Key], Key | None], tuple[list[Key], Special]]
 DISTURBED = 'other work has changed old records'
+COPY_COST = 12          # rows are passed in the time in which one is copied
 INDEXES = {OID_INDEX: 'oid, tid', 'obj_tid_oid': 'tid, oid'}
 
 # It does not depend on the order of the keys.  The last term tells an empty value from oid 0.
@@ -51,7 +52,7 @@ ROWID_OF = f'SELECT rowid FROM obj WHERE oid = ? AND tid = ? AND tid <= ? AND {O
 
 class Records:
     """`top` is the last rowid when the rewrite begins, and `amount()` the size of the current
-    slice.  The generators yield how many keys a slice has passed."""
+    slice.  The generators yield the cost of each slice, in keys passed."""
 
     def __init__(self, old: Tables, new: NewFile, order: RewriteOrder, find_gone: FindGone,
                  top: int, amount: Callable[[], int]) -> None:
@@ -125,7 +126,7 @@ class Records:
             self._copy(sorted(kept))
             self._new_digest += self._new.fetch(NEW_DIGEST, (before,))[0][0]
             self.removed += count - len(kept)
-            yield count
+            yield count + COPY_COST * len(kept)
         if self._old_digest:
             raise self._corrupt()       # the marks may be wrong, and so may the new indexes
 

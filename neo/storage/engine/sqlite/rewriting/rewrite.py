@@ -16,7 +16,7 @@ from ..sqlite_loading import Loader
 from ..sqlite_packs import REMOVABLE
 from ..sqlite_tables import Tables
 from .new_file import NewFile, Obstacle
-from .records import DISTURBED, FindGone, Records
+from .records import COPY_COST, DISTURBED, FindGone, Records
 from .rowids import Rowids
 from .table_copy import TableCopy
 
@@ -85,8 +85,9 @@ class SqliteRewrite(Rewrite):
         count, expected = yield from self._estimate()
         self._begin(expected)
         records = self._records
-        yield from self._stage(records.mark(), count, 0.15)
-        yield from self._stage(self._load(count), count, 0.7)
+        kept = count * expected // (self._file.size() - self._file.unused())
+        yield from self._stage(records.mark(), count, 0.2)
+        yield from self._stage(self._load(count), count + COPY_COST * kept, 0.65)
         yield from self._stage(self._merge(), 2 * records.copied, 0.1)      # merged, and cleared
         yield from self._stage(records.verify(), 2 * records.copied, 0.03)
         yield from self._stage(self._follow(), expected - self._new.size(), 0.02)
@@ -154,7 +155,8 @@ class SqliteRewrite(Rewrite):
     # -- the records --------------------------------------------------------------------------
     def _load(self, count: int) -> Iterator[int]:
         new = self._new
-        load.detach_index(new.execute, max(self._order.run_size, count // MOST_RUNS), 0)
+        run_size = self._order.run_size // 2 + 1        # clients wait while a run is sorted
+        load.detach_index(new.execute, max(run_size, count // MOST_RUNS), 0)
         self._loader = Loader(new.path, new.execute, new.execute, new.wrote)
         for passed in self._records.copy():
             self._loader.index_recent()
