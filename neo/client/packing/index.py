@@ -26,7 +26,7 @@ from .fingerprint import STANDARD
 from .unreadable import ROOT
 
 SAMPLES = 8                     # entries of a block that are verified, unless ZODB reads them
-STREAM = INDEX_SPAN // 4        # oids; several streams keep a storage busy while the client works
+STREAM = INDEX_SPAN // 2        # oids; two streams keep a storage busy while the client works
 _new = tuple.__new__            # takes half the time of a NamedTuple's constructor
 
 # Returns `(oid, tid, size, references)` for the records that have data.

@@ -23,6 +23,7 @@ from .table_copy import TableCopy
 SAMPLES = 400           # rowids, from which the outcome is estimated
 WORTHWHILE = 8          # a rewrite must remove one such part of the file
 MOST_RUNS = 4000
+SLICES_PER_RUN = 32     # at most
 MOST_BACKLOG = 1000     # rows in a slice that follows: each may write a page of the oid index
 MOST_EXTRA = 5000       # further rows, to keep up with commits
 OUTGROWN = 256 * MiB    # beyond the size of the old file, a rewrite has lost its race with commits
@@ -129,7 +130,7 @@ class SqliteRewrite(Rewrite):
         self._limit = self._file.size() + OUTGROWN
         _, top = self._old.execute(ROWIDS).fetchone()
         self._records = Records(self._old, self._new, self._order, self._find_gone, top,
-                                lambda: self._amount)
+                                self._keys)
         for name in [name.decode() for kind, name, _ in self._schema if kind == b'table']:
             if name not in ('obj', 'lock_journal'):
                 omitted = self._records.omitted_large if name == 'large' else Rowids()
@@ -153,6 +154,10 @@ class SqliteRewrite(Rewrite):
             self._copies[table].changed(rowid)
 
     # -- the records --------------------------------------------------------------------------
+    def _keys(self) -> int:
+        """Return the size of a sequential slice.  Each sync makes the node's amount far smaller."""
+        return max(self._amount, self._order.run_size // SLICES_PER_RUN)
+
     def _load(self, count: int) -> Iterator[int]:
         new = self._new
         run_size = self._order.run_size // 2 + 1        # clients wait while a run is sorted
@@ -163,8 +168,8 @@ class SqliteRewrite(Rewrite):
             yield passed
 
     def _merge(self) -> Iterator[int]:
-        while self._loader.build(self._amount):
-            yield self._amount
+        while self._loader.build(self._keys()):
+            yield self._keys()
         load.attach_index(self._new.execute)
         self._new.sync()
 
