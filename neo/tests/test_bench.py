@@ -189,6 +189,16 @@ def test_growth():
     assert steps == ['import', 'backup', 'rebuild', 'check', 'restore', 'pack']
 
 
+@only_in_test_long
+def test_growth_on_mariadb():
+    need_program('mariadbd')
+    pytest.importorskip('relstorage')
+    found = json.loads(bench('--growth', '2000', '--peers', 'neo-mysql', 'relstorage-mysql',
+                             '--json'))['2000']
+    assert found['rebuild']['mariadb2']['cpu'] > 0
+    assert found['zodbpack']['mariadb']['cpu'] > 0
+
+
 def test_a_table():
     lines = bench('--table', '--rounds', '1', '--peers', 'zeo', '--', 'commit100',
                   'catch-up').splitlines()

@@ -15,10 +15,12 @@ from pathlib import Path
 from ..peers import ROOT, BenchError
 from . import database
 from .meter import Meter
+from .others import new_relstorage, pack_file
 from .steps import Site, new_site
 
 SIZES = [2_000_000, 20_000_000]     # records
 SPACE = 3.2                         # bytes of disk per byte of data
+SPACE_WITH_MARIADB = 8
 WARNINGS = 10                       # shown for each step
 
 
@@ -28,32 +30,45 @@ class Run:
 
     def __init__(self, records: int, options: Namespace) -> None:
         self.records, self._profiler = records, options.profiler
+        self._options = options
         self.title = '%g GB' % (records * database.SIZE / 1e9)
         self.meters: dict[str, Meter] = {}
         self.failed: list[str] = []
         self._output = sys.stderr if options.json else sys.stdout
 
     def run(self, folder: Path) -> None:
-        path, backup = folder / 'Data.fs', folder / 'backup'
+        path, backup = folder / 'source' / 'Data.fs', folder / 'backup'
+        pool = self._options.buffer_pool if 'neo-mysql' in self._options.peers else None
+        path.parent.mkdir()
         contents = database.write(path, self.records)
         self._say('%s: %d records of %d objects' % (self.title, contents.records, contents.objects))
-        with new_site(ROOT, profiler=self._profiler) as site:
+        with new_site(ROOT, profiler=self._profiler, pool=pool) as site:
             if not self._step(site, 'import', lambda: site.migrate(path),
                               lambda: site.verify(contents)):
                 return
-            path.unlink()
+            if 'relstorage-mysql' in self._options.peers:
+                self._run_relstorage(path, contents)
+            self._step(None, 'pack of FileStorage', lambda: pack_file(path))
+            shutil.rmtree(path.parent)
             has_backup = self._step(site, 'backup', lambda: site.backup(backup))
             if self._step(site, 'rebuild', site.rebuild):
                 self._step(site, 'check', site.check)
         if not has_backup:
             return
-        with new_site(ROOT, profiler=self._profiler) as site:
+        with new_site(ROOT, profiler=self._profiler, pool=pool) as site:
             if self._step(site, 'restore', lambda: site.restore(backup),
                           lambda: site.verify(contents)):
                 shutil.rmtree(backup)
                 self._step(site, 'pack', site.pack, lambda: site.verify_pack(contents))
 
-    def _step(self, site: Site, name: str, job: Callable[[], Meter],
+    def _run_relstorage(self, path: Path, contents: database.Contents) -> None:
+        with new_relstorage(path.parent, self._options.buffer_pool) as site:
+            if self._step(None, 'zodbconvert', lambda: site.migrate(path),
+                          lambda: site.verify(contents.records)):
+                self._step(None, 'zodbpack', site.pack,
+                           lambda: site.verify(contents.objects - contents.garbage))
+
+    def _step(self, site: Site | None, name: str, job: Callable[[], Meter],
               verify: Callable[[], None] | None = None) -> bool:
         """Return whether the job has finished."""
         try:
@@ -64,7 +79,7 @@ class Run:
         except Exception as error:
             self.failed.append(name)
             self._say('%s, %s FAILED: %s: %s' % (self.title, name, type(error).__name__, error))
-        for warning in site.new_warnings()[:WARNINGS]:
+        for warning in site.new_warnings()[:WARNINGS] if site else ():
             self._say('    ' + warning)
         return name in self.meters
 
@@ -95,7 +110,8 @@ def table(runs: list[Run]) -> Iterator[str]:
 
 def growth(options: Namespace) -> None:
     runs = [Run(records, options) for records in options.growth or SIZES]
-    needed = SPACE * database.SIZE * max(run.records for run in runs)
+    space = SPACE_WITH_MARIADB if {'neo-mysql', 'relstorage-mysql'} & set(options.peers) else SPACE
+    needed = space * database.SIZE * max(run.records for run in runs)
     if shutil.disk_usage(tempfile.gettempdir()).free < needed:
         raise BenchError('%s needs %.0f GB of free space. Set TMPDIR to a larger disk' % (
             tempfile.gettempdir(), needed / 1e9))

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ..peers import family, worked
+from ..peers import Server, family, worked
 
 
 @dataclass
@@ -30,7 +30,10 @@ def _field(pid: int, file: str, name: str) -> int:
 def _use(process: Any) -> Use:
     pids = family(process.pid)
     own, *children = [_field(pid, 'status', 'VmHWM') * 1024 / 1e6 for pid in pids]
-    written = sum(_field(pid, 'io', 'write_bytes') for pid in pids)
+    # `write_bytes` charges a whole folio of the page cache for a small write.  InnoDB bypasses that
+    # cache, and `wchar` misses its asynchronous writes.
+    counter = 'write_bytes' if isinstance(process, Server) else 'wchar'
+    written = sum(_field(pid, 'io', counter) for pid in pids)
     return Use(worked(process), written / 1e6, own, sum(children))
 
 

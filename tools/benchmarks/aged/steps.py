@@ -16,6 +16,7 @@ from ZODB.utils import p64, u64
 from .. import launch
 from ..peers import DEFAULT_PARTITIONS, LOOPBACK, BenchError, Cluster, end_with_parent
 from .database import SAMPLES, Contents, checksum, is_garbage
+from .mariadb import Databases
 from .meter import Meter
 
 from neo.client.Storage import Storage
@@ -33,19 +34,56 @@ def expect(what: str, found: object, expected: object) -> None:
         raise BenchError('%s: %s instead of %s' % (what, found, expected))
 
 
+def wait(meter: Meter, condition: Callable[[], Any],
+         check: Callable[[], None] = lambda: None) -> Any:
+    """Measure until `condition` has a result, and return it.  `check` raises if that is in vain."""
+    while True:
+        result = condition()
+        meter.sample()
+        if result:
+            return result
+        check()
+        time.sleep(min(max(SHORTEST_POLL, meter.seconds * PRECISION), LONGEST_POLL))
+
+
+def run(meter: Meter, name: str, arguments: list[object], log: Path,
+        check: Callable[[], None] = lambda: None, profiler: Any = None) -> None:
+    """Run Python with these arguments, and measure until it has ended."""
+    with log.open('wb') as output:
+        process = launch.popen([sys.executable, *map(str, arguments)], stdin=subprocess.DEVNULL,
+                               stdout=output, stderr=output, preexec_fn=end_with_parent)
+    try:
+        meter.watch(name, process)
+        if profiler:
+            profiler.watch(name, process.pid)
+        # Its counters stay in /proc until it is reaped.
+        wait(meter, lambda: os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT),
+             check)
+    finally:
+        process.kill()
+        process.wait()
+    if process.returncode:
+        raise BenchError('%s failed:\n%s' % (name, log.read_text()[-2000:]))
+
+
 @contextmanager
-def new_site(root: Path, storages: int = 1, profiler: Any = None) -> Iterator['Site']:
-    """Run an empty cluster, with a replica if it has several storages, and delete it afterwards."""
-    with tempfile.TemporaryDirectory(prefix='bench-') as folder:
+def new_site(root: Path, storages: int = 1, profiler: Any = None,
+             pool: int | None = None) -> Iterator['Site']:
+    """Run an empty cluster, with a replica if it has several storages, and delete it afterwards.
+    With `pool`, each storage has a MariaDB server with a buffer pool of so many MiB."""
+    with tempfile.TemporaryDirectory(prefix='bench-') as folder, closing(
+            Databases(Path(folder), pool)) as databases:
         replicas = int(storages > 1)
-        with Cluster(root, folder, storages, replicas, DEFAULT_PARTITIONS, NAME) as cluster:
-            yield Site(root, cluster, profiler)
+        with Cluster(root, folder, storages, replicas, DEFAULT_PARTITIONS, NAME,
+                     databases=[databases.add() for _ in range(storages)]) as cluster:
+            yield Site(root, cluster, databases, profiler)
 
 
 class Site:
     """Each job returns its Meter, or raises BenchError or ClusterError."""
 
-    def __init__(self, root: Path, cluster: Any, profiler: Any) -> None:
+    def __init__(self, root: Path, cluster: Any, databases: Databases, profiler: Any) -> None:
+        self._databases = databases
         self._root, self._cluster, self._profiler = root, cluster, profiler
         self._output = cluster.directory / 'command.log'
         self._seen: set[str] = set()
@@ -77,7 +115,7 @@ class Site:
             lost.kill()
             cluster.ask(DropStorage(self._node(lost.name, NodeState.DOWN)))
         new = cluster.daemon('neostorage', name, '--bind', LOOPBACK,
-                             '--database', cluster.directory / (name + '.sqlite'))
+                             '--database', self._databases.add())
         cluster.storages.append(new.start())
         self._profile(name, new)
         self._neoctl('add', self._node(name, NodeState.PENDING))
@@ -153,31 +191,22 @@ class Site:
         meter = Meter()
         for daemon in self._cluster.daemons:
             meter.watch(daemon.name, daemon)
+        for server in self._databases.servers:
+            meter.watch(server.name, server)
         return meter
 
     def _run(self, program: str, *arguments: object) -> Meter:
         """Measure until the program has ended, and the cluster is ready."""
         meter = self._begin()
-        with self._output.open('wb') as output:
-            process = launch.popen(
-                [sys.executable, self._root / program, *map(str, arguments)],
-                stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=end_with_parent)
-        try:
-            meter.watch(program, process)
-            self._profile(program, process)
-            # Its counters stay in /proc until it is reaped.
-            self._wait(meter, lambda: os.waitid(os.P_PID, process.pid,
-                                                os.WEXITED | os.WNOHANG | os.WNOWAIT))
-        finally:
-            process.kill()
-            process.wait()
-        if process.returncode:
-            raise BenchError('%s failed:\n%s' % (program, self._output.read_text()[-2000:]))
+        run(meter, program, [self._root / program, *arguments], self._output, self._cluster.check,
+            self._profiler)
         self._wait(meter, self._is_ready)
         return meter
 
     def _is_ready(self) -> bool:
-        """Return whether all copies are up to date, and have their oid index."""
+        """Return whether all copies are up to date, and their databases have no work left."""
+        if any(server.is_purging() for server in self._databases.servers):
+            return False
         for storage in self._cluster.storages:
             stages = re.findall('bulk load: (.*)', storage.log())
             if stages and 'complete' not in stages[-1]:
@@ -185,10 +214,4 @@ class Site:
         return bool(self._cluster.is_complete())
 
     def _wait(self, meter: Meter, condition: Callable[[], Any]) -> Any:
-        while True:
-            result = condition()
-            meter.sample()
-            if result:
-                return result
-            self._cluster.check()
-            time.sleep(min(max(SHORTEST_POLL, meter.seconds * PRECISION), LONGEST_POLL))
+        return wait(meter, condition, self._cluster.check)
