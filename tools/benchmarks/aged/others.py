@@ -1,17 +1,21 @@
 """The import and the pack of an aged database in other storages.  Each job returns its Meter."""
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from ZODB.FileStorage import FileStorage
 
-from ..work import open_storage
+from ..peers import ROOT
 from .mariadb import SmallServer
 from .meter import Meter
 from .steps import expect, run, wait
 
 PACK_FILE = '''import sys, time, ZODB.FileStorage, ZODB.serialize
 ZODB.FileStorage.FileStorage(sys.argv[1]).pack(time.time(), ZODB.serialize.referencesf)'''
+CREATE_TABLES = '''import sys, benchmarks.work
+benchmarks.work.open_storage('RelStorage, MariaDB', sys.argv[1]).close()'''
 SOURCE = '<filestorage source>\npath %s\nread-only true\n</filestorage>\n'
 DESTINATION = '''<relstorage destination>
 <mysql>
@@ -29,8 +33,10 @@ class RelStorageSite:
     def __init__(self, server: SmallServer) -> None:
         self._server = server
         server.execute('CREATE DATABASE bench')
-        # Its own commands cannot create the tables on MariaDB.
-        open_storage('RelStorage, MariaDB', str(server.socket)).close()
+        # Its own commands cannot create the tables on MariaDB.  In this process, it would leave
+        # a gevent loop that breaks the forks of --quick.
+        subprocess.run([sys.executable, '-c', CREATE_TABLES, server.socket], cwd=ROOT / 'tools',
+                       check=True)
 
     def migrate(self, path: Path) -> Meter:
         return self._run('zodbconvert', SOURCE % path)
