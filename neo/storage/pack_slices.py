@@ -231,6 +231,7 @@ class PackSlices:
         if rewrite.removed is not None:
             self._removed += rewrite.removed
             self._bases.advance(SCAN, ())       # for the revisions that a rewrite leaves
+            self._after = max(self._after, (rewrite.first_left, 0))
         elif rewrite.is_ready:
             self._on_emptied(None)
             self._node.durable()

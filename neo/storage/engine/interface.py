@@ -94,6 +94,7 @@ class Rewrite(ABC):
     share = 0.0         # of the work that is done
     is_ready = False    # the next commit tries to swap the files
     removed: int | None = None      # revisions, once it has
+    first_left = 0      # the objects below this oid are then completely packed
     obstacle = ''       # why it was abandoned
 
     @abstractmethod

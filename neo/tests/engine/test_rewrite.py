@@ -56,8 +56,8 @@ def test_the_result_is_that_of_a_scan(tmp_path: Path, seed: int) -> None:
     engine, model = opened(tmp_path / 'data.sqlite', shared=seed % 2 == 0), MemoryEngine()
     for tid in range(1, 150):
         oid = rnd.choice(oids)
-        unusual = [None, *tids(model, oid)[-3:]] if oid < 6 else []
-        collected = [COLLECTED] if oid < 10 and tid > 90 else []
+        unusual = [None, *tids(model, oid)[-3:]] if seed % 4 <= oid < 8 else []
+        collected = [COLLECTED] if seed % 4 <= oid < 10 and tid > 90 else []
         data = rnd.choice([b'%d' % tid, b'a', LARGE, *unusual, *collected])
         engine.may_use_files = tid % 10 == 0
         for one in engine, model:
@@ -83,7 +83,8 @@ def test_the_result_is_that_of_a_scan(tmp_path: Path, seed: int) -> None:
         left = tids(engine, oid)
         assert left == tids(model, oid)[-len(left):]
     assert rewrite.removed
-    assert rewrite.removed + pack_all(engine, pack, *part) == pack_all(model, pack, *part)
+    rest = engine.pack((rewrite.first_left, 0), pack, *part, 10_000)
+    assert rewrite.removed + rest.removed == pack_all(model, pack, *part)
     for one in engine, model:
         lock(one, tid + 1, tid + 1)
         one.commit()

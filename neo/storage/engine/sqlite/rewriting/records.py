@@ -5,6 +5,7 @@ SQLite does the work for each key, and Python only sees the survivors.
 import json
 from collections.abc import Callable, Iterator
 
+from .....protocol.types import MAX_ID
 from ...interface import BrokenData, RewriteOrder
 from ...sql.schema import OID_WANTED, POINTING, SPECIAL
 from ...sql.sql_packs import Special
@@ -32,7 +33,9 @@ OLD_INDEX_DIGEST = f'SELECT {DIGEST} FROM {_BY_OID} AND (+rowid <= ?5 OR NOT {HA
 NEW_INDEX_DIGEST = f'SELECT {DIGEST} FROM {_SPAN}'
 UNUSUAL = (f"SELECT DISTINCT oid FROM {_SPAN.format('obj_special', 'oid, tid')} AND {SPECIAL}"
            f' AND ({POINTING} OR large >= {FIRST_KEY})')
-KEYS = f'SELECT oid, tid, rowid FROM {_BY_OID} AND +oid IN (SELECT value FROM JSON_EACH(?5))'
+KEYS = (f'SELECT oid, tid, obj.rowid FROM JSON_EACH(?5) CROSS JOIN obj INDEXED BY {OID_INDEX}'
+        ' ON oid = value AND tid > IIF(value = ?1, ?2, -1)'
+        f' AND tid <= IIF(value = ?3, ?4, {MAX_ID})')
 CURRENT = (f'SELECT JSON_GROUP_ARRAY(id) FROM (SELECT rowid AS id, MAX(tid) FROM {_BY_OID}'
            ' AND +tid <= ?5 GROUP BY oid)')
 NEXT_ROW = 'SELECT MIN(rowid) FROM obj WHERE rowid > ?'
@@ -61,6 +64,7 @@ class Records:
         self._wanted = oids_in(order.placement, order.partitions)
         self._marks = Rowids()          # of the rows up to the pack's tid that are copied
         self.omitted_large = Rowids()   # of the table `large`
+        self.first_left = MAX_ID        # no object below this oid is unusual
         self._spared = -1               # the oid whose further revisions are all copied
         self._passed = 0                # the last rowid that was copied or omitted
         self._old_digest = 0            # of the oid index, minus that of the rows passed
@@ -88,8 +92,9 @@ class Records:
             self._old_digest += execute(OLD_INDEX_DIGEST, (*span, self._top)).fetchone()[0]
             unusual = execute(UNUSUAL, span).fetchall()
             self._check_types(unusual)
-            oids = str([span[0], span[2], *[oid for oid, in unusual]])
-            found = execute(KEYS, (*span, oids)).fetchall()
+            oids = [oid for oid, in unusual]
+            self.first_left = min([self.first_left, *oids])
+            found = execute(KEYS, (*span, str(sorted({span[0], span[2], *oids})))).fetchall()
             self._check_types(found)
             rowids = {(oid, tid): rowid for oid, tid, rowid in found}
             gone = {rowids[key] for key in self._plain(*self._find_gone(list(rowids), beyond))}

@@ -210,5 +210,5 @@ class SqliteRewrite(Rewrite):
         if obstacle := self._file.replace(self._new.close):
             self.abandon(obstacle)
             return False
-        self.removed = self._records.removed
+        self.removed, self.first_left = self._records.removed, self._records.first_left
         return True
