@@ -35,6 +35,7 @@ START = 0, 0                    # (oid, tid): before all revisions
 PASS_WEIGHT = 0.9               # of a rewrite or the pass in tid order, in the progress of a scan
 # Revisions.  A stage with quick slices raises the amount far beyond what the next one can do.
 LARGEST_SLICE = 5000
+MOST_SCATTERED = 1000
 
 
 class PackSlices:
@@ -204,7 +205,7 @@ class PackSlices:
             self._rewrite(amount)
             return
         if self._bases.stage != SCAN:
-            self._pack_changes(amount)
+            self._pack_changes(min(amount, MOST_SCATTERED))
             return
         if self._bases.may_pass(self.pack) and node.engine.prefers_tid_order(self._removed):
             self._pack_superseded(amount)
