@@ -182,16 +182,15 @@ class Client(ClientNode):
         return self.attempt(scans.ObjectsChunk(ListObjects(start, before, rows, background, blobs)))
 
     def measure(self):
-        """Result: `(objects, bytes)`."""
+        """Result: `(objects, bytes, used bytes or None)`."""
         return self.attempt(database_size.Measurement())
 
     def order_pack(self, tid, collected=0, past=None, garbage=False):
         """Let storages remove what is not needed to read the history as of `tid` or later, and what
         was collected up to `collected`: nothing up to then refers to it, as was found in this
         `past` (None: that of now).  Result: how many revisions were removed, when all storages that
-        are there have done so; meanwhile the operation has the `part` that is done (0 to 1) and the
-        number `removed`.  None: nothing was ordered, as there is `garbage` in what was collected,
-        and the cluster keeps that.  Errors: RequestRefused, as while another pack runs."""
+        are there have done so.  None: nothing was ordered, as there is `garbage` in what was
+        collected, and the cluster keeps that.  Errors: RequestRefused, as during another pack."""
         if tid > self.heard:
             return failed(RequestRefused(
                 'cannot pack up to %s, which is in the future: the last transaction is %s' % (

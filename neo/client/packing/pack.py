@@ -115,7 +115,8 @@ class Packer:
             self._pack_revisions(tid)
         if not dry_run:
             self._access.call(_forget_past)
-            self._say_freed(size, used)
+            if used is not None:        # else a storage that is cut off would be awaited again
+                self._say_freed(size, used)
         return garbage
 
     def _measure(self):
@@ -123,9 +124,9 @@ class Packer:
             return self._access.run(Client.measure)
         return 0, 0, None
 
-    def _say_freed(self, size_before: int, used_before: int | None) -> None:
+    def _say_freed(self, size_before: int, used_before: int) -> None:
         _, size, used = self._measure()
-        if used is not None and used_before is not None:
+        if used is not None:
             returned = max(0, size_before - size)
             freed = max(returned, used_before - used)
             self._say('about %s freed per copy: %s for the file system, %s for later writes' % (

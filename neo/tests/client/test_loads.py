@@ -293,6 +293,17 @@ def test_copies_are_measured_once(second, average):
     assert measure.result == (10, 1000, average)
 
 
+def test_a_measurement_gives_up_on_a_storage_that_is_cut_off():
+    c = Conversation(storages=2, replicas=1)
+    one, two = c.up()
+    two.breaks()
+    measure = c.do('measure')
+    _, answer = one.hears(Measure)
+    answer(Measure.Answer(10, 1000))
+    c.wait(limits.WAIT_TIMEOUT + 1)
+    assert isinstance(measure.error, ClusterUnavailable)    # which a pack ignores
+
+
 def test_a_copy_that_is_being_filled_is_not_measured():
     c = Conversation(storages=2, replicas=1)
     one, two = c.up()
