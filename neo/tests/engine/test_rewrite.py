@@ -18,6 +18,7 @@ from neo.protocol.types import MAX_ID, Pack, StoredRecord
 from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import BrokenData, RewriteOrder
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite_files import close_gently
 
 from .. import former
 from .samples import (add, all_records, all_transactions, break_page, build_index, clean, lock,
@@ -212,6 +213,21 @@ def test_the_end_of_a_pack_releases_a_long_log(engine: Any) -> None:
     engine.trims_log = True
     engine.commit()
     assert not os.path.getsize(engine.path + '-wal')
+
+
+@pytest.mark.parametrize('case', ['named', 'open', 'unused'])
+def test_only_a_file_that_nobody_can_read_is_freed_in_steps(tmp_path: Path, case: str) -> None:
+    path, size = tmp_path / 'old', 20 << 20
+    path.touch()
+    os.truncate(path, size)
+    old = os.open(path, os.O_PATH)
+    other = os.open(path, os.O_RDONLY if case == 'open' else os.O_PATH)
+    if case != 'named':
+        path.unlink()
+    close_gently(old)
+    left = os.fstat(other).st_size
+    os.close(other)
+    assert (left < size) == (case == 'unused')
 
 
 SORTED_PACK = '''

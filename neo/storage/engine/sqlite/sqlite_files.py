@@ -26,6 +26,7 @@ RESCUE_TIMEOUT = 3600       # seconds for the operator to make room for a rescue
 RESCUE_RETRY = 1.0
 RESCUE_MARGIN = 32 * MiB    # left free for others
 STEP = 8 * MiB
+FREEING_PAUSE = 0.01        # seconds
 _state = attrgetter('st_size', 'st_mtime_ns')
 
 
@@ -34,9 +35,25 @@ def left_behind(path: str) -> list[str]:
                   for name in glob.glob(glob.escape(path + kind) + '*[0-9]'))
 
 
+def close_gently(descriptor: int) -> None:
+    """Free a removed file in steps, unless somebody has it open: commits wait for the disk to
+    discard its blocks."""
+    with suppress(OSError):
+        if not os.fstat(descriptor).st_nlink:
+            with open('/proc/self/fd/%d' % descriptor, 'r+b') as file:
+                os.dup2(file.fileno(), descriptor, inheritable=False)
+            fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_WRLCK)    # fails if it is open
+            fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+            for size in reversed(range(STEP, os.fstat(descriptor).st_size, STEP)):
+                os.ftruncate(descriptor, size)
+                os.fsync(descriptor)
+                time.sleep(FREEING_PAUSE)
+    os.close(descriptor)
+
+
 def close_later(descriptor: int, delay: float = 0) -> None:
     """Close it in a thread: the last descriptor of a large, removed file takes seconds."""
-    timer = threading.Timer(delay, os.close, [descriptor])
+    timer = threading.Timer(delay, close_gently, [descriptor])
     timer.daemon = True
     try:
         timer.start()
