@@ -211,8 +211,10 @@ class Database:
             self.space.take_back()
             # For the name of the new log too: SQLite ignores a failure of its own sync of that.
             fsync_path(os.path.dirname(self.path))
-        finally:
-            close_later(old, READERS_REOPEN if is_shared else 0)
+        except BaseException:
+            os.close(old)               # untouched: a power failure may give it its name back
+            raise
+        close_later(old, READERS_REOPEN if is_shared else 0)
         self.watch()
         for reader in self._own_readers:
             reader.open()
