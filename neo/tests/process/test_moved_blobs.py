@@ -23,10 +23,11 @@ from ..zodb.blob_calls import LARGE, files, restore_blob
 class Sites:
     """Two clusters of the same name.  Lyon is the standby."""
 
-    def __init__(self, stack: ExitStack, directory: Path) -> None:
+    def __init__(self, stack: ExitStack, directory: Path, **options: Any) -> None:
         self._stack, self.blob_dir = stack, directory / 'blobs'
         self.paris, self.lyon = [
-            stack.enter_context(Cluster(partitions=2, admin=True, start=False)) for _ in range(2)]
+            stack.enter_context(Cluster(partitions=2, admin=True, start=False, **options))
+            for _ in range(2)]
         for here, there in (self.paris, self.lyon), (self.lyon, self.paris):
             here.admin = here.daemon(
                 'neoadmin', 'admin', '--bind', here.admin_port, '--upstream-cluster', there.name,

@@ -2,13 +2,20 @@
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from pathlib import Path
 
+import ZODB
+from persistent.mapping import PersistentMapping
 from ZODB.utils import p64, u64, z64
 
 from ...protocol.packets import ReadSnapshot
 from ...runtime.threads.blocking import BlockingConnection
+from ..buckets import use_bucket
 from ..daemons import wait_for
+from ..zodb.blob_calls import LARGE
 from ..zodb.calls import commit
+from .test_moved_blobs import Sites, download, put
 from .test_readers import files_of, site_with
 
 REWRITTEN = 'were removed by rewriting the file'
@@ -63,3 +70,30 @@ def test_readers_continue_with_the_new_file() -> None:
                                  for pid in (site.daemon.pid, *pids)), 'the old file is freed')
         assert all_serve() and site.readers() == pids
         assert site.client.load(p64(109))[0] == data
+
+
+def test_both_sites_rewrite_and_keep_their_blobs_in_a_bucket(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        sites = Sites(stack, tmp_path, mysql=())
+        use_bucket(sites.paris)
+        db = sites.open()
+        put(db, logo=LARGE)
+        for _ in range(40):
+            data = os.urandom(8000)
+            with db.transaction() as connection:
+                for number in range(100):
+                    page = connection.root().setdefault(number, PersistentMapping())
+                    page['text'] = data
+        sites.wait_for_lyon()
+        assert sites.paris.ctl('pack', '--days', '0')[1] == 0
+        put(db, photo=LARGE[1:])
+        sites.wait_for_lyon()
+        for cluster in sites.paris, sites.lyon:
+            cluster.wait_log(cluster.storages[0], REWRITTEN)
+            with closing(ZODB.DB(cluster.client())) as fresh, fresh.transaction() as connection:
+                root = connection.root()
+                assert download(root['logo']) == LARGE
+                assert download(root['photo']) == LARGE[1:]
+                for number in range(100):
+                    assert root[number]['text'] == data
+                    assert len(fresh.history(root[number]._p_oid, 2)) == 1
