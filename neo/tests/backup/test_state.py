@@ -1,5 +1,4 @@
 """--no-history and --no-blobs, from backups and from a running cluster."""
-import logging
 import shutil
 from contextlib import closing
 from io import StringIO
@@ -23,6 +22,7 @@ from neo.migrate.without_history import StateCopy
 from neo.protocol.types import HoldKind
 
 from ..commands import run_command
+from ..daemons import wait_for
 from .sites import Contents, Site, address, contents, fails, succeeds
 
 
@@ -49,7 +49,7 @@ def neomigrate(*arguments: Any) -> tuple[int, str]:
     return done.returncode, done.stderr + done.stdout
 
 
-def test_restores(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+def test_restores(site: Site) -> None:
     middle = history(site)
     expected, last = site.contents(), u64(site.storage.lastTransaction())
     site.back_up()
@@ -78,9 +78,11 @@ def test_restores(site: Site, caplog: pytest.LogCaptureFixture) -> None:
     bare = shutil.copytree(real, site.directory / 'bare', ignore=shutil.ignore_patterns('blobs'))
     succeeds('--restore', bare, *address(site.cluster), '--no-history', '--no-blobs')
     assert site.contents() == emptied(expected)
-    caplog.clear()
-    with caplog.at_level(logging.WARNING), closing(site.cluster.client()) as client:
-        assert client.load(p64(0)) and caplog.text.count(PLACEHOLDERS) == 1
+    log = site.directory / 'client.log'
+    with closing(site.cluster.client(logfile=log)) as client:
+        assert client.load(p64(0))
+        wait_for(lambda: 'WARNING ' + PLACEHOLDERS in log.read_text(), 'the client warns')
+    assert log.read_text().count(PLACEHOLDERS) == 1
     assert PLACEHOLDERS in site.cluster.ctl('print', 'summary')[0]
     assert not health.problems(site.cluster.describe())
     assert 'with --no-history --no-blobs' in fails(*restore)
