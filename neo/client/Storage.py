@@ -31,26 +31,25 @@ from ..runtime.system.forks import at_first_use, begin_anew, here
 from .blobs.directory import BlobDir
 from .blobs.fshelper import BlobHelper
 from .blobs.transfer import Blobs
-from .copying.facts import ClusterFacts
+from .cache.cache_file import CacheFile
+from .commit.commits import Commits
+from .commit.undo import Undo
 from .core.client import Client
 from .core.sites.choice import Sites
 from .core.sites.state import OTHER_SITE
 from .encoding import compression
 from .exception import NEOStorageError
+from .history.current import CurrentRecords
+from .history.history import History
+from .history.usage import Usage
+from .importing import imports
+from .importing.restoring import Restoring
+from .load.reads import Reads
 from .packing.pack import Packer
-from .reading.current import CurrentRecords
-from .reading.history import History
-from .reading.reads import Reads
-from .reading.usage import Usage
-from .session.access import Access
-from .session.cache_file import CacheFile
+from .session.threads import ThreadAccess
 from .session.log import Log
 from .site_options import listed_site, with_other
 from .statistics import statistics
-from .writing import imports
-from .writing.commits import Commits
-from .writing.restoring import Restoring
-from .writing.undo import Undo
 
 _storages = weakref.WeakValueDictionary()       # id -> Storage
 _numbers = count(1)
@@ -152,7 +151,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._server_sync = server_sync
         self._log = Log(logfile)
         folder = BlobDir(blob_dir, blob_cache_size, self._log, shared_blob_dir)
-        self._access = Access(lambda: Client(
+        self._access = ThreadAccess(lambda: Client(
             random.Random(), name, listed[0].masters, cache_size, wait_timeout,
             name=self._client_name or 'pid %d at %s' % (os.getpid(), socket.gethostname()),
             read_ahead=read_ahead, slow_after=slow_after,
@@ -248,14 +247,14 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         server.  With `test`, the primary must answer a request.  That, or the first connection of
         a process, is awaited for 2 s at most."""
         try:
-            return self._access.run(Client.check_connection, test)
+            return self._access.run(lambda core: core.check_connection(test))
         except NEOStorageError:         # closed, or refused by the cluster
             return False
 
     def ping(self):
         """Make a round trip to the primary, as in ZEO; raise ClusterUnavailable after
         `wait_timeout`."""
-        self._access.run(Client.sync)
+        self._access.run(lambda core: core.sync())
 
     def supportsUndo(self):
         return True
@@ -273,7 +272,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
 
     def _measure(self):
         self._restoring.settle()
-        return self._access.run(Client.measure)
+        return self._access.run(lambda core: core.measure())
 
     def cache_statistics(self):
         """Return a dict of the cache's counters."""
@@ -309,7 +308,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         access = self._access
         self._reads.from_readers.end_trail(access.ready())
         server = self._server_sync and force
-        access.delivery.deliver_until(access.run(Client.sync) if server else access.take_in())
+        access.delivery.deliver_until(access.run(
+            lambda core: core.sync()) if server else access.take_in())
 
     def lastTransaction(self):
         """Return the tid of the last committed transaction of which ZODB has been notified."""
@@ -341,7 +341,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         """Report that a backup is complete up to `tid`, which was the last transaction `age`
         seconds ago.  `neoctl print summary` shows its age.  A read-only storage may call this
         too."""
-        self._access.run(Client.report_backup, u64(tid), age)
+        self._access.run(lambda core: core.report_backup(u64(tid), age))
 
     # -- reads ----------------------------------------------------------------------------
     def load(self, oid, version=''):
@@ -387,7 +387,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def new_oid(self):
         self._check_writable(waits=False)
         self._restoring.settle()        # not one that was restored
-        return p64(self._access.run(Client.new_oid))
+        return p64(self._access.run(lambda core: core.new_oid()))
 
     def _check_writable(self, waits=True):
         """Raise ReadOnlyError, or wait for a site that accepts writes.  A call within a commit
@@ -398,9 +398,9 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         table = core.table
         if core.sites is not None:
             if not core.may_write and (waits or core.sites.is_falling_back(core)):
-                self._access.run(Client.when_writable)
+                self._access.run(lambda core: core.when_writable())
         elif table is not None and table.follows:
-            self._access.run(Client.check_promotion)
+            self._access.run(lambda core: core.check_promotion())
             table = self._history.table()
             if table.follows:
                 raise ReadOnlyError('%s. %s' % (read_only_text(table), OTHER_SITE))
@@ -515,14 +515,13 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         committed in batches; with `verbose`, the time of each batch's last transaction is
         printed.  A cluster that was empty counts as incomplete until a call has succeeded."""
         self._check_writable()
-        facts = ClusterFacts(self)
         if not u64(self.lastTransaction()):
-            facts.report_migration(finished=False)
+            self._imports.report_migration(finished=False)
         transactions = (imports.past(other, transaction) for transaction in other.iterator())
         for tid in self.import_transactions(imports.batches(transactions)):
             if verbose:
                 print(TimeStamp(p64(tid)))
-        facts.report_migration(finished=True)
+        self._imports.report_migration(finished=True)
 
 
 def _boolean(option, value):

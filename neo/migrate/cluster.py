@@ -7,15 +7,14 @@ from typing import Any, TypeVar
 from transaction.interfaces import TransientError
 from ZODB.utils import p64
 
-from ..client.blobs.upkeep.references import has_blobs
-from ..client.copying.facts import ClusterFacts
-from ..client.core.client import Client
 from ..client.core.primary_requests import Question
 from ..client.exception import NEOStorageError
+from ..client.importing.imports import Imports, imports_of
 from ..client.Storage import Storage
-from ..client.writing.imports import Imports, imports_of
 from ..cluster.table.facts import Facts
 from ..cluster.table.policies import POLICIES
+from ..copying.facts import ClusterFacts
+from ..jobs.blob_upkeep.references import has_blobs
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Incomplete, Policies
 from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
 
@@ -121,7 +120,7 @@ class NEOSide(StorageSide):
 
     def _hold(self, kind: HoldKind, tid: int) -> None:
         """Hold automatic packs back until the storage is closed."""
-        self._retry(lambda _: self.storage._access.run(Client.hold_history, kind, tid))
+        self._retry(lambda _: self.storage._access.run(lambda core: core.hold_history(kind, tid)))
 
     def tids(self, start: int = 0) -> Iterator[int]:
         # Records are fetched only when a transaction is iterated over.

@@ -3,8 +3,8 @@ from collections import deque, namedtuple
 from contextlib import contextmanager
 from itertools import chain, islice
 
-from ..client.writing.bulk import BATCH_TRANSACTIONS
-from ..client.writing.imports import batches
+from ..client.importing.bulk import BATCH_TRANSACTIONS
+from ..client.importing.imports import batches
 from ..cluster.ids import moment, tid_at, tid_text
 from ..cluster.table.facts import Facts
 from ..protocol.limits import CLOCK_TOLERANCE

@@ -17,13 +17,13 @@ from ZODB.interfaces import IBlobStorageRestoreable, IStorageRestoreable
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
+from ..client.blobs.detection import blob_files_of, is_blob, may_hide_blobs
 from ..client.blobs.imports import blobs_of
-from ..client.copying.blob_detection import blob_files_of, is_blob, may_hide_blobs
-from ..client.copying.filestorage_limits import fitted, is_file, may_be_file
 from ..cluster.addresses import parse_list
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
+from ..copying.filestorage_limits import fitted, is_file, may_be_file
 from ..disk import makedirs_as_owner, mkstemp_as_owner
 from ..protocol.limits import MAX_OBJECT, MiB
 from .marks import has_placeholders

@@ -9,7 +9,7 @@ from typing import Any
 
 from ZODB.POSException import StorageError
 
-from ..client.reading.usage import ClassUsage, Usage, Watcher
+from ..client.history.usage import ClassUsage, Usage, Watcher
 from ..client.Storage import Storage
 from ..client.tool_storages import WorkerStorage
 from ..cluster.ids import tid_at, time_of, utc

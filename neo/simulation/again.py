@@ -1,11 +1,11 @@
 """An application whose open transactions continue under the next primary, as ZODB's do
-(`neo/client/writing/commits.py`)."""
+(`neo/client/commit/commits.py`)."""
 from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any
 
+from ..client.commit.retry import BeginAgain
 from ..client.core.client import to_repeat
-from ..client.core.commit.retry import BeginAgain
 from ..client.exception import StoreAgain
 from ..protocol.limits import CLIENT_PATIENCE, LOCK_PATIENCE
 from . import application, history

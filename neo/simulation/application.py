@@ -10,11 +10,11 @@ from random import Random
 from msgpack import packb, unpackb
 from ZODB.utils import p64
 
-from ..client.core.commit.import_batch import Import, describe
 from ..client.core.operation import LOOK, failed
-from ..client.core.reads.scans import Regroup
 from ..client.exception import (NEOStorageError, NoObject, NoRevision, OutcomeUnknown,
                                 TransactionFailed)
+from ..client.history.scans import Regroup
+from ..client.importing.import_batch import Import, describe
 from ..cluster.ids import term_of, tid_at
 from ..protocol.checksum import NO_DATA, matches, record_checksum
 from ..protocol.types import CHUNKS, MAX_TID, Encoding, Record

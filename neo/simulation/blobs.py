@@ -13,14 +13,14 @@ from typing import Any
 
 from ..client.blobs.bucket.names import BLOBS, CONDEMNED, Reference
 from ..client.blobs.bucket.prefix import BucketClient
-from ..client.blobs.deletion import ownership
-from ..client.blobs.deletion.worker import Sweeper
 from ..client.blobs.record import wrap_reference
-from ..client.blobs.upkeep import references
 from ..client.core.client import Client
 from ..client.exception import NEOStorageError
 from ..cluster.nodes import events
 from ..cluster.table.sites import SiteRole
+from ..jobs.blob_upkeep import references
+from ..jobs.bucket_deletion import ownership
+from ..jobs.bucket_deletion.worker import Sweeper
 from ..protocol.packets import ForgetBucket, SetBlobStore, SetDeletion, Sweep
 from ..protocol.types import CHUNKS, NOT_SWEPT, ClientKind, Swept
 from .application import Application
@@ -83,8 +83,9 @@ class Sweepers:
 
     def _work(self, application: Application, job: Sweep) -> Generator[Any, Any, None]:
         def run(wait: Wait) -> Swept:
-            return SimulatedSweeper(Calls(application, wait, lambda wait: None).ready(),
-                                    SimulatedClient(self._store, wait), job).carry_out()
+            calls = Calls(application, wait)
+            calls.ready()
+            return SimulatedSweeper(calls, SimulatedClient(self._store, wait), job).carry_out()
         try:
             result = yield from in_turns(run)
         except NEOStorageError as error:

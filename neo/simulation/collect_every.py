@@ -8,13 +8,13 @@ from contextlib import suppress
 from random import Random
 from typing import Any
 
-from ..client.collecting.collectors import Chunks, Sparing, Unattended
-from ..client.collecting.job import Job
 from ..client.core.client import Client
 from ..client.exception import NEOStorageError
 from ..client.packing.collector import ChunkCollector
 from ..cluster.nodes import events
 from ..cluster.table.collecting import WORKER, nothing_removed
+from ..jobs.collect_every.collectors import Chunks, Sparing, Unattended
+from ..jobs.collect_every.job import Job
 from ..protocol.limits import CollectLimits
 from ..protocol.packets import Collect, CollectProgress
 from ..protocol.types import ClientKind, Collected, HoldKind, Outcome

@@ -11,13 +11,13 @@ from typing import Any
 from ZODB.utils import p64
 
 from ..client.core.client import Client
-from ..client.core.holds import Snapshot
-from ..client.core.upkeep.reference_index import BlockRequest
 from ..client.exception import NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..client.packing.collector import Collector
 from ..client.packing.deletions import ATTEMPTS
 from ..client.packing.pack import Packer
+from ..client.packing.reference_index import BlockRequest
 from ..protocol.packets import StoreIndex
+from .access import SimulatedAccess
 from .again import Work
 from .application import Application, GaveUp, unpack
 from .turns import CutOff, Wait, follow, in_turns
@@ -182,7 +182,7 @@ def collect(application: Application, trees: Trees, orders: list[int], upto: int
     tids up to which the pack claims to have missed nothing."""
     def run(wait: Wait) -> None:
         calls = Calls(application, wait, at_call)
-        last = calls.run(Client.sync)
+        last = calls.run(lambda core: core.sync())
         tid = max(upto if 0 < upto < last else last, calls.core.table.packed)
         with calls.hold(tid):
             Orders(calls, orders)._collect_with(TreeCollector(calls, trees), tid, False)
@@ -206,58 +206,23 @@ def cut_off_after(calls: int) -> AtCall:
     return at_call
 
 
-class Calls:
-    """Stands in for neo.client.session.access.Access and its Session in a pack."""
+class Calls(SimulatedAccess):
+    """Calls `at_call(wait)` before each wait."""
 
-    def __init__(self, application: Application, wait: Wait, at_call: AtCall) -> None:
-        self.application, self._wait, self._at_call = application, wait, at_call
-        self.session = self
-        self.threads = Threads(self)
+    def __init__(self, application: Application, wait: Wait,
+                 at_call: AtCall = lambda wait: None) -> None:
+        def announced_wait(wanted: Any) -> Any:
+            at_call(wait)
+            return wait(wanted)
+        super().__init__(application, announced_wait)
 
     @property
-    def core(self) -> Any:
-        return self.application.client
-
-    def wait(self, wanted: Any) -> Any:
-        self._at_call(self._wait)
-        return self._wait(wanted)
-
-    def hold(self, tid: int) -> Snapshot:
-        snapshot = Snapshot(tid)
-        self.run(Client.hold_snapshot, snapshot)
-        return snapshot
-
-    def current(self) -> 'Calls':
-        return self
-
-    def ready(self) -> 'Calls':
-        self.run(Client.when_ready)
-        return self
-
-    def run(self, method: Callable[..., Any], *args: Any) -> Any:
-        return self.wait(method(self.core, *args))
-
-    def call(self, method: Callable[..., Any], *args: Any) -> Any:
-        return method(self.core, *args)
-
-    def repeat(self, function: Callable[..., Any], *args: Any) -> Any:
-        return function(self, *args)
-
-
-class Threads:
-    """Stands in for neo.runtime.threads.threaded.ThreadedNode."""
-
-    def __init__(self, calls: Calls) -> None:
-        self._calls = calls
-
-    def run(self, method: Callable[..., Any], core: Client, *args: Any) -> Any:
-        operation = method(core, *args)
-        self._calls.wait(operation)
-        return operation
+    def core(self) -> Client:
+        return self.current().core
 
 
 class Past:
-    """Stands in for neo.client.reading.history.History, for uncompressed data."""
+    """Stands in for neo.client.history.history.History, for uncompressed data."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -286,7 +251,8 @@ class Orders(Packer):
     def _order(self, tid: int, collected: int = 0, past: Any = None, garbage: bool = False) -> bool:
         if collected:
             self._orders.append(collected)
-        ordered = self._access.run(Client.order_pack, tid, collected, past, garbage) is not None
+        ordered = self._access.run(
+            lambda core: core.order_pack(tid, collected, past, garbage)) is not None
         if not ordered:
             self._orders.remove(collected)
         return ordered

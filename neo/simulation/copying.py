@@ -1,18 +1,17 @@
-"""Imports of other storages, in batches (neo.client.writing.imports) or one transaction at a time
-(neo.client.writing.restoring).  They continue after the primary is lost."""
-from collections.abc import Callable, Generator, Iterator
+"""Imports of other storages, in batches (neo.client.importing.imports) or one transaction at a time
+(neo.client.importing.restoring).  They continue after the primary is lost."""
+from collections.abc import Generator, Iterator
 from random import Random
 from typing import Any
 
-from ..client.core.client import Client
 from ..client.encoding.records import pack
-from ..client.exception import ClientReplaced, NEOStorageError
-from ..client.session.access import ATTEMPTS
-from ..client.writing.imports import Imports
-from ..client.writing.restoring import Restoring
+from ..client.exception import NEOStorageError
+from ..client.importing.imports import Imports
+from ..client.importing.restoring import Restoring
 from ..protocol.limits import RESTORE_BATCH
 from ..protocol.types import Encoding
 from . import application, history
+from .access import SimulatedAccess
 from .turns import Wait, follow, in_turns
 from .workloads import Workload
 
@@ -88,7 +87,7 @@ class Copied:
 def copy_in_batches(work: Any, copied: list[Copied]) -> Generator[Any, Any, Any]:
     """Import in batches of one transaction each, so that every outcome is known."""
     def run(wait: Wait) -> None:
-        access = Access(work.application, wait)
+        access = SimulatedAccess(work.application, wait)
         imports = Imports(access, Restoring(access), plain)
         left = list(copied)
         try:
@@ -104,7 +103,7 @@ def copy_in_batches(work: Any, copied: list[Copied]) -> Generator[Any, Any, Any]
 
 def copy_one_by_one(work: Any, copied: list[Copied]) -> Generator[Any, Any, Any]:
     def run(wait: Wait) -> None:
-        restoring, failed = Restoring(Access(work.application, wait)), None
+        restoring, failed = Restoring(SimulatedAccess(work.application, wait)), None
         for one in copied:
             try:
                 restoring.add((one.tid, 'p', b'', b'', b'', [
@@ -124,46 +123,3 @@ def copy_one_by_one(work: Any, copied: list[Copied]) -> Generator[Any, Any, Any]
 
 def plain(data: bytes) -> tuple[int, bytes]:
     return Encoding.PLAIN, data
-
-
-class Access:
-    """Stands in for neo.client.session.access.Access and its Delivery in an import."""
-
-    def __init__(self, application: Any, wait: Wait) -> None:
-        self._application, self._wait = application, wait
-        self._session = Session(application, wait)
-        self.delivery = self
-
-    def deliver(self) -> None:
-        """Do nothing: the application delivers invalidations."""
-
-    def current(self) -> 'Session':
-        if self._session.core is not self._application.client:
-            self._session = Session(self._application, self._wait)
-        return self._session
-
-    def ready(self) -> 'Session':
-        session = self.current()
-        session.run(Client.when_ready)
-        return session
-
-    def repeat(self, function: Callable[..., Any], *args: Any) -> Any:
-        for _ in range(ATTEMPTS):
-            try:
-                return function(self.current(), *args)
-            except ClientReplaced as error:
-                replaced = error
-        raise replaced
-
-
-class Session:
-    def __init__(self, application: Any, wait: Wait) -> None:
-        self.core, self._application, self._wait = application.client, application, wait
-
-    def run(self, method: Callable[..., Any], *args: Any) -> Any:
-        return self._wait(self.call(method, *args))
-
-    def call(self, method: Callable[..., Any], *args: Any) -> Any:
-        if self._application.client is not self.core:
-            raise ClientReplaced('the client was replaced')
-        return method(self.core, *args)

@@ -8,8 +8,8 @@ from collections.abc import Callable, Generator, Sequence
 from random import Random
 from typing import Any
 
-from ..client.core.reads import snapshot_reads
-from ..client.core.reads.read_ahead import Walk
+from ..client.load import snapshot_reads
+from ..client.load.read_ahead import Walk
 from ..cluster.nodes.node import Peer
 from ..protocol.limits import READ_PATIENCE, TRAIL
 from ..protocol.packets import ReadSnapshot

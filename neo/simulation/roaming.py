@@ -11,8 +11,8 @@ from typing import Any
 
 from ZODB.POSException import ReadOnlyError
 
+from ..client.commit.retry import TIMES, BeginAgain
 from ..client.core.client import Client
-from ..client.core.commit.retry import TIMES, BeginAgain
 from ..client.core.sites.choice import Sites
 from ..client.exception import NEOStorageError, OutcomeUnknown, StoreAgain, TransactionFailed
 from ..cluster.table.sites import SiteRole, role_of

@@ -1,11 +1,11 @@
-"""Persistent client caches, as in neo/client/session/cache_file.py.  A starting client may load any
+"""Persistent client caches, as in neo/client/cache/cache_file.py.  A starting client may load any
 of them, however old."""
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from random import Random
 from typing import Any
 
-from ..client.core.reads.cache_refresh import AsOf
+from ..client.cache.cache_refresh import AsOf
 from ..client.exception import NEOStorageError
 
 BLOCK = 5                       # revisions

@@ -2,9 +2,9 @@
 from random import Random
 
 from ..admin.node import Admin
+from ..client.cache.changes import Changes
 from ..client.core.client import Client
-from ..client.core.reads import snapshot_reads
-from ..client.core.reads.changes import Changes
+from ..client.load import snapshot_reads
 from ..cluster.table.stored import stored
 from ..master.node import Master
 from ..protocol.limits import AMOUNTS, CHANGES, LOCK_PATIENCE

@@ -7,11 +7,10 @@ from typing import Any
 from msgpack import unpackb
 from ZODB.utils import p64
 
-from ..client.collecting.collectors import Chunks, Sparing, Unattended
-from ..client.collecting.job import NoRoot
-from ..client.core.client import Client
 from ..client.exception import NoObject, NoRevision
 from ..client.packing.collector import ROOT
+from ..jobs.collect_every.collectors import Chunks, Sparing, Unattended
+from ..jobs.collect_every.job import NoRoot
 from ..protocol.packets import Collect
 from ..protocol.types import CHUNKS, MAX_ID
 from .collect_every import NAME, TreeJob, Workers
@@ -41,7 +40,7 @@ class InventoryJob(TreeJob):
 
     def _check_root(self) -> None:
         try:
-            self._access.run(Client.load_before, ROOT, MAX_ID)
+            self._access.run(lambda core: core.load_before(ROOT, MAX_ID))
         except (NoObject, NoRevision):
             raise NoRoot from None
 

@@ -6,6 +6,7 @@ from typing import Any, Protocol
 from ZODB.POSException import ReadOnlyError
 
 from ..client.exception import NEOStorageError
+from ..client.session.access import Session
 from ..cluster.nodes.roles import FOLLOWER
 from ..cluster.table.collecting import WORKER
 from ..ctl.node import Ctl
@@ -136,17 +137,24 @@ class SitePair(Protocol):
     def fail_back(self) -> str: ...
 
 
-class Session:
+class ProcessRunner:
+    """Gives access to the core of a process, also from outside its turns."""
+
+    end = None
+
     def __init__(self, process: Any, wait: Wait) -> None:
-        self.core, self._process, self._wait = process.node, process, wait
+        self._process = process
+        self._wait = wait
 
-    def call(self, method: Callable[..., Any], *args: Any) -> Any:
-        self.core.now = self._process.now()
+    def call(self, function: Callable[..., Any], *args: Any) -> Any:
+        self._process.node.now = self._process.now()
         self._process.wake()
-        return method(self.core, *args)
+        return function(*args)
 
-    def run(self, method: Callable[..., Any], *args: Any) -> Any:
-        return self._wait(self.call(method, *args))
+    def run(self, function: Callable[..., Any], *args: Any) -> Any:
+        operation = self.call(function, *args)
+        self._wait(operation)
+        return operation
 
 
 class SimulatedHost:
@@ -188,7 +196,9 @@ class SimulatedHost:
 
     def _run(self, wait: Wait) -> None:
         self._wait = wait
-        self._make(self, *[Session(process, wait) for process in self._processes]).run()
+        sessions = [Session(process.node, ProcessRunner(process, wait))
+                    for process in self._processes]
+        self._make(self, *sessions).run()
 
     def _go_on(self, thread: Generator[Any, Any, Any], operation: Any) -> None:
         while thread is self._thread:

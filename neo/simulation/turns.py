@@ -1,8 +1,9 @@
-"""Runs blocking code, such as the packs of neo.client, in a simulation without threads."""
+"""Runs blocking code, such as the procedures of neo.client, in a simulation without threads."""
 from collections.abc import Callable, Generator
-from queue import SimpleQueue
-from threading import Thread
+from contextlib import suppress
 from typing import Any
+
+from greenlet import getcurrent, greenlet
 
 Wait = Callable[[Any], Any]
 
@@ -11,46 +12,33 @@ class CutOff(BaseException):
     """Simulates an interrupt, or the exit of the process."""
 
 
+def wait(wanted: Any) -> Any:
+    """Wait for an operation, and return its result; or sleep for a number of seconds."""
+    scheduler = getcurrent().parent
+    assert scheduler is not None, 'only the function of `in_turns` can wait'
+    return scheduler.switch(wanted)
+
+
 def in_turns(function: Callable[[Wait], Any]) -> Generator[Any, Any, Any]:
-    """Run `function(wait)` in its own thread, as a generator of an Application; only one thread
-    runs at a time.  `wait(operation)` returns the operation's result."""
-    asked: SimpleQueue[Any] = SimpleQueue()
-    answered: SimpleQueue[Any] = SimpleQueue()
-    ended = False
-
-    def wait(wanted: Any) -> Any:
-        if ended:
-            raise CutOff
-        asked.put((wait, wanted))
-        result, error = answered.get()
-        if error is not None:
-            raise error
-        return result
-
-    def run() -> None:
-        try:
-            asked.put((None, function(wait)))
-        except BaseException as error:
-            asked.put((error, None))
-
-    thread = Thread(target=run, daemon=True)
-    thread.start()
+    """Run `function(wait)` as a generator of an Application, which yields what it waits for."""
+    thread = greenlet(function)
     try:
-        while True:
-            what, wanted = asked.get()
-            if what is None:
-                return wanted
-            if what is not wait:
-                raise what
+        wanted = thread.switch(wait)
+        while not thread.dead:
+            resume: Callable[[Any], Any] = thread.switch
             try:
-                answer: tuple[Any, Exception | None] = (yield wanted), None
+                answer = yield wanted
             except Exception as error:
-                answer = None, error
-            answered.put(answer)
+                resume = thread.throw
+                answer = error
+            thread.parent = getcurrent()
+            wanted = resume(answer)
+        return wanted
     finally:
-        ended = True                    # nobody will answer any more
-        answered.put((None, CutOff()))
-        thread.join()
+        while thread:                   # nobody will answer any more
+            thread.parent = getcurrent()
+            with suppress(CutOff, Exception):
+                thread.throw(CutOff)
 
 
 def follow(wait: Wait, generator: Generator[Any, Any, Any]) -> Any:

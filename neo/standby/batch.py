@@ -1,11 +1,11 @@
 """Transactions of the upstream cluster that are committed here as one, in bounded memory."""
 from collections.abc import Iterator
 
-from ..client.core.commit.import_batch import Described
 from ..client.exception import TransactionFailed
-from ..client.reading.all_copies import (HistoryReader, is_dangling, is_loss, is_placeholder,
+from ..client.history.all_copies import (HistoryReader, is_dangling, is_loss, is_placeholder,
                                          new_chunks)
-from ..client.writing.bulk import BulkWriter, is_full
+from ..client.importing.bulk import BulkWriter, is_full
+from ..client.importing.import_batch import Described
 from ..cluster.ids import without_chunks
 from ..protocol.checksum import NO_DATA
 from ..protocol.types import REMOVED_BY_PACK, Imported, Record, StoredMetadata

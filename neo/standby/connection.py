@@ -8,11 +8,11 @@ from ..client.core import primary
 from ..client.core.client import Client
 from ..client.core.operation import Operation
 from ..client.core.primary_requests import Adopt, ReadFacts
-from ..client.core.reads.failover import Fetcher
-from ..client.core.reads.scans import Chunk, RecordsChunk, SerialsChunk, TransactionsChunk
 from ..client.exception import RequestRefused, TransactionFailed
-from ..client.reading.all_copies import by_storage
-from ..client.reading.iteration import merged
+from ..client.history.all_copies import by_storage
+from ..client.history.iteration import merged
+from ..client.history.scans import Chunk, RecordsChunk, SerialsChunk, TransactionsChunk
+from ..client.load.failover import Fetcher
 from ..cluster.ids import standby_key
 from ..cluster.nodes.node import Peer
 from ..cluster.table.blob_settings import pin_of
@@ -217,10 +217,10 @@ class Coming:
     def __init__(self, session: Any, fetch: Fetch | FetchSerials, partitions: tuple[int, ...],
                  position: Any) -> None:
         self._session, self.rows, self.position = session, partitions, position
-        self._operation = session.call(Client.attempt, fetch.chunk(partitions, position))
+        self._operation = session.call(session.core.attempt, fetch.chunk(partitions, position))
 
     def answer(self) -> Any:
-        return self._session.run(lambda core: self._operation)
+        return self._session.wait(self._operation)
 
 
 class Site:
@@ -231,10 +231,10 @@ class Site:
         self.name: str = session.core.cluster
 
     def ask(self, packet: Any) -> tuple[Any, State]:
-        return self.session.run(Client.attempt, Request(packet))
+        return self.session.run(self.session.core.attempt, Request(packet))
 
     def ask_briefly(self, packet: Any) -> Any:
-        return self.session.run(Client.attempt, BriefRequest(packet))[0]
+        return self.session.run(self.session.core.attempt, BriefRequest(packet))[0]
 
     def known_site(self) -> Any:
         """Return the Site in the last table that the cluster has sent, if any."""
@@ -243,23 +243,23 @@ class Site:
 
     def hold(self, name: str, standby: State, tid: int, copied: int) -> None:
         """Hold the history at `tid` for this standby."""
-        self.session.run(Client.hold_history, HoldKind.STANDBY, tid,
-                         standby_key(standby.cluster_id), standby.table.version, name,
-                         pin_of(standby.cluster_id), copied)
+        self.session.run(
+            self.session.core.hold_history, HoldKind.STANDBY, tid, standby_key(standby.cluster_id),
+            standby.table.version, name, pin_of(standby.cluster_id), copied)
 
     def abandon_hold(self) -> None:
         """Stop renewing the hold.  It stays until its limit, so that the sites can swap roles."""
-        self.session.call(lambda core: core.holds.standing.clear())
+        self.session.call(self.session.core.holds.standing.clear)
 
     def next_oid(self) -> int:
-        return int(self.session.run(Client.attempt, ReadFacts()).next_oid)
+        return int(self.session.run(self.session.core.attempt, ReadFacts()).next_oid)
 
     def skip_oids(self, next_oid: int) -> None:
-        self.session.run(Client.attempt, Adopt(Facts(next_oid=next_oid)))
+        self.session.run(self.session.core.attempt, Adopt(Facts(next_oid=next_oid)))
 
     def described(self, tid: int) -> Any:
         """Return the metadata that is identical in both clusters, or None without a transaction."""
-        found = tid and self.session.run(Client.transaction_info, tid)
+        found = tid and self.session.run(self.session.core.transaction_info, tid)
         return found._replace(ttid=0) if found else None
 
     def transactions(self, after: int, last: int) -> Iterator[StoredMetadata]:
@@ -282,5 +282,5 @@ class Site:
 
     def _merged(self, fetch: Fetch | FetchSerials, position: Any,
                 partitions: Any = None) -> Iterator[Any]:
-        groups = [partitions] if partitions else self.session.call(Client.groups)
+        groups = [partitions] if partitions else self.session.call(self.session.core.groups)
         return merged(lambda *what: Coming(self.session, *what), groups, fetch, position)

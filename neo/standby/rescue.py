@@ -13,10 +13,10 @@ from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
 
 from ..client.blobs.imports import ForeignBlob
-from ..client.copying.filestorage_limits import LONGEST
 from ..client.exception import BrokenData, MissingObject, NEOStorageError
 from ..client.Storage import Storage
 from ..cluster.table.sites import RESCUER
+from ..copying.filestorage_limits import LONGEST
 from ..disk import fsync_path, makedirs_as_owner, open_as_owner
 from ..migrate.filestorage import NewFileSide
 from ..migrate.sides import MigrationError, Past

@@ -6,8 +6,8 @@ import shlex
 import socket
 import time
 import traceback
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from typing import Any, NamedTuple
 
 from ..client.session.access import Session
@@ -42,14 +42,14 @@ class ThreadHost:
     def run(self) -> None:
         while True:
             try:
-                here, there = self._session(self._here), self._session(self._there)
-                with closing(here.threads), closing(there.threads):
+                with self._session(self._here) as here, self._session(self._there) as there:
                     Follower(self, here, there).run()
             except Exception:           # the admin node continues with a new follower
                 self.log(logging.ERROR, 'restarting replication: ' + traceback.format_exc())
                 self.sleep(AGAIN)
 
-    def _session(self, cluster: Cluster) -> Session:
+    @contextmanager
+    def _session(self, cluster: Cluster) -> Iterator[Session]:
         is_here = cluster is self._here
         core = Core(random.Random(), cluster.name, cluster.masters, 0, UPSTREAM_TIMEOUT,
                     name=(FOLLOWER + '%s of %s' % (self._name, self._here.name))[:255],
@@ -57,9 +57,11 @@ class ThreadHost:
                     client_kind=ClientKind.WORKER if is_here else ClientKind.STANDBY)
         core.seek.know(self._seeks.get(is_here, core.seek).masters)
         self._seeks[is_here] = core.seek
-        return Session(core, ThreadedNode(
+        threads = ThreadedNode(
             core, log=lambda level, text: self.log(level, 'as a client of %s: %s' % (
-                cluster.name, text)), certificates=protection(**cluster.files)))
+                cluster.name, text)), certificates=protection(**cluster.files))
+        with closing(threads):
+            yield Session(core, threads)
 
     def now(self) -> float:
         return clock.now()

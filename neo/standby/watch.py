@@ -60,7 +60,7 @@ class Watch:
             self._searching_since = now
         elif now - self._searching_since >= interval:
             self._searching_since = now
-            self._there.session.call(Core.search_again, self._partner)
+            self._there.session.call(self._there.session.core.search_again, self._partner)
 
 
 def _are_partners(here: Core, there: Core) -> bool:

@@ -23,7 +23,7 @@ ENGINE_BASE = BASE | FILES | {'neo.storage.engine'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
                       'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', *FILES,
-                      'neo.configuration', 'neo.procedures', 'neo.setup'}
+                      'neo.configuration', 'neo.procedures', 'neo.setup', 'neo.jobs', 'neo.copying'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
     'neo.disk': set(),
@@ -34,14 +34,17 @@ MAY_IMPORT = {
     'neo.storage': BASE | {'neo.storage'},
     'neo.storage.engine': ENGINE_BASE,
     'neo.client': BASE | {'neo.client', 'neo.runtime', 'neo.disk'},
-    'neo.client.core': BASE | {'neo.client.core', 'neo.client.exception'},
     'neo.admin': BASE | {'neo.admin'},
     'neo.ctl': BASE | {'neo.ctl'},
     'neo.runtime': BASE | ROLES | {'neo.runtime', *FILES},
-    'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby'},
-    'neo.migrate': BASE | {'neo.client', 'neo.migrate', 'neo.disk'},
-    'neo.backup': BASE | {'neo.client', 'neo.migrate', 'neo.backup', *FILES},
-    'neo.standby': BASE | {'neo.client', 'neo.migrate', 'neo.runtime', 'neo.standby', 'neo.disk'},
+    'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby', 'neo.jobs', 'neo.copying'},
+    'neo.jobs': BASE | {'neo.client', 'neo.jobs', 'neo.runtime'},
+    'neo.copying': BASE | {'neo.client', 'neo.copying', 'neo.disk'},
+    'neo.migrate': BASE | {'neo.client', 'neo.jobs', 'neo.copying', 'neo.migrate', 'neo.disk'},
+    'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.copying', 'neo.migrate', 'neo.backup',
+                          *FILES},
+    'neo.standby': BASE | {'neo.client', 'neo.copying', 'neo.migrate', 'neo.runtime', 'neo.standby',
+                           'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local', 'neo.disk'},
     'neo.configuration': LIBRARY - {'neo.setup', 'neo.procedures'},
     'neo.procedures': LIBRARY - {'neo.setup'},
@@ -58,6 +61,7 @@ FORBIDDEN = {'time', 'random', 'socket', 'select', 'selectors', 'threading', 'os
              'sqlite3', 'pathlib', 'shutil', 'logging.handlers', 'concurrent',
              # No server loads what applications have stored.
              'pickle', 'ZODB', 'persistent'}
+PROCEDURES = ['neo.client.session.access']
 ENGINES = 'neo.storage.engine'
 # Where the parts of the master meet: it makes them there, or decides who is let in, and goes on
 # without whom.
@@ -141,14 +145,33 @@ def test_it_would_be_noticed(tmp_path):
     assert list(faults(path, 'neo.master.bad')) == [
         'neo.master.bad:1 is pure, and imports time',
         'neo.master.bad:2 imports neo.storage.node']
-    path.write_text('from ..Storage import Storage\nfrom ...runtime import clock\n')
-    assert list(faults(path, 'neo.client.core.bad')) == [
-        'neo.client.core.bad:1 imports neo.client.Storage.Storage',
-        'neo.client.core.bad:2 imports neo.runtime.clock']
     path.write_text('from ..runtime import clock\n')
     assert not list(faults(path, 'neo.client.Storage'))
     path.write_text('import time\nfrom ..storage import node\n')
     assert not list(faults(path, 'neo.simulation.good'))
+
+
+def reached_from(*roots):
+    """Return the names that these modules import, directly or through other modules of NEO."""
+    paths = {module: path for path, module in modules()}
+    reached = set(roots)
+    waiting = list(roots)
+    while waiting:
+        module = waiting.pop()
+        for _, name in imports(paths[module], module):
+            if within(name, ['neo']) and name not in paths:
+                name = name.rpartition('.')[0]
+            if name in paths and name not in reached and name != 'neo.client.exception':
+                waiting.append(name)
+            reached.add(name)
+    return reached
+
+
+def test_the_client_core_and_its_procedures_do_no_io():
+    impure = FORBIDDEN | {'neo.runtime', *FILES}
+    assert 'neo.runtime.driver' in reached_from('neo.client.Storage')
+    assert not [name for name in reached_from('neo.client.core.client') if within(name, impure)]
+    assert not [name for name in reached_from(*PROCEDURES) if within(name, impure - {'ZODB'})]
 
 
 def import_cycle(paths):

@@ -19,8 +19,8 @@ from random import Random
 from typing import Any, NamedTuple
 from wsgiref.util import setup_testing_defaults
 
-from neo.client.core.reads.cache import Cache
-from neo.client.core.reads.read_ahead import ReadAhead, Walk
+from neo.client.cache.cache import Cache
+from neo.client.load.read_ahead import ReadAhead, Walk
 from neo.protocol.limits import TRAIL, MiB
 from neo.storage.engine.interface import SMALL
 from neo.storage.trails import Trails

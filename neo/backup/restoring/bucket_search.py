@@ -6,9 +6,9 @@ from functools import partial
 
 from ...client.blobs.bucket.names import Reference, keys_of, reference_of
 from ...client.blobs.bucket.s3 import Expired, Refused
-from ...client.blobs.deletion.ownership import OWNER
 from ...client.exception import BrokenData, BucketRefused, BucketUnavailable, MissingObject
 from ...cluster.table.blob_settings import url_of
+from ...jobs.bucket_deletion.ownership import OWNER
 from ..source.downloads import TRIES, read_object
 from ..store.errors import BackupError
 from ..store.file_format import IndexedBlob

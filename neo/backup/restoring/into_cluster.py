@@ -9,13 +9,13 @@ from typing import NamedTuple
 
 from transaction.interfaces import TransientError
 
-from ...client.copying.verifying import digest_of, existing
-from ...client.core.commit.import_batch import BROUGHT_BACK
 from ...client.exception import NEOStorageError
-from ...client.writing.bulk import BulkWriter
+from ...client.importing.bulk import BulkWriter
+from ...client.importing.import_batch import BROUGHT_BACK
 from ...cluster.records.digests import MODULUS
 from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.partition_table import PartitionTable
+from ...copying.verifying import digest_of, existing
 from ...migrate.migration import Differ
 from ...migrate.progress import Progress
 from ...protocol.checksum import checksum

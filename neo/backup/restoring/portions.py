@@ -12,9 +12,9 @@ from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.buckets import target_of
 from ...client.blobs.bucket.content import measure
 from ...client.blobs.bucket.names import Reference
-from ...client.core.commit.part import RECORD_OVERHEAD
+from ...client.commit.part import RECORD_OVERHEAD
 from ...client.encoding.compression import compressor, decompress
-from ...client.writing.bulk import is_full
+from ...client.importing.bulk import is_full
 from ...cluster.ids import without_chunks
 from ...cluster.records import digests
 from ...cluster.table.blob_settings import bucket_of

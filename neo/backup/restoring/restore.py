@@ -10,11 +10,11 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
 from ...client.blobs.imports import ForeignBlob
-from ...client.copying.facts import ClusterFacts
 from ...client.exception import NoBlobFile
 from ...client.packing.deletions import is_of_pack
 from ...cluster.table.facts import Facts, beyond
 from ...cluster.table.policies import for_restore
+from ...copying.facts import ClusterFacts
 from ...migrate.cluster import NEOSide
 from ...migrate.filestorage import NewFileSide
 from ...migrate.migration import Differ, Migration

@@ -5,11 +5,11 @@ from collections.abc import Callable
 from contextlib import closing
 
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.deletion import pins
 from ...cluster.durations import period_words
 from ...cluster.ids import time_of
 from ...cluster.nodes.roles import may_send_commands
 from ...cluster.table.blob_settings import live_buckets, pin_of
+from ...jobs.bucket_deletion import pins
 from ...migrate.progress import Progress
 from ...protocol.limits import SITE_FRESH, SITE_POLL
 from ...protocol.packets import DescribeSite, FinishSeeding

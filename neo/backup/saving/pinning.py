@@ -7,9 +7,9 @@ from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import Task
-from ...client.blobs.deletion import pins
 from ...client.exception import BucketRefused, BucketUnavailable
 from ...cluster.table.blob_settings import location_of, url_of
+from ...jobs.bucket_deletion import pins
 from ...protocol.types import Bucket
 from ..source.source import Source, State
 from ..store import flags

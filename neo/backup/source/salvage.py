@@ -5,11 +5,11 @@ from itertools import chain
 from typing import Any
 
 from ...client.core.client import Client
-from ...client.core.reads.failover import Fetcher
-from ...client.core.reads.scans import Chunk, RecordsChunk, TransactionsChunk
 from ...client.exception import BrokenData
-from ...client.reading.all_copies import HistoryReader
-from ...client.reading.iteration import Revisions, Transactions
+from ...client.history.all_copies import HistoryReader
+from ...client.history.iteration import Revisions, Transactions
+from ...client.history.scans import Chunk, RecordsChunk, TransactionsChunk
+from ...client.load.failover import Fetcher
 from ...cluster.nodes.node import Peer
 from ...protocol.packets import Error, ListRecords, ListTransactions
 from ...protocol.types import CHUNKS, NO_PACK, Encoding, ErrorCode, StoredMetadata, StoredRecord

@@ -8,16 +8,14 @@ from typing import Any, NamedTuple
 from ZODB.utils import p64
 
 from ...client.blobs import record as blob_record
-from ...client.copying.facts import ClusterFacts
 from ...client.core.client import Client
 from ...client.core.primary_requests import Question
-from ...client.core.reads.scans import RowsRead, TransactionsChunk
-from ...client.core.upkeep.digests import RecordsWithChunks
 from ...client.encoding.records import verify
 from ...client.exception import BrokenData, NoObject, NoRevision
+from ...client.history.all_copies import by_storage, is_dangling, is_loss, is_placeholder
+from ...client.history.iteration import Asked, chunks, merged
+from ...client.history.scans import RowsRead, TransactionsChunk
 from ...client.packing.deletions import is_of_pack
-from ...client.reading.all_copies import by_storage, is_dangling, is_loss, is_placeholder
-from ...client.reading.iteration import Asked, chunks, merged
 from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import without_chunks
@@ -26,6 +24,8 @@ from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.facts import Facts
 from ...cluster.table.sites import SiteRole, is_in_drill, role_of
 from ...cluster.table.timelines import since
+from ...copying.digests import RecordsWithChunks
+from ...copying.facts import ClusterFacts
 from ...protocol.checksum import matches
 from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import (DescribeSite, IsPacking, ListTransactions, Load, ObjectHistory,
@@ -92,7 +92,7 @@ class Source:
 
     def count_commits(self) -> int:
         """Return how many transactions the cluster has committed since this client connected."""
-        self._access.run(Client.sync)
+        self._access.run(lambda core: core.sync())
         return self._access.core.commits_heard
 
     @property
@@ -123,8 +123,8 @@ class Source:
         of a directory, the backups that it reports keep holding after others have been made.
         With a `new_key` instead, the directory is only listed."""
         if (tid, key) != self._held:
-            self._access.run(Client.hold_history, HoldKind.BACKUP, tid, key, FINALIZED,
-                             printable(name)[-MAX_NAME:], pin, 0, new_key)
+            self._access.run(lambda core: core.hold_history(
+                HoldKind.BACKUP, tid, key, FINALIZED, printable(name)[-MAX_NAME:], pin, 0, new_key))
             self._held = tid, key
 
     def report_check(self, directory: str, passed: bool) -> None:
@@ -136,7 +136,7 @@ class Source:
         """Return the metadata of a transaction, or None: see `State.pruned`.  It is blank if all
         copies are corrupt."""
         try:
-            return self._access.run(Client.transaction_info, tid)
+            return self._access.run(lambda core: core.transaction_info(tid))
         except BrokenData:
             return blank(tid)
 

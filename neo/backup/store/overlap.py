@@ -5,9 +5,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.deletion import ownership
 from ...client.exception import BucketRefused
 from ...cluster.table.blob_settings import overlap, url_of
+from ...jobs.bucket_deletion import ownership
 from ...protocol.types import Bucket
 from ..medium.bucket import BucketMedium
 from ..medium.file_locks import LOCK

@@ -8,11 +8,11 @@ from threading import Lock
 from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import Scope, in_order
-from ...client.blobs.deletion import ownership, pins
 from ...client.exception import (BrokenData, BucketForgotten, BucketRefused, BucketUnavailable,
                                  MissingObject)
 from ...cluster.formatting import count
 from ...cluster.table.blob_settings import forgotten_buckets, location_of, url_of
+from ...jobs.bucket_deletion import ownership, pins
 from ...migrate.progress import MB, Progress
 from ...protocol.types import NO_BUCKETS, BlobSettings, Bucket
 from ..source.downloads import read_object

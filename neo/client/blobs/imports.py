@@ -11,7 +11,6 @@ from ZODB.utils import u64
 from ...protocol.checksum import record_checksum
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ...protocol.types import CHUNKS, Encoding, Record
-from ..core.client import Client
 from ..exception import BrokenData, NEOStorageError
 from . import record as blob_record
 from .transfer import Blobs
@@ -100,7 +99,7 @@ def _is_intact(storage, record):
 
 
 def new_chunks(session, size):
-    return tuple([CHUNKS + session.run(Client.new_oid) for _ in range(0, size, BLOB_CHUNK)])
+    return tuple([CHUNKS + session.run(session.core.new_oid) for _ in range(0, size, BLOB_CHUNK)])
 
 
 class Upload:

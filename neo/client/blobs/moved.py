@@ -5,7 +5,6 @@ from typing import Any
 from ZODB.POSException import POSKeyError
 
 from ...protocol.types import StoredMetadata
-from ..core.client import Client
 from .record import oids_of
 
 USER, DESCRIPTION = b'neoctl', b'neoctl blobs move'
@@ -29,6 +28,7 @@ def have_same_content(reads: Any, pending: Any, oid: int, *tids: int) -> bool:
         digest = sha256()
         for data in reads.chunks(pending.session, oids_of(blob), tid):
             digest.update(data)
-            pending.session.call(Client.begin_undo, pending.core, min(tids))    # it is not idle
+            pending.session.call(
+                pending.session.core.begin_undo, pending.core, min(tids))    # it is not idle
         digests.add(digest.digest() if blob.reference is None else blob.reference.digest)
     return len(digests) == 1

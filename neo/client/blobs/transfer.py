@@ -202,7 +202,7 @@ class Blobs:
 
 def _store_chunk(pending, path, place, data):
     """Its oid."""
-    oid = CHUNKS + pending.session.run(Client.new_oid)
+    oid = CHUNKS + pending.session.run(pending.session.core.new_oid)
     record = Record(oid, 0, pending.core.imposed, Encoding.CHUNK, record_checksum(data), data,
                     None)
     pending.run(Client.store_chunk, record)

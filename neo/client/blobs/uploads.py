@@ -7,8 +7,8 @@ from contextlib import AbstractContextManager
 from typing import IO, Any
 
 from ...protocol.types import Record
+from ..commit.transactions import Transaction
 from ..core.client import Client
-from ..core.commit.transactions import Transaction
 from ..exception import NEOStorageError, TransactionFailed
 from .bucket.buckets import Target, target_of
 from .bucket.content import Content, FileChanged, measure
@@ -146,7 +146,7 @@ class TransactionUploads:
 def pinned_table(pending: Any) -> Any:
     """Return the table that routes a Pending transaction from now on, and note that it is not
     idle.  The primary can wait for all transactions of older tables."""
-    return pending.session.call(_pin, pending.core)
+    return pending.session.call(_pin, pending.session.core, pending.core)
 
 
 def _pin(core: Client, transaction: Transaction) -> Any:

@@ -15,20 +15,22 @@ from ...protocol.packets import (HoldHistory, ListObjects, ListRecords, ListTran
                                  ObjectHistory)
 from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK, HoldKind
 from ...protocol.versions import OLDEST
+from ..cache import cache_refresh
+from ..commit.begin import Begin
+from ..commit.finish import Finishing
+from ..commit.states import FINISHING, VOTED
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
+from ..history import database_size, scans
+from ..importing.import_batch import Import
+from ..load import loads
 from . import id_blocks
-from .commit.begin import Begin
-from .commit.finish import Finishing
-from .commit.import_batch import Import
-from .commit.states import FINISHING, VOTED
 from .holds import HoldRequest
 from .metrics_and_slow_log import BackupReport
 from .node import ClientNode
 from .operation import DONE, failed, succeeded
 from .primary_requests import (ConnectionCheck, HeldInvalidations, PackRequest, PromotionCheck,
                                Synchronization, WhenReady)
-from .reads import cache_refresh, database_size, loads, scans
 from .sites.choice import WhenWritable
 
 

@@ -12,8 +12,8 @@ from ...cluster.nodes.node import check_announced
 from ...protocol import limits
 from ...protocol.packets import Abort, CannotReach, Ping
 from ...protocol.types import NodeKind, NodeState, Unreached
-from .reads.preferred_copy import FAR, nearness, preferences
-from .reads.stalls import Stalls
+from ..load.preferred_copy import FAR, nearness, preferences
+from ..load.stalls import Stalls
 
 TIMER = 'link '                 # … and the id of a storage
 SLOW = 'slow '                  # the same

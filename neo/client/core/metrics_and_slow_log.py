@@ -11,12 +11,12 @@ from ...cluster.records.references import class_name
 from ...protocol.limits import CONFLICTS_KEPT, CONFLICTS_TOLD, MAX_NAME, SLOW_OF_CLIENT
 from ...protocol.packets import ConflictsMet, ReportBackup, TellActivity
 from ...protocol.types import MAX_ID, Conflicts, NodeKind, Record, SlowOperation, Spent, as_label
-from .commit.part import Part
+from ..cache.cache import Cache, Entry
+from ..commit.part import Part
+from ..load.loads import LoadObject
 from .links import Links
 from .operation import Member
 from .primary_requests import PrimaryRequest, Requester
-from .reads.cache import Cache, Entry
-from .reads.loads import LoadObject
 
 TIMER = 'conflicts'
 PAUSE = 1.0                     # seconds between two log lines about slow operations

@@ -31,26 +31,26 @@ from ...cluster.table.sites import is_paused
 from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
 from ...protocol.types import ClientKind, ClusterState, NodeKind, TableKey
+from ..cache import catching_up
+from ..cache.cache import Cache
+from ..cache.changes import Changes
+from ..commit import finish, idle_timeout, outages, promises, retry, transactions
+from ..commit.finish import Finishing, Outcomes
+from ..commit.promises import Promises
+from ..commit.transactions import Transaction
+from ..commit.write_routing import Routing
 from ..exception import ReadOnlyError
+from ..importing.import_batch import Batching, ImportQueue
+from ..load.prefetch import Prefetches
+from ..load.read_ahead import ReadAhead
 from . import (certificate_renewal, holds, id_blocks, links,
                metrics_and_slow_log, primary, primary_requests)
 from .blob_timelines import Lineage
-from .commit import finish, idle_timeout, outages, promises, retry, transactions
-from .commit.finish import Finishing, Outcomes
-from .commit.import_batch import Batching, ImportQueue
-from .commit.promises import Promises
-from .commit.transactions import Transaction
-from .commit.write_routing import Routing
 from .inherited_state import legacy_of
 from .invalidations import Invalidations
 from .links import Links
 from .metrics_and_slow_log import Activity, ConflictReports, Slow
 from .operation import Operation
-from .reads import catching_up
-from .reads.cache import Cache
-from .reads.changes import Changes
-from .reads.prefetch import Prefetches
-from .reads.read_ahead import ReadAhead
 from .sites import choice
 from .sites.state import OTHER_SITE, SiteState
 from .sites.watch import Watch

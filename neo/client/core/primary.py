@@ -10,8 +10,8 @@ from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, HoldFinish, MastersKnown, NodesChanged,
                                  TableChanged)
 from ...protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
+from ..commit import finish, retry
 from ..exception import ClusterRefused
-from .commit import finish, retry
 
 
 KEPT = 'kept waiting'           # timer

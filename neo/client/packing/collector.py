@@ -20,10 +20,9 @@ from ZODB.utils import p64
 from ...cluster.formatting import progress_text
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
-from ..core.client import Client
 from ..exception import BrokenData, NEOStorageError, NoObject, NoRevision
-from ..reading.iteration import chunks
-from ..reading.reads import stored
+from ..history.iteration import chunks
+from ..load.reads import stored
 from .blocks import COLLECTED
 from .deletions import Change, check, deletion, return_of
 from .fingerprint import fingerprint
@@ -207,7 +206,7 @@ class Collector:
                               ' their references can be read. Try again, or raise keep-history')
 
     def _sync(self):
-        last = self._access.run(Client.sync)
+        last = self._access.run(lambda core: core.sync())
         check(self._access.session, self.past)
         return last
 
@@ -386,7 +385,7 @@ class Collector:
         more."""
         found, record = [], None
         try:
-            self._access.run(Client.load_before, oid, MAX_ID)
+            self._access.run(lambda core: core.load_before(oid, MAX_ID))
         except NoObject:
             with suppress(NoObject, NoRevision):    # a pack of somebody else has removed them
                 found, record = self._former(oid)
@@ -396,7 +395,7 @@ class Collector:
     def _former(self, oid):
         """What Marks want to know of the last data of an object that was deleted, and the Record
         with which it gets them back."""
-        (deleted, _), *_ = self._access.run(Client.object_history, oid, MAX_ID, 1)
+        (deleted, _), *_ = self._access.run(lambda core: core.object_history(oid, MAX_ID, 1))
         try:
             tid, _, encoding, expected, data, _ = self._access.repeat(stored, oid, deleted)
         except BrokenData as error:

@@ -3,12 +3,11 @@ from contextlib import suppress
 
 from ...protocol.checksum import NO_DATA, record_checksum
 from ...protocol.types import Encoding, Record, StoredMetadata
+from ..commit.transactions import Transaction
 from ..core.client import Client
-from ..core.commit.transactions import Transaction
 from ..core.operation import Operation
 from ..core.primary_requests import REVERTED
 from ..exception import NEOStorageError, OutcomeUnknown, TransactionFailed
-from ..reading.history import wait_for
 from ..session.access import Access, Session
 
 ATTEMPTS = 10           # per transaction, if storages or primaries are lost
@@ -55,18 +54,18 @@ class Change:
 
     def _begin(self) -> None:
         session = self._session = self._access.current()
-        self._beginning = session.call(Client.begin)
+        self._beginning = session.call(session.core.begin)
         try:
-            self._transaction = session.run(wait_for, self._beginning)
+            self._transaction = session.wait(self._beginning)
             check(session, self._past)       # the transaction is in this past, or it fails
-            self._vote = session.call(_store, self._transaction, self._records)
+            self._vote = session.call(_store, session.core, self._transaction, self._records)
         except BaseException:
             self.abort()
             raise
 
     def abort(self) -> None:
         with suppress(NEOStorageError):         # disconnected: storages forget it by themselves
-            self._session.call(Client.abort_begun, self._beginning)
+            self._session.call(self._session.core.abort_begun, self._beginning)
 
     def end(self) -> tuple[int | None, list[int]]:
         """Commit, and return `(tid, changed oids)`; the tid is None if no record was left."""
@@ -83,15 +82,15 @@ class Change:
         raise failed
 
     def _finish(self) -> tuple[int | None, list[int]]:
-        while conflicts := self._session.run(wait_for, self._vote):
+        while conflicts := self._session.wait(self._vote):
             self.abort()
             others = {oid for oid, *_ in conflicts}
             self._records = [record for record in self._records if record.oid not in others]
             if not self._records:
                 return None, []
             self._begin()
-        tid = self._session.run(Client.finish, self._transaction)
-        self._access.delivery.deliver()
+        tid = self._session.run(self._session.core.finish, self._transaction)
+        self._access.deliver_until(0)
         return tid, [record.oid for record in self._records]
 
 

@@ -16,13 +16,13 @@ from typing import Any, NamedTuple
 from ...protocol.limits import INDEX_KEPT, INDEX_LOADED, INDEX_SPAN
 from ...protocol.packets import LoadIndex, StoreIndex, TrimIndex
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
-from ..core.reads.scans import Regroup
-from ..core.upkeep.reference_index import BlockRequest, ObjectsLoad, SerialsChunk
 from ..exception import BrokenData
-from ..reading.all_copies import by_storage
-from ..reading.iteration import Asked, chunks
+from ..history.all_copies import by_storage
+from ..history.iteration import Asked, chunks
+from ..history.scans import Regroup
 from .blocks import COLLECTED, DELETED, LIVE, Block, Entry, unsealed
 from .fingerprint import STANDARD
+from .reference_index import BlockRequest, ObjectsLoad, SerialsChunk
 from .unreadable import ROOT
 
 SAMPLES = 8                     # entries of a block that are verified, unless ZODB reads them

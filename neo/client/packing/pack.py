@@ -12,10 +12,9 @@ from ...cluster.ids import tid_at, tid_text, time_of, utc
 from ...cluster.table.timelines import binding, is_removed
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...runtime.system.locks import reentrant_lock
-from ..core.client import Client
 from ..core.primary_requests import KeepGarbage
 from ..exception import BrokenData, NEOStorageError, RequestRefused
-from ..reading.iteration import chunks
+from ..history.iteration import chunks
 from .collector import SAID, ChunkCollector, Collector
 from .deletions import is_of_pack
 
@@ -50,9 +49,9 @@ class Packer:
         self._keeps = True
         if wait:
             with suppress(RequestRefused):      # that is in the log
-                self._access.run(Client.attempt, KeepGarbage(True))
+                self._access.run(lambda core: core.attempt(KeepGarbage(True)))
         else:
-            self._access.call(Client.attempt, KeepGarbage(False))
+            self._access.call(lambda core: core.attempt(KeepGarbage(False)))
 
     def run(self, seconds, referencesf, gc, dry_run, warns=False):
         """See `Storage.pack`.  With `warns`, log what it removes despite keep-history."""
@@ -69,7 +68,7 @@ class Packer:
 
     def limits(self, seconds: float) -> tuple[int, int]:
         """Return the tids up to which the history is packed before and after this pack."""
-        last, packed = self._access.run(Client.sync), self._history.table().packed
+        last, packed = self._access.run(lambda core: core.sync()), self._history.table().packed
         # What a former pack has removed can't be kept any more.
         return packed, max(min(tid_at(seconds), last), packed)
 
@@ -121,7 +120,7 @@ class Packer:
 
     def _measure(self):
         with suppress(NEOStorageError):         # the figures are only for the log
-            return self._access.run(Client.measure)
+            return self._access.run(lambda core: core.measure())
         return 0, 0, None
 
     def _say_freed(self, size_before: int, used_before: int) -> None:
@@ -227,11 +226,11 @@ class Packer:
 
     def _ordered(self, session, *order):
         """Wait for the storages; how many revisions they have removed."""
-        operation, ended = session.call(Client.order_pack, *order), threading.Event()
+        operation, ended = session.call(session.core.order_pack, *order), threading.Event()
         reporter = threading.Thread(target=self._report, args=(operation, ended), daemon=True)
         reporter.start()
         try:
-            return session.run(lambda core: operation)
+            return session.wait(operation)
         finally:
             ended.set()
             reporter.join()

@@ -1,129 +1,80 @@
-"""The client core that is in use, what drives it, and what takes their place.
+"""How a procedure calls the core and waits for it (docs/design/client.md, "Procedures").
 
-A core that was cut off half-way, by an interrupt or an error, is never used again: a fresh one,
-with connections of its own, succeeds to it, as one does in a child process after a fork.  What has
-been told to ZODB goes on from there, after a reset of all caches.
+An application provides the waiting with threads (threads.py), and the simulation in virtual time.
 """
-import os
-from collections import deque
-from contextlib import closing, suppress
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Protocol, TypeVar, TypeVarTuple
 
-from ...protocol.types import HoldKind
-from ...runtime.security.tls import Certificates
-from ...runtime.system.forks import begin_anew, here
-from ...runtime.system.locks import reentrant_lock
-from ...runtime.threads.threaded import ThreadedNode
 from ..core.client import Client
 from ..core.holds import Snapshot
-from ..exception import ClientReplaced, NEOStorageError, Reentered, StorageClosed
-from .background_reads import BackgroundReads
-from .delivery import Delivery
-from .open_connections import OpenConnections, free_garbage
-from .read_connections import ReadConnections
+from ..core.operation import Operation
+from ..exception import ClientReplaced, NEOStorageError
 
-ATTEMPTS = 4            # of what is lost again and again, and not by chance
-FORK_TIMEOUT = 5.0      # seconds that a fork waits for a thread that tells ZODB something
+ATTEMPTS = 4            # a read that loses this many sessions does not lose them by chance
+
+Args = TypeVarTuple('Args')
+Result = TypeVar('Result')
+
+
+class Runner(Protocol):
+    """Gives one caller at a time access to a core.  The functions that it calls must not raise.
+    It raises ClientReplaced once the core is lost."""
+
+    @property
+    def end(self) -> object | None:
+        """Why the core is closed or lost; None while it works."""
+
+    def call(self, function: Callable[..., Result], *args: Any) -> Result:
+        """Return `function(*args)`, without waiting for the cluster."""
+
+    def run(self, function: Callable[..., Operation], *args: Any) -> Operation:
+        """Wait for the operation that `function(*args)` returns.  Return it, or raise its error."""
 
 
 class Session:
     """One core and its connections."""
 
-    __slots__ = 'core', 'threads', 'readers', 'ready', 'inherited'
-
-    def __init__(self, core, threads, readers=None):
+    def __init__(self, core: Client, threads: Runner, readers: Any = None) -> None:
         self.core = core
         self.threads = threads
         self.readers = readers          # its ReadConnections; a standby's follower has none
-        self.ready = False              # it has met the cluster, and ZODB knows what it said
+        self.ready = False              # it has reached the cluster, and ZODB is up to date
         self.inherited = False          # by a child process
 
-    def run(self, method, *args):
-        """Wait for the operation that `method(core, *args)` gives; its result."""
-        return self.threads.run(method, self.core, *args).result
+    def run(self, function: Callable[[*Args], Operation], *args: *Args) -> Any:
+        """Wait for the operation that `function(*args)` returns, and return its result."""
+        return self.threads.run(function, *args).result
 
-    def call(self, method, *args):
-        """`method(core, *args)`, which is no operation, or not waited for."""
-        return self.threads.call(method, self.core, *args)
+    def call(self, function: Callable[[*Args], Result], *args: *Args) -> Result:
+        """Return `function(*args)`, without waiting for the cluster."""
+        return self.threads.call(function, *args)
+
+    def wait(self, operation: Operation) -> Any:
+        """Return the result of an operation that has already begun."""
+        return self.run(lambda: operation)
 
 
-class Access:
-    """`make_core()` gives a new Client, `certificates` are for its connections, and
-    `other_certificates` for those to the second of two listed sites."""
+class Access(ABC):
+    """The session in use.  An interrupt or a fork replaces it with a new one."""
 
-    def __init__(self, make_core, log, certificates=None, other_certificates=None):
-        self._make_core = make_core
-        self._certificates = certificates, other_certificates
-        self._log = log
-        self._lock = reentrant_lock()  # of the replacement; a finalizer may come in between
-        self.closed = False
-        self._process = os.getpid()
-        self._chores = deque()          # functions
-        self.connections = OpenConnections(lambda: self.core.table)
-        core = make_core()
-        self.delivery = Delivery(core, log)
-        self.session = self._session(core, self.delivery)
+    session: Session
 
-    def _session(self, core, delivery):
-        def news():
-            return self._chores or delivery.news()
+    @abstractmethod
+    def current(self) -> Session:
+        """Return the session, after replacing it if it is lost."""
 
-        def tell():
-            while self._chores:
-                self._chores.popleft()()
-            delivery.deliver()
-
-        def protection(address):
-            return self._certificates[core.sites.position_of(address) if core.sites else 0]
-
-        def certificate_for(address):
-            files = protection(address)
-            return files.verified() if isinstance(files, Certificates) else None
-
-        core.certificate_for = certificate_for
-        core.holds.connections = self.connections.tids
-        core.holds.failed_connections = lambda: self.connections.tids(failed=True)
-        core.holds.free_garbage = lambda: self.later(free_garbage)
-        threads = ThreadedNode(core, StorageClosed, ClientReplaced, Reentered, self._log, news,
-                               tell, certificates=protection)
-        readers = threads.attached = ReadConnections(core, threads, protection, self._log)
-        core.prefetches.readers = BackgroundReads(readers, threads)
-        core.links.awake_since = threads.awake_since
-        return Session(core, threads, readers)
-
-    def later(self, function):
-        """Have it called soon, by a thread that has no part in any call."""
-        if here[0]:                     # else it belongs to the parent of this process
-            self._chores.append(function)
-            self.session.threads.poke()
+    @abstractmethod
+    def deliver_until(self, tid: int) -> None:
+        """Deliver the invalidations that have arrived, and wait for those up to `tid`."""
 
     @property
-    def core(self):
+    def core(self) -> Client:
         return self.session.core
 
-    def current(self):
-        """The session in use."""
-        if not here[0]:
-            begin_anew()
-        session = self.session
-        return self._replace(session) if session.threads.end is not None and (
-            session.threads.lost) else session
-
-    def _replace(self, session):
-        with self._lock:
-            if self.session is session:
-                core = self._make_core()
-                core.succeed_to(session.core)
-                successor = self._session(core, self.delivery)
-                if self.session is session and not self.closed:
-                    self.delivery.core, self.session = core, successor
-            if self.closed:
-                self.session.threads.close()    # a signal handler has closed what was here before
-                raise StorageClosed('the storage is closed')
-            return self.session
-
-    def repeat(self, function, *args):
-        """`function(session, *args)`; from the beginning, with the next session, if that one is
-        lost meanwhile: for what only reads."""
+    def repeat(self, function: Callable[[Session, *Args], Result], *args: *Args) -> Result:
+        """Return `function(session, *args)`, which only reads.  Repeat it after a lost session."""
         for _ in range(ATTEMPTS):
             session = self.current()
             try:
@@ -132,83 +83,37 @@ class Access:
                 replaced = error
         raise replaced
 
-    def run(self, method, *args):
-        """Wait for the operation that `method(core, *args)` gives, which only reads; its result."""
-        return self.repeat(Session.run, method, *args)
+    def run(self, function: Callable[[Client, *Args], Operation], *args: *Args) -> Any:
+        """Return the result of the operation `function(core, *args)`, which may be repeated."""
+        return self.repeat(lambda session: session.run(function, session.core, *args))
 
-    def call(self, method, *args):
-        """`method(core, *args)`, which is no operation and only reads."""
-        return self.repeat(Session.call, method, *args)
+    def call(self, function: Callable[[Client, *Args], Result], *args: *Args) -> Result:
+        """Return `function(core, *args)`, which may be repeated, without waiting."""
+        return self.repeat(lambda session: session.call(function, session.core, *args))
 
-    def ready(self):
-        """The session in use, once it has heard of the cluster."""
+    def ready(self) -> Session:
+        """Return the session, once it has reached the cluster."""
         session = self.current()
-        return session if session.ready else self.repeat(self._get_ready)
+        if session.ready:
+            return session
+        return self.repeat(self._get_ready)
 
-    def _get_ready(self, session):
-        session.run(Client.when_ready)
-        self.delivery.deliver_until(session.core.heard)
+    def _get_ready(self, session: Session) -> Session:
+        session.run(session.core.when_ready)
+        self.deliver_until(session.core.heard)
         session.ready = True
         return session
 
-    def hold(self, tid):
+    def hold(self, tid: int) -> Snapshot:
         """Return a Snapshot, which keeps automatic packs from passing `tid`; use it in `with`."""
         snapshot = Snapshot(tid)
-        self.run(Client.hold_snapshot, snapshot)
+        self.run(lambda core: core.hold_snapshot(snapshot))
         return snapshot
 
-    def take_in(self):
-        """Hear of what has come already; gives the last tid that is known then."""
-        return self.repeat(self._take_in)
-
-    def _take_in(self, session):
-        if not session.ready:
-            self._get_ready(session)
-        session.threads.take_in()
-        return session.core.heard
-
-    def prepare_retry(self, tid):
+    def prepare_retry(self, tid: int) -> None:
         """Try briefly to let the next snapshot include the commits up to `tid`.  ZODB is notified
         here, because it does not call `sync` for a transaction that begins implicitly."""
         session = self.session
         with suppress(NEOStorageError):
-            session.run(Client.hear_of, tid)
-            self.delivery.deliver_until(session.core.heard)
-
-    def close(self):
-        if not here[0]:
-            begin_anew()
-        self.closed = True
-        with self._lock:
-            session = self.session
-        with closing(session.threads), suppress(NEOStorageError):
-            if session.core.has_automatic_packs:    # the primary would wait for a reconnection
-                session.call(Client.hold_history, HoldKind.SNAPSHOT, None)
-
-    # -- forks ------------------------------------------------------------------------------
-    def before_fork(self):
-        """A lock of ZODB that one of our threads has would be locked in the child for ever."""
-        self.delivery.pause(FORK_TIMEOUT)
-
-    def after_fork_in_parent(self):
-        self.delivery.go_on()
-        self.session.threads.poke()
-
-    def begin_anew(self):
-        """In a child."""
-        self._lock = reentrant_lock()
-        self._chores.clear()
-        parent = self.session
-        parent.inherited = True
-        if not self.closed:
-            core = self._make_core()
-            core.succeed_to(parent.core, unsettled=False)
-            delivery = Delivery(core, self._log)
-            delivery.db, delivery.snapshots = self.delivery.db, self.delivery.snapshots
-            self.delivery, self.session = delivery, self._session(core, delivery)
-        self._process = os.getpid()
-
-    @property
-    def inherited(self):
-        """Was it made, or made anew, by another process than this one?"""
-        return self._process != os.getpid()
+            session.run(session.core.hear_of, tid)
+            self.deliver_until(session.core.heard)

@@ -8,10 +8,6 @@ from typing import Any
 from ZODB.POSException import ReadOnlyError, StorageError
 
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.deletion import ownership, pins
-from ...client.blobs.upkeep.checking import BucketCheck
-from ...client.blobs.upkeep.losses import Loss, loss_of
-from ...client.blobs.upkeep.moving import Move, Tally
 from ...client.core.primary_requests import Question
 from ...client.tool_storages import WorkerStorage
 from ...cluster.formatting import duration, size_text
@@ -23,6 +19,10 @@ from ...cluster.table.blob_settings import (bucket_of, forgotten_buckets, is_for
 from ...cluster.table.partition_table import read_only_text
 from ...cluster.table.sites import IMPORTING
 from ...ctl import blobs
+from ...jobs.blob_upkeep.checking import BucketCheck
+from ...jobs.blob_upkeep.losses import Loss, loss_of
+from ...jobs.blob_upkeep.moving import Move, Tally
+from ...jobs.bucket_deletion import ownership, pins
 from ...migrate.progress import MB, Line
 from ...protocol.packets import DescribeCluster, DescribeSite
 from ...protocol.types import BlobSettings, Bucket, Policies

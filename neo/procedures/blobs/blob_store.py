@@ -7,14 +7,14 @@ from typing import Any
 from ...backup.store.overlap import backup_around
 from ...client.blobs.bucket.names import BLOBS
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.deletion import ownership
-from ...client.blobs.deletion.ownership import Owner
-from ...client.blobs.upkeep.checking import BucketCheck
 from ...client.exception import BucketRefused
 from ...cluster.monitoring.summary import Nothing
 from ...cluster.table.blob_settings import bucket_of, is_forgotten, url_of
 from ...ctl.commands import Misused
 from ...ctl.show import count
+from ...jobs.blob_upkeep.checking import BucketCheck
+from ...jobs.bucket_deletion import ownership
+from ...jobs.bucket_deletion.ownership import Owner
 from ...protocol.packets import DescribeCluster, SetBlobStore
 from ...protocol.types import BlobSettings, Bucket, Site
 from ..admin_connection import Admins

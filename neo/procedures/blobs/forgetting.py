@@ -8,12 +8,12 @@ from ...client.blobs.bucket.names import BLOBS, reference_of
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.s3 import Refused, is_unreachable
 from ...client.blobs.bucket.tasks import in_order
-from ...client.blobs.deletion import ownership
-from ...client.blobs.upkeep.losses import Loss, loss_of
 from ...client.exception import BucketRefused, BucketUnavailable
 from ...cluster.monitoring.summary import Nothing
 from ...cluster.table.blob_settings import forgotten_buckets, location_of
 from ...ctl.blobs import loss_text
+from ...jobs.blob_upkeep.losses import Loss, loss_of
+from ...jobs.bucket_deletion import ownership
 from ...protocol.packets import DescribeCluster, ForgetBucket
 from ...protocol.types import BlobSettings, Bucket
 from ..admin_connection import Admins

@@ -5,10 +5,10 @@ from contextlib import closing
 from ZODB.POSException import StorageError
 
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.deletion import ownership
 from ...cluster.monitoring.summary import Nothing
 from ...cluster.table.blob_settings import live_buckets, not_owned_text, url_of
 from ...cluster.table.partition_table import PartitionTable
+from ...jobs.bucket_deletion import ownership
 from ...protocol.packets import DescribeCluster, SetDeletion
 from ...protocol.types import Bucket
 from ..admin_connection import Admins

@@ -6,10 +6,10 @@ from typing import NamedTuple
 from ZODB.POSException import StorageError
 
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.deletion import ownership, pins
 from ...cluster.monitoring.summary import Nothing
 from ...cluster.table.blob_settings import live_buckets, pin_of, url_of
 from ...cluster.table.partition_table import PartitionTable
+from ...jobs.bucket_deletion import ownership, pins
 from ...protocol.packets import DescribeCluster, SetDeletion
 from ...protocol.types import Bucket
 from ..admin_connection import Admins

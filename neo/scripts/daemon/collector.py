@@ -14,15 +14,15 @@ from typing import Any
 
 import msgpack
 
-from ...client.blobs.deletion.worker import Sweeper
-from ...client.collecting.job import Job
 from ...client.core.client import Client
-from ...client.reading.history import History
-from ...client.reading.reads import Reads
-from ...client.session.access import Access
+from ...client.history.history import History
+from ...client.importing.restoring import Restoring
+from ...client.load.reads import Reads
+from ...client.session.threads import ThreadAccess
 from ...client.session.log import Log
-from ...client.writing.restoring import Restoring
 from ...cluster.table.collecting import SWEEPER, WORKER
+from ...jobs.bucket_deletion.worker import Sweeper
+from ...jobs.collect_every.job import Job
 from ...protocol.packets import Collect, CollectProgress, Sweep
 from ...protocol.types import ClientKind, as_reason
 from ...runtime.security.protection import protection
@@ -52,7 +52,7 @@ def main() -> None:
 
     def report(text: str, count: int) -> None:
         _send(CollectProgress(job.key, as_reason(text), count))
-    with closing(Access(lambda: Client(random.Random(), given['cluster'], masters, 0,
+    with closing(ThreadAccess(lambda: Client(random.Random(), given['cluster'], masters, 0,
                                        name=SWEEPER if kind is Sweep else WORKER,
                                        slow_after=0, client_kind=ClientKind.WORKER),
                         Log(), protection(**given['files']))) as access:

@@ -21,7 +21,6 @@ from ...backup.store.branches import choose
 from ...backup.store.directory import Directory
 from ...backup.store.errors import BackupError
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.deletion import ownership
 from ...client.exception import ClusterUnavailable, NEOStorageError
 from ...cluster.formatting import printable
 from ...cluster.ids import tid_text
@@ -29,6 +28,7 @@ from ...cluster.monitoring.summary import Nothing
 from ...cluster.table.blob_settings import bucket_of, location_of, url_of
 from ...configuration import options as node_options
 from ...configuration.conf_syntax import UsageError
+from ...jobs.bucket_deletion import ownership
 from ...migrate.sides import MigrationError, reason
 from ...procedures.admin_connection import Admins, admin_addresses, admin_protection
 from ...protocol.packets import DescribeHolds

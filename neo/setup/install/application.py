@@ -11,11 +11,11 @@ from typing import Any
 from ZODB.POSException import POSError
 from ZODB.utils import p64, z64
 
-from ...client.copying.facts import ClusterFacts
 from ...client.Storage import Storage
 from ...cluster.ids import tid_text
 from ...cluster.table.incomplete import incomplete_text, is_partial
 from ...configuration.conf_syntax import UsageError, one_line
+from ...copying.facts import ClusterFacts
 from ...migrate.filestorage import FileSide
 from ...migrate.sides import MigrationError
 from ...runtime.security.tls import CertificateError

@@ -10,11 +10,11 @@ from ZODB.utils import p64
 
 from neo.client.blobs.bucket.names import BLOBS
 from neo.client.blobs.bucket.prefix import BucketClient
-from neo.client.blobs.deletion import ownership, pins
 from neo.client.blobs.record import wrap_reference
-from neo.client.copying.facts import ClusterFacts
 from neo.client.exception import BucketRefused
 from neo.cluster.table.blob_settings import bucket_of, url_of
+from neo.copying.facts import ClusterFacts
+from neo.jobs.bucket_deletion import ownership, pins
 from neo.protocol.limits import MAX_BUCKETS
 from neo.protocol.packets import ForgetBucket
 

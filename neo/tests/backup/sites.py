@@ -24,7 +24,7 @@ from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.source.source import Source, State
 from neo.backup.store.directory import Directory
-from neo.client.writing.undo import id_of
+from neo.client.commit.undo import id_of
 from neo.cluster.ids import tid_at
 from neo.migrate.progress import Progress
 from neo.protocol.packets import Truncate

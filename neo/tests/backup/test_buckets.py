@@ -17,8 +17,8 @@ from neo.backup.store.directory import Directory
 from neo.backup.verifying.inventory import SEEN
 from neo.client.blobs.bucket.names import keys_of
 from neo.client.blobs.bucket.prefix import BucketClient
-from neo.client.blobs.deletion import ownership, pins
 from neo.cluster.table.blob_settings import url_of
+from neo.jobs.bucket_deletion import ownership, pins
 from neo.protocol.limits import MiB
 
 from ..advice import advised

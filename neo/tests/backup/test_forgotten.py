@@ -14,9 +14,9 @@ from ZODB.utils import p64
 
 from neo.backup.store.directory import Directory
 from neo.client.blobs.bucket.names import BLOBS
-from neo.client.blobs.deletion import pins
 from neo.client.exception import BucketForgotten, BucketRefused
 from neo.cluster.table.blob_settings import forgotten_buckets, url_of
+from neo.jobs.bucket_deletion import pins
 from neo.protocol.versions import NEO_2_2
 from neo.scripts import neomigrate
 

@@ -1,5 +1,5 @@
 """Nothing expires while the cluster or its last backup has only a part of the data."""
-from neo.client.copying.facts import ClusterFacts
+from neo.copying.facts import ClusterFacts
 
 from .sites import Site, address, succeeds
 

@@ -14,10 +14,9 @@ from ZODB.utils import p64
 from neo.backup.source.source import Source
 from neo.backup.store.entries import STORED
 from neo.backup.store.errors import LostObjects
-from neo.client.core.client import Client
 from neo.client.exception import BrokenData
+from neo.client.importing.bulk import BATCH_BYTES
 from neo.client.packing.deletions import Change, deletion, return_of
-from neo.client.writing.bulk import BATCH_BYTES
 from neo.migrate.migration import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import CHUNKS
@@ -168,7 +167,7 @@ def test_a_standby_stops_at_a_loss_and_a_takeover_saves_what_it_hides(single: Si
     site, large = single, b'1' * BATCH_BYTES
     first = site.commit({0: b'root 1'}, {1: large})
     lost = site.commit({2: b'lost'})
-    site.storage._access.run(Client.order_pack, first, lost)
+    site.storage._access.run(lambda core: core.order_pack(first, lost))
     lose(site, 'oid = 2')
     assert 'missing object 0x2' in fails(site.folder, *address(site.cluster))
     with standby_of(site) as standby:

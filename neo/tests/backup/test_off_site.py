@@ -13,8 +13,8 @@ from neo.backup.backup import LAST_FILE
 from neo.backup.medium.file_locks import LOCK
 from neo.client.blobs.bucket import s3
 from neo.client.blobs.bucket.prefix import BucketClient
-from neo.client.blobs.deletion import pins
 from neo.client.exception import BucketUnavailable
+from neo.jobs.bucket_deletion import pins
 from neo.protocol.versions import NEO_2_2
 from neo.scripts.backup_options import parse
 from neo.scripts.neobackup import GRACE

@@ -15,10 +15,10 @@ from neo.backup.store.errors import BackupError, Damaged
 from neo.backup.store.file_format import Name
 from neo.backup.verifying.referenced import PIN, pin_names
 from neo.client.blobs.bucket.names import Reference
-from neo.client.blobs.deletion import pins
 from neo.client.blobs.record import wrap_reference
 from neo.client.exception import BucketRefused, BucketUnavailable
 from neo.cluster.table.facts import Facts
+from neo.jobs.bucket_deletion import pins
 from neo.protocol.types import NO_BUCKETS, NO_POLICIES, Bucket, Encoding, Record
 from neo.simulation.bucket import BUCKET, SimulatedClient, Store
 from neo.simulation.world import World

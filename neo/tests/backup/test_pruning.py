@@ -12,9 +12,8 @@ from ZODB.utils import u64, z64
 from neo.backup.saving.appending import Copying
 from neo.backup.source.source import Source
 from neo.backup.store.entries import TRANSACTION
-from neo.client.core.client import Client
-from neo.client.core.reads.scans import SerialsChunk
-from neo.client.writing.undo import id_of
+from neo.client.commit.undo import id_of
+from neo.client.history.scans import SerialsChunk
 from neo.migrate.cluster import NEOSide
 from neo.migrate.filestorage import NewFileSide
 from neo.migrate.following import Following
@@ -314,7 +313,8 @@ def test_a_mysql_storage_prunes_and_lists_serials(tmp_path: Path) -> None:
         found, start = [], 0
         while start is not None:
             some, start = site.storage._access.run(
-                Client.attempt, SerialsChunk(ListSerials(start, second + 1, partitions)))
+                lambda core, packet: core.attempt(SerialsChunk(packet)),
+            ListSerials(start, second + 1, partitions))
             found += some
         *objects, chunk = map(tuple, found)
         assert objects == [(0, first, True), (1, second, False), (2, first, True)]

@@ -22,7 +22,7 @@ from neo.backup.store.entries import CHUNK, REFERENCED, STORED
 from neo.backup.store.errors import BackupError, Damaged
 from neo.backup.store.file_format import Name
 from neo.client.blobs.bucket.prefix import BucketClient
-from neo.client.blobs.deletion import pins
+from neo.jobs.bucket_deletion import pins
 from neo.protocol.limits import MiB
 
 from ..bucket_faults import Exchange, FaultyStore, denied

@@ -15,9 +15,9 @@ from neo.backup.restoring.into_cluster import ClusterRestore
 from neo.backup.restoring.restore import BackupSide, ClusterSide, Restore
 from neo.backup.source.source import Source
 from neo.client.blobs.record import parse
-from neo.client.core.upkeep.digests import RecordsWithChunks
+from neo.client.history.iteration import chunks
 from neo.client.packing.deletions import Change, deletion, return_of
-from neo.client.reading.iteration import chunks
+from neo.copying.digests import RecordsWithChunks
 from neo.migrate.migration import Differ, Interrupted
 from neo.migrate.progress import Progress
 from neo.protocol.limits import BLOB_CHUNK, MiB

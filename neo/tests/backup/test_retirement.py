@@ -8,10 +8,10 @@ import pytest
 import ZODB
 
 from neo.backup.store.directory import Directory
-from neo.client.blobs.deletion import ownership, pins
 from neo.client.core.primary_requests import Question
 from neo.client.exception import RequestRefused
 from neo.cluster.table.blob_settings import pin_of
+from neo.jobs.bucket_deletion import ownership, pins
 from neo.protocol.limits import MAX_STANDBYS
 from neo.protocol.packets import PinStandby
 from neo.protocol.types import PinnedStandby

@@ -19,8 +19,8 @@ from neo.backup.store.directory import Directory
 from neo.backup.store.file_format import LENGTH, START
 from neo.client.blobs.bucket.names import keys_of
 from neo.client.blobs.bucket.prefix import BucketClient
-from neo.client.blobs.upkeep.moving import Move
 from neo.cluster.table.blob_settings import url_of
+from neo.jobs.blob_upkeep.moving import Move
 from neo.protocol.limits import MiB
 from neo.protocol.packets import Truncate
 

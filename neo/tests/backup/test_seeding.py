@@ -10,10 +10,10 @@ from ZODB.POSException import ReadOnlyError
 from ZODB.utils import z64
 
 from neo.client.blobs.bucket.prefix import BucketClient
-from neo.client.blobs.deletion import pins
 from neo.client.core.primary_requests import Question
 from neo.cluster.ids import tid_at
 from neo.cluster.table.blob_settings import pin_of
+from neo.jobs.bucket_deletion import pins
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.packets import DescribeSite, Truncate
 

@@ -11,7 +11,6 @@ from ZODB.POSException import UndoError
 from ZODB.utils import p64, u64
 
 from neo.backup.restoring.without_history import ClusterHistory
-from neo.client.core.client import Client
 from neo.client.packing.deletions import Change, deletion
 from neo.cluster.monitoring import health
 from neo.cluster.table.policies import PLACEHOLDERS
@@ -150,7 +149,7 @@ def test_a_pack_prunes_the_deletion_of_an_object_that_was_copied(site: Site) -> 
 
     def move_on() -> None:
         if next(calls) == 7:            # in the second pass, the hold ends as by a disconnection
-            storage._access.run(Client.hold_history, HoldKind.BACKUP, None)
+            storage._access.run(lambda core: core.hold_history(HoldKind.BACKUP, None))
             site.commit({0: b'root 1 3 4'})
             site.commit({2: None})
             site.commit({1: b'last'})

@@ -5,7 +5,7 @@ import pytest
 
 from ...client.core.client import Client
 from ...client.exception import StorageClosed
-from ...client.session.access import Access
+from ...client.session.threads import ThreadAccess
 from ..alarms import before_line
 
 
@@ -15,7 +15,7 @@ def ignore(*_, **__):
 
 def new_access():
     """Nobody listens there."""
-    return Access(lambda: Client(random.Random(1), 'test', [('127.0.0.1', 1)]), ignore)
+    return ThreadAccess(lambda: Client(random.Random(1), 'test', [('127.0.0.1', 1)]), ignore)
 
 
 def test_closed_by_a_signal_handler_while_a_core_is_replaced():
@@ -25,8 +25,8 @@ def test_closed_by_a_signal_handler_while_a_core_is_replaced():
         number += 1
         access = new_access()
         with pytest.raises(ZeroDivisionError):
-            access.session.call(lambda core: 1 / 0)
-        with before_line(number, Access._replace.__code__.__eq__, access.close) as struck:
+            access.session.call(lambda: 1 / 0)
+        with before_line(number, ThreadAccess._replace.__code__.__eq__, access.close) as struck:
             try:
                 access.current()
             except StorageClosed:

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from ...client.core.commit.retry import BeginAgain
+from ...client.commit.retry import BeginAgain
 from ...cluster.records.references import class_name
 from ...protocol.checksum import checksum
 from ...protocol.packets import Conflict, ConflictsMet, Finish, Load, TellActivity, Vote

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
+from neo.client.commit.retry import BeginAgain
+from neo.client.commit.states import VOTED
 from neo.client.core.client import to_repeat
-from neo.client.core.commit.retry import BeginAgain
-from neo.client.core.commit.states import VOTED
 from neo.client.exception import PrimaryLost, StoreAgain, TransactionFailed
 from neo.protocol import limits
 from neo.protocol.packets import (Abort, Conflict, Finish, HoldFinish, TableTaken, UndosTaken, Vote,

@@ -1,7 +1,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ...client.core.reads.cache import MAX_REVISIONS, OVERHEAD, Cache, Entry, Prefetched, Queue
+from ...client.cache.cache import MAX_REVISIONS, OVERHEAD, Cache, Entry, Prefetched, Queue
 
 OIDS = st.integers(0, 5)
 OPERATIONS = st.lists(st.one_of(

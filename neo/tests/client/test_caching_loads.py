@@ -3,9 +3,9 @@ from typing import Any
 
 import pytest
 
-from ...client.core.reads.changes import Changes
-from ...client.core.reads.loads import History
+from ...client.cache.changes import Changes
 from ...client.exception import NoObject
+from ...client.load.loads import History
 from ...protocol.packets import Invalidate, ListTransactions, LoadSome, ObjectHistory
 from ...protocol.types import CHUNKS, Revision, StoredMetadata
 from .conversation import Conversation

@@ -2,12 +2,12 @@
 import pytest
 from ZODB.utils import p64
 
-from ...client.core.reads.scans import Regroup
 from ...client.exception import BrokenData
-from ...client.reading.history import History
-from ...client.reading.reads import Reads
+from ...client.history.history import History
+from ...client.history.scans import Regroup
+from ...client.importing.restoring import Restoring
+from ...client.load.reads import Reads
 from ...client.session.read_connections import ReadConnections
-from ...client.writing.restoring import Restoring
 from ...protocol import limits
 from ...protocol.checksum import checksum
 from ...protocol.packets import FoundBroken, Invalidate, Load, LoadSome

@@ -10,7 +10,7 @@ from contextlib import contextmanager, nullcontext
 import pytest
 from ZODB.utils import p64, u64
 
-from ...client.core.commit.finish import Outcomes
+from ...client.commit.finish import Outcomes
 from ...client.core.invalidations import Told
 from ...client.exception import Reentered
 from ...client.session.delivery import Delivery, Own, is_left

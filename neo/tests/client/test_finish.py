@@ -2,9 +2,9 @@ import pytest
 from transaction.interfaces import TransientError
 from ZODB.POSException import ReadOnlyError
 
-from ...client.core.commit.import_batch import Import, describe
 from ...client.exception import (ClusterFull, NEOStorageError, OutcomeUnknown, RequestRefused,
                                  StoreAgain, TransactionFailed)
+from ...client.importing.import_batch import Import, describe
 from ...protocol import limits
 from ...protocol.packets import (Abort, Finish, GaveWay, GiveWay, Invalidate, ListTransactions,
                                  Ping, Store, Sync, Vote, WhatBecameOf)

@@ -3,8 +3,8 @@ from typing import Any
 
 import pytest
 
-from ...client.core.commit.import_batch import Import
 from ...client.exception import ClusterFull, PrimaryLost, TransactionFailed
+from ...client.importing.import_batch import Import
 from ...protocol.packets import Abort, EndIdle, Error, Ping, Store
 from ...protocol.types import ErrorCode, TableKey
 from .conversation import BIG, METADATA, Conversation, record

@@ -3,14 +3,17 @@ from contextlib import suppress
 from functools import partial
 from sys import getrefcount
 
+from operator import call
+from types import SimpleNamespace
+
 import pytest
 from ZODB.utils import p64
 
 from ...client.core.operation import failed, succeeded
-from ...client.core.reads.scans import Regroup
 from ...client.exception import NEOStorageError
-from ...client.reading import iteration
-from ...client.reading.iteration import Asked, Iterator
+from ...client.history import iteration
+from ...client.history.iteration import Asked, Iterator
+from ...client.history.scans import Regroup
 from ...protocol.types import StoredMetadata, StoredRecord
 from ..alarms import before_line
 
@@ -35,10 +38,10 @@ class Client:
         return function(self, *args).result
 
     def repeat(self, function):
-        return function(self)
+        return function(SimpleNamespace(core=self, call=call, run=self._run_in_session))
 
-    def call(self, function, *args):
-        return function(self, *args)
+    def _run_in_session(self, function, core):
+        return self.run(function)
 
     def groups(self, rows=None):
         rows = range(ROWS) if rows is None else rows

@@ -3,11 +3,11 @@ from types import SimpleNamespace
 import pytest
 from ZODB.utils import p64
 
-from ...client.core.reads.scans import Regroup
 from ...client.exception import (BrokenData, ClusterUnavailable, NoObject, NoRevision,
                                  RequestRefused)
-from ...client.reading.reads import Reads
-from ...client.writing.restoring import Restoring
+from ...client.history.scans import Regroup
+from ...client.importing.restoring import Restoring
+from ...client.load.reads import Reads
 from ...protocol import limits
 from ...protocol.checksum import checksum
 from ...protocol.packets import (Invalidate, ListObjects, ListRecords, ListTransactions, Load,

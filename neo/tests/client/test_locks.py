@@ -5,10 +5,10 @@ import threading
 import pytest
 
 from ...client.core.client import Client
+from ...client.importing.restoring import Restoring
 from ...client.packing.pack import Packer
-from ...client.session.access import Access
+from ...client.session.threads import ThreadAccess
 from ...client.session.delivery import Delivery
-from ...client.writing.restoring import Restoring
 from ..alarms import alarms
 
 
@@ -36,7 +36,7 @@ def is_free(lock):
 
 def new_access():
     """Nobody listens there."""
-    return Access(lambda: Client(random.Random(1), 'test', [('127.0.0.1', 1)]), None)
+    return ThreadAccess(lambda: Client(random.Random(1), 'test', [('127.0.0.1', 1)]), None)
 
 
 def take_again_and_again(lock):

@@ -6,10 +6,10 @@ import pytest
 
 from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.deletion import ownership, pins
-from ...client.blobs.deletion.ownership import Owner
 from ...client.exception import BucketRefused
 from ...cluster.table.blob_settings import pin_of
+from ...jobs.bucket_deletion import ownership, pins
+from ...jobs.bucket_deletion.ownership import Owner
 from ..buckets import new_prefix
 
 A, B = b'a' * 16, b'b' * 16

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from ...client.core.reads.preferred_copy import nearness, preferences
+from ...client.load.preferred_copy import nearness, preferences
 from ...cluster.balancing.balance import first
 from ...protocol import limits
 from ...protocol.packets import ListTransactions, Load, LoadSome

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from ...client.core.reads.changes import Changes
+from ...client.cache.changes import Changes
 from ...client.exception import NoObject
 from ...protocol import limits
 from ...protocol.checksum import checksum

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from ...client.core.reads import snapshot_reads
+from ...client.load import snapshot_reads
 from ...protocol.packets import Invalidate, Load, LoadSome, ReadSnapshot
 from ...protocol.types import CHUNKS
 from .conversation import Conversation

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from ...client.core.reads import read_ahead
-from ...client.core.reads.cache import Entry
-from ...client.core.reads.read_ahead import BLOCK, ReadAhead, Walk
+from ...client.cache.cache import Entry
+from ...client.load import read_ahead
+from ...client.load.read_ahead import BLOCK, ReadAhead, Walk
 from ...protocol.limits import TRAIL
 from ...protocol.types import CHUNKS
 from ...storage.trails import Trails

@@ -1,6 +1,6 @@
 """Transactions that are restored one by one, on their way to the cluster."""
 import pytest
-from neo.client.core.commit.import_batch import are_enough
+from neo.client.importing.import_batch import are_enough
 
 from neo.client.exception import NEOStorageError, PrimaryLost, TransactionFailed
 from neo.protocol.limits import RESTORE_BATCH

@@ -4,7 +4,7 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ...client.core.reads.cache import Cache
+from ...client.cache.cache import Cache
 from ...protocol import limits
 from ...protocol.packets import Invalidate, ListTransactions
 from ...protocol.types import ErrorCode

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from ...client.core.reads import snapshot_reads
-from ...client.core.reads.changes import Changes
-from ...client.core.reads.read_ahead import Walk
+from ...client.cache.changes import Changes
+from ...client.load import snapshot_reads
+from ...client.load.read_ahead import Walk
 from ...protocol import limits
 from ...protocol.checksum import checksum
 from ...protocol.packets import Invalidate, ReadSnapshot

@@ -11,9 +11,9 @@ from persistent.mapping import PersistentMapping
 from persistent.wref import WeakRef
 from ZODB.serialize import referencesf
 
-from neo.client.collecting import candidates
-from neo.client.collecting.unreadable_references import Opaque, check_root, references
 from neo.client.packing.fingerprint import fingerprint
+from neo.jobs.collect_every import candidates
+from neo.jobs.collect_every.unreadable_references import Opaque, check_root, references
 from neo.protocol.limits import MAX_CANDIDATES
 
 MAPPING = b'\x80\x03cpersistent.mapping\nPersistentMapping\nq\x00.'

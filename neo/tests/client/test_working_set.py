@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from ...client.core.reads.cache import OVERHEAD, Cache
+from ...client.cache.cache import OVERHEAD, Cache
 from .test_cache import check
 
 ENTRIES, BATCH = 1000, 20

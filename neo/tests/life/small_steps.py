@@ -7,7 +7,7 @@ import sys
 from typing import Any
 
 from ...backup.saving import appending
-from ...client.writing import bulk, imports
+from ...client.importing import bulk, imports
 
 
 def main() -> Any:

@@ -3,7 +3,7 @@ import io
 import pty
 import termios
 
-from ...client.writing.imports import batches
+from ...client.importing.imports import batches
 from ...migrate.progress import Progress
 from ...migrate.sides import Past
 

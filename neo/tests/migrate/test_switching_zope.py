@@ -5,7 +5,7 @@ from pathlib import Path
 import ZODB
 from ZODB.FileStorage import FileStorage
 
-from ...client.copying.facts import ClusterFacts
+from ...copying.facts import ClusterFacts
 from ...setup.install.application import why_not_migrated
 from ..commands import run_command
 from ..daemons import Cluster

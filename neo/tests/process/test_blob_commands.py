@@ -17,13 +17,13 @@ from ZODB.utils import p64
 from ...client.blobs.bucket.names import BLOBS, Reference, marker_key
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.s3 import ATTEMPTS
-from ...client.blobs.deletion import ownership
 from ...client.blobs.record import wrap_reference
-from ...client.blobs.upkeep.moving import Move
 from ...cluster.table.blob_settings import url_of
+from ...jobs.blob_upkeep.moving import Move
+from ...jobs.bucket_deletion import ownership
 from ...migrate.cluster import NEOSide
-from ...procedures.confirmation import is_terminal
 from ...procedures.blobs.probing import probe
+from ...procedures.confirmation import is_terminal
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import Bucket
 from ...scripts import neoctl

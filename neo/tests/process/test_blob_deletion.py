@@ -8,7 +8,7 @@ from ZODB.blob import Blob
 
 from ...client.blobs.bucket.names import BLOBS, Reference
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.blobs.deletion import ownership, pins
+from ...jobs.bucket_deletion import ownership, pins
 from ..advice import advised
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for

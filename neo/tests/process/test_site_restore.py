@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.copying.facts import ClusterFacts
 from ...cluster.table.blob_settings import url_of
+from ...copying.facts import ClusterFacts
 from ...procedures.confirmation import Declined
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import NodeKind

@@ -38,8 +38,8 @@ With `quietly` before it, a command leaves no trace.
 import argparse
 
 from neo.admin.node import Admin
+from neo.client.commit.retry import BeginAgain
 from neo.client.core.client import Client
-from neo.client.core.commit.retry import BeginAgain
 from neo.client.exception import NoObject
 from neo.cluster.ids import tid_at
 from neo.ctl.commands import add_commands

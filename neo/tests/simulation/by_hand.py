@@ -2,9 +2,10 @@
 from collections.abc import Callable
 from typing import Any
 
+from neo.client.session.access import Session
 from neo.protocol.packets import Sync
 from neo.simulation import two_sites
-from neo.simulation.sites import Session, SimulatedHost
+from neo.simulation.sites import ProcessRunner, SimulatedHost
 from neo.simulation.two_sites import TwoSites
 from neo.standby.connection import Site, State
 from neo.standby.follower import Follower
@@ -32,7 +33,8 @@ class ByHand(SimulatedHost):
         for process in self._processes:
             process.after_step = self._after_step
         self._wait = self._run_until
-        self.lines = [Line(process, self._wait) for process in self._processes]
+        self.lines = [Line(process.node, ProcessRunner(process, self._wait))
+                      for process in self._processes]
         self.here, self.there = map(Site, self.lines)
         self.restart()
 

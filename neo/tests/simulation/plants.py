@@ -1,9 +1,9 @@
 """Nodes with a bug each, to see whether the oracles find it."""
 from types import SimpleNamespace
 
+from neo.client.cache.changes import Changes
 from neo.client.core.client import Client
-from neo.client.core.reads import snapshot_reads
-from neo.client.core.reads.changes import Changes
+from neo.client.load import snapshot_reads
 from neo.cluster.ids import first_ttid
 from neo.cluster.nodes.events import Send
 from neo.cluster.nodes.node import handles

@@ -8,9 +8,9 @@ import pytest
 
 from neo.client.blobs.bucket.names import BLOBS, CONDEMNED, Reference
 from neo.client.blobs.bucket.prefix import Unfinished
-from neo.client.blobs.deletion import ownership, pins
 from neo.client.core.primary_requests import Question
 from neo.cluster.table.blob_settings import is_forgotten, pin_of, rounds_of
+from neo.jobs.bucket_deletion import ownership, pins
 from neo.protocol.packets import (AdoptFacts, ForceStart, ForgetBucket, SetBlobStore, SetDeletion,
                                   Truncate)
 from neo.protocol.types import MAX_TID

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from neo.admin.node import Admin
-from neo.client.collecting.unreadable_references import Opaque
 from neo.ctl.node import Ctl
+from neo.jobs.collect_every.unreadable_references import Opaque
 from neo.protocol.packets import SetPackGc, SetPolicy
 from neo.protocol.types import MAX_ID, HoldKind, PolicyStatus
 from neo.simulation.collect_every import LIMITS, NAME, Workers

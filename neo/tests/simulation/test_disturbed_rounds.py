@@ -11,9 +11,9 @@ import pytest
 
 from neo.client.blobs.bucket.names import Reference
 from neo.client.blobs.bucket.prefix import Listed
-from neo.client.blobs.deletion import ownership, pins
 from neo.client.blobs.record import wrap_reference
 from neo.client.core.primary_requests import Question
+from neo.jobs.bucket_deletion import ownership, pins
 from neo.protocol.packets import AdoptFacts, SetBlobStore, SetDeletion, Sweep
 from neo.protocol.types import Swept
 from neo.simulation.application import Application
@@ -67,7 +67,7 @@ class SteppedCalls(Calls):
     reach: Callable[[str], None]
 
     def run(self, method: Callable[..., Any], *args: Any) -> Any:
-        self.reach(COMMIT if args and type(args[0]) is Question else 'ask the cluster')
+        self.reach(COMMIT if 'Question' in method.__code__.co_names else 'ask the cluster')
         return super().run(method, *args)
 
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
-from neo.client.writing.bulk import BATCH_BYTES, BATCH_RECORDS, BulkWriter
+from neo.client.importing.bulk import BATCH_BYTES, BATCH_RECORDS, BulkWriter
 from neo.cluster.ids import tid_at, time_of
 from neo.protocol.checksum import checksum
 from neo.protocol.packets import Follow, SetPackGc
@@ -191,7 +191,7 @@ def test_a_batch_waits_for_its_storages(host: ByHand) -> None:
     core.amounts = core.amounts._replace(store_window=1000)
     with closing(Batch(host.here, host.states()[0], 2)) as batch:
         add(batch, 1, 5, 600)
-        waits = host.here.session.call(batch._batch._send, ())
+        waits = host.here.session.call(batch._batch._send, host.here.session.core, ())
         assert not waits.done and len(core.imports.queue[0].records) == 3
 
 

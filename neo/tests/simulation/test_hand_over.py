@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from neo.client.core.commit.retry import BeginAgain
+from neo.client.commit.retry import BeginAgain
 from neo.client.exception import TransactionFailed
 from neo.protocol.packets import SetPrimary
 from neo.simulation.simulation import Simulation

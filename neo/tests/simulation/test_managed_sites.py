@@ -1,13 +1,12 @@
 """Two sites with all policies on; `tools/simulate --policies` runs more seeds."""
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from neo.client.exception import NEOStorageError
-from neo.client.writing.restoring import Restoring
+from neo.client.importing.restoring import Restoring
 from neo.protocol.packets import Collect
 from neo.protocol.types import Outcome
 from neo.simulation.collecting import AtCall, Calls
@@ -56,9 +55,7 @@ def test_a_restarted_site_remembers_that_its_former_upstream_has_followed(
 def call(site: Site, function: Callable[[Any], Any], at_call: AtCall = lambda wait: None) -> Any:
     """Start a blocking function in the site's application."""
     def run(wait: Wait) -> Any:
-        calls: Any = Calls(site.application, wait, at_call)
-        calls.delivery = SimpleNamespace(deliver=lambda: None)
-        return function(calls)
+        return function(Calls(site.application, wait, at_call))
     return site.do(in_turns(run))
 
 

@@ -8,9 +8,9 @@ import pytest
 from ZODB.POSException import ReadOnlyError
 
 from neo.client.core.primary_requests import KeepGarbage
-from neo.client.core.reads.scans import TransactionsChunk
 from neo.client.exception import (ClusterRefused, ClusterUnavailable, OutcomeUnknown, SiteChanged,
                                   TransactionFailed)
+from neo.client.history.scans import TransactionsChunk
 from neo.cluster.table.sites import SiteRole, is_paused
 from neo.protocol import limits
 from neo.protocol.packets import Finish, ListTransactions

@@ -7,9 +7,9 @@ import pytest
 
 from neo.client.blobs.bucket.names import Reference, marker_key
 from neo.client.blobs.bucket.prefix import Unfinished
-from neo.client.blobs.deletion import lists, ownership, pins
 from neo.client.core.primary_requests import Question
 from neo.cluster.table.blob_settings import pin_of
+from neo.jobs.bucket_deletion import lists, ownership, pins
 from neo.protocol.checksum import checksum
 from neo.protocol.packets import PinStandby, SetBlobStore
 from neo.protocol.types import PinnedStandby

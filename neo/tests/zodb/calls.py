@@ -76,7 +76,7 @@ def held_up(storage):
     """Another thread is at work on the core, so that all others wait for it."""
     works, goes_on = threading.Event(), threading.Event()
 
-    def work(core):
+    def work():
         works.set()
         goes_on.wait(4)
     with ThreadPoolExecutor(1) as pool:

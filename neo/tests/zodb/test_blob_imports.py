@@ -12,7 +12,7 @@ from ZODB.utils import p64
 
 from ...client.blobs.imports import ForeignBlob
 from ...client.exception import NEOStorageError
-from ...client.writing.imports import Imports
+from ...client.importing.imports import Imports
 from ..alarms import before_line
 from ..daemons import Cluster
 from .blob_calls import LARGE, commit, read

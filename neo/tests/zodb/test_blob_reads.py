@@ -13,7 +13,7 @@ from ZODB.utils import u64, z64
 
 from ...client.blobs.record import oids_of
 from ...client.blobs.transfer import Blobs
-from ...client.core.reads.loads import LoadObject
+from ...client.load.loads import LoadObject
 from ...protocol.limits import BLOB_CHUNK, BLOB_CHUNKS_AHEAD
 from ..alarms import before_line
 from ..counting import calls_of

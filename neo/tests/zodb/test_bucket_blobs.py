@@ -25,8 +25,8 @@ from ZODB.utils import p64, u64, z64
 from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.imports import ForeignBlob
-from ...client.blobs.upkeep import references
 from ...client.exception import BrokenData, BucketUnavailable, MissingObject, TransactionFailed
+from ...jobs.blob_upkeep import references
 from ...protocol.packets import SetBlobStore
 from ...protocol.types import Bucket
 from .. import bucket_faults as faults

@@ -17,9 +17,9 @@ import ZODB.config
 from ZODB.utils import p64, z64
 
 from ...client.blobs import directory as blob_dir
+from ...client.cache import cache_file
+from ...client.cache.cache_file import Unusable, read, write
 from ...client.exception import StorageClosed
-from ...client.session import cache_file
-from ...client.session.cache_file import Unusable, read, write
 from ...client.Storage import Storage
 from ...runtime.threads import threaded
 from ..alarms import before_line
@@ -179,7 +179,7 @@ def test_closed_by_a_finalizer_in_the_middle_of_a_call(cluster: Cluster, tmp_pat
     with opened(cluster, tmp_path) as storage:
         load_all(storage)
         with soon(3), suppress(StorageClosed):
-            storage._access.session.call(lambda core: storage.close())
+            storage._access.session.call(lambda: storage.close())
 
 
 def test_closed_while_it_waits_for_the_cluster(tmp_path: Path) -> None:
@@ -198,7 +198,7 @@ GREENLETS = '''
 from gevent import monkey
 monkey.patch_all()
 import os, sys, time
-from neo.client.session import cache_file
+from neo.client.cache import cache_file
 from neo.client.Storage import Storage
 from ZODB.utils import p64
 cache_file.LOOK, cache_file.SHARE, cache_file.LATEST, cache_file.COST = .01, -1, 0, 1

@@ -13,14 +13,14 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.serialize import referencesf
 from ZODB.utils import p64, u64, z64
 
-from neo.client.collecting import candidates
-from neo.client.collecting.collectors import Sparing, Unattended
-from neo.client.collecting.job import OPAQUE, Job
 from neo.client.core.primary_requests import PackRequest
 from neo.client.exception import BrokenData, NEOStorageError, TransactionFailed
 from neo.client.packing.collector import SHOWN
 from neo.client.packing.deletions import Change, deletion, return_of
 from neo.client.packing.pack import Packer
+from neo.jobs.collect_every import candidates
+from neo.jobs.collect_every.collectors import Sparing, Unattended
+from neo.jobs.collect_every.job import OPAQUE, Job
 from neo.protocol.packets import Collect
 from neo.protocol.types import CHUNKS, Candidates, Encoding
 

@@ -9,7 +9,6 @@ import pytest
 import ZODB
 from ZODB.utils import u64
 
-from ...client.core.client import Client
 from ...cluster.ids import standby_key
 from ...protocol.packets import Sync, Takeover
 from ...protocol.types import CHUNKS, HoldKind
@@ -45,8 +44,8 @@ def test_a_takeover_saves_packed_history_and_a_blob_without_chunks(tmp_path: Pat
         put(db, first=b'shown')
         assert neoctl('standby', '-y')[1] == 0
         follower.run(lambda: here.ask(Sync())[1].last == u64(db.lastTransaction()))
-        there.session.run(Client.hold_history, HoldKind.STANDBY, None,
-                          standby_key(here.session.core.cluster_id))
+        there.session.run(
+            there.session.core.hold_history, HoldKind.STANDBY, None, standby_key(here.session.core.cluster_id))
 
         put(db, second=b'replaced')
         put(db, second=b'hidden')

@@ -79,7 +79,7 @@ def test_an_abort_in_the_middle_of_a_call_is_not_forgotten(cluster):
     storage, other = cluster.client(), cluster.client()
     txn = begin(storage, (p64(1), z64, b'one'))
     storage.tpc_vote(txn)
-    storage._access.session.call(lambda core: storage.tpc_abort(txn))
+    storage._access.session.call(lambda: storage.tpc_abort(txn))
     with soon():
         commit(other, (p64(1), z64, b'other'))
 
@@ -94,7 +94,7 @@ def test_who_only_reads_does_not_see_that_a_core_is_replaced(cluster, method, ar
     session, me = storage._access.session, threading.get_ident()
     works = threading.Event()
 
-    def fail(core):
+    def fail():
         works.set()
         wait_for(lambda: sys._current_frames()[me].f_code.co_name == '_do', 'it waits')
         raise ZeroDivisionError

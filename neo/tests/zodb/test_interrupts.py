@@ -177,7 +177,7 @@ def test_an_interrupted_finish(cluster, alarm):
         core = storage._access.core
         wait_for(lambda: core.outcomes.finishing, 'it is in finish')
         with pytest.raises(ZeroDivisionError):
-            storage._access.current().call(lambda core: 1 / 0)      # as if it was interrupted there
+            storage._access.current().call(lambda: 1 / 0)      # as if it was interrupted there
         frozen.signal(signal.SIGCONT)
         tid = finishing.result(30)
     assert storage._access.core is not core and heard == [tid]
@@ -189,7 +189,7 @@ def test_an_interrupted_finish(cluster, alarm):
 def lose(storage):
     """As if a thread was interrupted in the middle of the core."""
     with pytest.raises(ZeroDivisionError):
-        storage._access.current().call(lambda core: 1 / 0)
+        storage._access.current().call(lambda: 1 / 0)
 
 
 def test_a_transaction_does_not_continue_in_a_new_session(cluster):

@@ -18,7 +18,6 @@ from ZODB.POSException import POSKeyError
 from ZODB.serialize import referencesf
 from ZODB.utils import p64, u64
 
-from neo.client.core.client import Client
 from neo.client.exception import NEOStorageError
 from neo.client.packing import collector
 from neo.client.packing.collector import Collector
@@ -588,6 +587,6 @@ def test_what_one_brings_back_while_the_other_removes_it(application):
     assert Steps(storage).delete() == 1
     deleted, access = u64(storage.lastTransaction()), storage._access
     change = Change(access, access.core.past, [return_of(oid, deleted, Encoding.PLAIN, data)])
-    access.run(Client.order_pack, access.core.table.packed, deleted)
+    access.run(lambda core: core.order_pack(access.core.table.packed, deleted))
     change.end()
     assert storage.load(p64(oid))[0] == data

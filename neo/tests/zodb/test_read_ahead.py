@@ -10,8 +10,8 @@ from persistent.mapping import PersistentMapping
 from zc.zlibstorage import ZlibStorage
 from ZODB.utils import p64, u64, z64
 
-from ...client.core.reads import snapshot_reads
-from ...client.core.reads.loads import LoadObject
+from ...client.load import snapshot_reads
+from ...client.load.loads import LoadObject
 from ..counting import calls_of
 from ..daemons import Cluster, wait_for
 from .calls import commit

@@ -180,7 +180,7 @@ def test_connections_end_with_their_link(event: str) -> None:
                            if it.number == port])
         else:
             with pytest.raises(ZeroDivisionError):
-                asker.session.call(lambda core: 1 / 0)
+                asker.session.call(lambda: 1 / 0)
         wait_for(lambda: connection._socket.fileno() < 0, 'the connection is closed')
         assert not asker.reads(0, peer)
         asker.storage.sync()
@@ -195,4 +195,4 @@ def test_an_answer_after_the_end_of_the_link_does_not_count(cluster: Cluster) ->
     def lose_and_ask(core: Any) -> Any:
         core.part(peer, 'a test')       # the storage hears of it when this returns
         return asker.reads(0, peer)
-    assert not asker.session.call(lose_and_ask)
+    assert not asker.session.call(lose_and_ask, asker.session.core)

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from ZODB.utils import p64, z64
 
-from ...client.core.reads.loads import LoadObject
+from ...client.load.loads import LoadObject
 from ...protocol import limits
 from ...protocol.packets import LeaveTrail, ReadSnapshot
 from ...scripts import neoctl
@@ -78,7 +78,7 @@ def test_small_and_large_answers(tmp_path: Path, protection: str, is_local: bool
         assert asker.readers.ask(peer, asker.request(LARGE)).records[0].data == large
         assert len(asker.connections()) == 1
         asker.readers.hang_up()         # a prefetch connects without waiting
-        asker.session.call(lambda core: core.cache.clear())
+        asker.session.call(lambda: asker.session.core.cache.clear())
         with calls_of(LoadObject.sent) as ordinary:
             storage.prefetch([p64(1), p64(LARGE)], p64(asker.before))
             assert storage.loadBefore(p64(LARGE), p64(asker.before))[0] == large and not ordinary

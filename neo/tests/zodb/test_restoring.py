@@ -13,9 +13,9 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import StorageTransactionError
 from ZODB.utils import load_current, maxtid, newTid, p64, u64, z64
 
-from ...client.core.commit.import_batch import LARGE, WINDOW
 from ...client.exception import NEOStorageError, Reentered, TidRefused
-from ...client.writing.restoring import Restoring
+from ...client.importing.import_batch import LARGE, WINDOW
+from ...client.importing.restoring import Restoring
 from ...protocol.limits import RESTORE_BATCH
 from ..alarms import before_line
 from ..daemons import Cluster
@@ -282,7 +282,7 @@ def test_interrupts(cluster):
         raise KeyboardInterrupt
 
     def is_ours(code):
-        return code.co_filename.endswith(('restoring.py', 'imports.py', 'writing/commits.py')) and (
+        return code.co_filename.endswith(('restoring.py', 'imports.py', 'commit/commits.py')) and (
             'tests' not in code.co_filename)
     storage, next_tid = cluster.client(), FIRST
     for number in count(1, 5):

@@ -14,9 +14,9 @@ from typing import Any, cast
 import pytest
 from ZODB.utils import p64, z64
 
+from ...client.cache.cache_file import (BLOCK, LATEST, MAGIC, SHARE, CacheFile, Unusable, read,
+                                        reason)
 from ...client.exception import StorageClosed
-from ...client.session.cache_file import (BLOCK, LATEST, MAGIC, SHARE, CacheFile, Unusable, read,
-                                          reason)
 from ...runtime.system.locks import Once
 from ..daemons import Cluster, wait_for
 from ..needs import need_root
@@ -202,7 +202,8 @@ def test_the_cluster_is_not_waited_for_after_closing(one: Application,
     next_one.file.close()
     access = next_one.storage._access
     as_of = one.storage._access.core.cache_to_save()[0]._replace(heard=1)
-    assert isinstance(access.call(next_one.file._revalidate, as_of).error, StorageClosed)
+    assert isinstance(access.call(
+        lambda core: next_one.file._revalidate(core, as_of)).error, StorageClosed)
 
 
 # -- its thread -----------------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from ZODB.utils import p64, z64
 
-from ...client.core.reads.failover import Read
+from ...client.load.failover import Read
 from ...protocol import limits
 from ...runtime.system import clock, greenlets
 from ...runtime.threads.blocking import SLICE

@@ -10,8 +10,8 @@ from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 from ZODB.utils import u64
 
-from ...client.collecting.collectors import Chunks, Sparing
-from ...client.collecting.unreadable_references import references
+from ...jobs.collect_every.collectors import Chunks, Sparing
+from ...jobs.collect_every.unreadable_references import references
 from ..daemons import Cluster
 from ..process.copies import stop, wait_complete
 

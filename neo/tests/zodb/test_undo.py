@@ -19,8 +19,8 @@ from ZODB.tests.hexstorage import HexStorage
 from ZODB.utils import maxtid, oid_repr, p64, u64, z64
 from zope.interface.verify import verifyObject
 
-from ...client.reading.history import SIZE_SAMPLE
-from ...client.writing.undo import _prepare
+from ...client.commit.undo import _prepare
+from ...client.history.history import SIZE_SAMPLE
 from ..alarms import before_line
 from ..daemons import Cluster
 from .calls import TWO, TWO_EQUAL, begin, commit

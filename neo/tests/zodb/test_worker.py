@@ -16,12 +16,11 @@ from ZODB.POSException import POSKeyError
 from ZODB.serialize import referencesf
 from ZODB.utils import u64, z64
 
-from neo.client.collecting import candidates
-from neo.client.collecting.job import Job
-from neo.client.core.client import Client
-from neo.client.core.upkeep.candidate_lists import Exchange
 from neo.client.exception import BrokenData
 from neo.client.packing.deletions import Change, deletion
+from neo.jobs.collect_every import candidates
+from neo.jobs.collect_every.candidate_lists import Exchange
+from neo.jobs.collect_every.job import Job
 from neo.protocol.packets import Collect
 from neo.protocol.types import Collected, Outcome
 
@@ -285,9 +284,9 @@ def test_a_spared_unreadable_object_is_linked_during_the_run(
     else:                               # the list had room only for the child
         assert single.counts() == (0, 2)
         run = single.worker._access.run
-        listed = run(Client.attempt, Exchange.fetch(single.candidates))
+        listed = run(lambda core: core.attempt(Exchange.fetch(single.candidates)))
         oids, _ = candidates.encode([u64(child._p_oid)])
-        run(Client.attempt, Exchange.keep(listed._replace(oids=oids)))
+        run(lambda core: core.attempt(Exchange.keep(listed._replace(oids=oids))))
 
     def link(text: str, records: int) -> None:
         if 'are unreferenced' in text:

@@ -7,7 +7,6 @@ from typing import NamedTuple
 from ....cluster.table.blob_settings import is_forgotten, location_of, undo_advice
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.types import Bucket, ClientKind
-from ...core.client import Client
 from ...exception import BucketForgotten, BucketRefused, BucketUnavailable
 from ...session.access import Access
 from .names import Reference
@@ -52,7 +51,7 @@ class Buckets:
     def client(self, id: bytes) -> BucketClient:
         """Return the client for the bucket with this id, at its current location."""
         if self._find(id) is None:
-            self._access.run(Client.sync)       # a record can arrive before the table
+            self._access.run(lambda core: core.sync())       # a record can arrive before the table
         bucket = self._find(id)
         if bucket is not None:
             if self.is_forgotten(id):

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from typing import Protocol
 
 from ....cluster.ids import without_chunks
-from ..commit.outages import Routed
+from ...cache.catching_up import Missing
+from ...commit.outages import Routed
 from ..operation import Member
-from ..reads.catching_up import Missing
 
 
 class InDoubt(Protocol):

@@ -4,9 +4,9 @@ from typing import Protocol
 
 from ....cluster.nodes import discovery
 from ....cluster.nodes.node import Peer
+from ...commit.finish import Outcomes
+from ...commit.promises import Promises
 from ..blob_timelines import Lineage
-from ..commit.finish import Outcomes
-from ..commit.promises import Promises
 from ..id_blocks import Allocator
 from ..primary_requests import KeepGarbage, Requester
 from .state import SiteState, continues

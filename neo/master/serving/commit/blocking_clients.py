@@ -4,7 +4,7 @@ transactions that stay idle too long are aborted.
 Moved partitions stay on their old storage while a transaction may have written only there; a pack
 waits for undos; and storages report contended locks.  Only the client knows when its application
 was last active, so it is asked, and aborts the transaction itself
-(neo/client/core/commit/idle_timeout.py): an active one is never aborted.
+(neo/client/commit/idle_timeout.py): an active one is never aborted.
 """
 from collections.abc import Callable
 from math import inf

@@ -9,7 +9,7 @@ from transaction.interfaces import TransientError
 from ZODB.POSException import UndoError
 from ZODB.serialize import referencesf
 
-from ....client.writing.undo import id_of
+from ....client.commit.undo import id_of
 from ....cluster.ids import time_of
 from ....cluster.monitoring.summary import policies
 from ....local.process import poll

@@ -1,0 +1,1 @@
+"""The cache of revisions, in memory and on disk, and how it is kept current."""

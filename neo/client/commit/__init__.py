@@ -1,0 +1,1 @@
+"""Commits and undos, from `tpc_begin` to the packets."""

@@ -1,1 +1,0 @@
-"""The client's reads: loads, scans, failover between copies, read-ahead and the cache."""

@@ -1,1 +1,0 @@
-"""What restores, garbage collection and `neoctl top` ask of the storages."""

@@ -1,0 +1,1 @@
+"""Reads of many records or transactions: histories, iterators and sizes."""

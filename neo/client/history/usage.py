@@ -1,0 +1,135 @@
+"""Space usage: bytes by class, and the largest transactions.
+
+The storages add up their records page by page, within their background share; no pickle is loaded.
+docs/design/operators.md explains the design."""
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from heapq import heappush, heappushpop
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from ...cluster.table.partition_table import PartitionTable
+from ...protocol.limits import TOP_CLASSES
+from ...protocol.types import MAX_ID, as_label
+from ..blobs import record as blob_record
+from ..core.client import Client
+from ..session.access import Access
+from .history import History
+from .iteration import Asked, merged
+from .sums import PLACE, ObjectSums, RevisionSums, Sum
+
+OTHERS = '(others)'             # the name of all classes beyond TOP_CLASSES
+SHOWN_EVERY = 500               # records
+
+# Called with the number of records counted so far, and the tid that a scan of revisions is at.
+Watcher = Callable[[int, int], None]
+
+
+class Scan(NamedTuple):
+    """A `fetch` of iteration.py."""
+    page: Callable[[tuple[int, ...], Any], Any]     # returns the read for partitions and a position
+    stop: int
+    order: Callable[[Sum], Any] = PLACE
+
+    def __call__(self, core: Client, partitions: tuple[int, ...], position: Any) -> Any:
+        return core.attempt(self.page(partitions, position))
+
+
+@dataclass(slots=True)
+class ClassUsage:
+    """Sizes are in bytes as stored, including blobs."""
+    objects: int = 0                # that exist now …
+    current: int = 0                # … and their bytes
+    former_objects: int = 0         # the same at the time `since`
+    former: int = 0
+    revisions: int = 0              # all that are stored …
+    stored: int = 0                 # … their bytes …
+    growth: int = 0                 # … and the bytes of those from `since` on
+
+
+class Written(NamedTuple):
+    """The stored size of a transaction."""
+    bytes: int
+    tid: int
+    objects: int
+    main_class: str                 # the class with the most bytes
+
+
+class Usage:
+    """Usage as of the last transaction at its creation.  Each `count_…` scans the cluster, sets its
+    fields in `classes`, and may raise NEOStorageError.  An unknown class has an empty name."""
+
+    def __init__(self, access: Access, history: History) -> None:
+        self._access, self._history = access, history
+        self._hold = access.hold(0)     # for the lifetime of this object
+        self.last_tid: int = history.last_tid()
+        self.classes: dict[str, ClassUsage] = {}
+        self._largest: list[Written] = []               # a heap
+
+    def count_current(self, watch: Watcher) -> None:
+        for usage, objects, size in self._objects(self.last_tid + 1, watch):
+            usage.objects += objects
+            usage.current += size
+
+    def count_former(self, since: int, watch: Watcher) -> None:
+        """Count the objects as they were before tid `since`; meaningless after a later pack."""
+        for usage, objects, size in self._objects(min(since, self.last_tid + 1), watch):
+            usage.former_objects += objects
+            usage.former += size
+
+    def count_history(self, start: int, since: int, keep: int, watch: Watcher) -> None:
+        """Count the revisions from tid `start` on.  Those from `since` on count as growth, and the
+        `keep` largest of their transactions are kept."""
+        stop = self.last_tid + 1
+        scan = Scan(lambda partitions, at: RevisionSums(partitions, at[0], at[1], stop), stop)
+        for tid, written in groupby(self._scan(scan, (start, None), watch), attrgetter('tid')):
+            objects, sizes = 0, dict[str, int]()
+            for found in written:
+                objects += found.records
+                if found.name is not None:
+                    name, usage, size = self._measure(found)
+                    usage.revisions += found.records
+                    usage.stored += size
+                    sizes[name] = sizes.get(name, 0) + size
+            if tid >= since and sizes:
+                for name, size in sizes.items():
+                    self.classes[name].growth += size
+                (heappush if len(self._largest) < keep else heappushpop)(self._largest, Written(
+                    sum(sizes.values()), tid, objects, max(sizes, key=sizes.__getitem__)))
+
+    def largest(self) -> Iterator[tuple[Written, str, str]]:
+        """Yield the kept transactions, largest first, with their shortened user and description."""
+        for written in sorted(self._largest, reverse=True):
+            info = self._access.run(lambda core, tid: core.transaction_info(tid), written.tid)
+            yield (written, '', '') if info is None else (
+                written, as_label(info.user), as_label(info.description))
+
+    def table(self) -> PartitionTable:
+        """Return the committed partition table, which records the packs."""
+        return self._history.table()
+
+    def _objects(self, before: int, watch: Watcher) -> Iterator[tuple[ClassUsage, int, int]]:
+        scan = Scan(lambda partitions, start: ObjectSums(partitions, start, before), MAX_ID)
+        for found in self._scan(scan, 0, watch):
+            _, usage, size = self._measure(found)
+            yield usage, found.records, size
+
+    def _scan(self, scan: Scan, position: Any, watch: Watcher) -> Iterator[Sum]:
+        counted = shown = 0
+        for found in merged(partial(Asked, self._access), self._history.groups(), scan, position):
+            if counted >= shown:
+                watch(counted, found.tid)
+                shown = counted + SHOWN_EVERY
+            counted += found.records
+            yield found
+
+    def _measure(self, found: Sum) -> tuple[str, ClassUsage, int]:
+        """Return the class name, the usage of that class, and the size of the records."""
+        name = found.name or ''
+        if name not in self.classes:
+            name = name if len(self.classes) < TOP_CLASSES else OTHERS
+            self.classes.setdefault(name, ClassUsage())
+        size = found.bytes + (blob_record.parse(found.blob.data).size if found.blob else 0)
+        return name, self.classes[name], size

@@ -1,0 +1,1 @@
+"""Writing transactions that exist elsewhere, with their tids."""

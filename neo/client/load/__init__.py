@@ -1,0 +1,1 @@
+"""Loads of objects, from `loadBefore` to the answer."""

@@ -1,0 +1,90 @@
+"""The requests of a garbage collection that avoids reading every record."""
+from array import array
+from typing import Any
+
+from ...cluster.records import columns
+from ...protocol.limits import INDEX_LOADED, INDEX_SPAN
+from ...protocol.packets import ListCurrent, ListObjects, LoadObjects
+from ...protocol.types import CHUNKS
+from ..history.scans import ObjectsChunk, RowsRead
+from ..load.failover import Fetcher
+
+LISTING = 16 * INDEX_SPAN       # bytes that the serials of a block cannot exceed
+
+
+class BlobsChunk(ObjectsChunk):
+    """A page of the blobs on `storage`, read in the background.  The scan ends before chunks."""
+
+    __slots__ = ()
+
+    def __init__(self, partitions: tuple[int, ...], start: int, before: int,
+                 storage: str | None) -> None:
+        super().__init__(ListObjects(start, before, partitions, True, True), storage)
+
+    def take(self, client: Fetcher, answer: Any) -> None:
+        self.succeed(client, ([record for record in answer.records if record.oid < CHUNKS],
+                              answer.next if answer.next and answer.next < CHUNKS else None))
+
+
+class SerialsChunk(RowsRead):
+    """Result: `((offsets of the oids in their block, tids), next oid or None)`, or Regroup."""
+
+    __slots__ = '_serials',
+
+    def __init__(self, partitions: tuple[int, ...], start: int, before: int,
+                 background: bool, storage: str | None) -> None:
+        super().__init__(ListCurrent(start, before, partitions, background), partitions, storage)
+        self._serials: list[array[int]] = []
+
+    def makes_sense(self, answer: Any) -> bool:
+        try:
+            slots, tids = self._serials = columns.decompress(answer.serials, 'HQ', LISTING)
+        except ValueError:
+            return False
+        return len(slots) == len(tids) and max(slots, default=0) < INDEX_SPAN and (
+            answer.next is None or answer.next > self.packet.start)
+
+    def take(self, client: Fetcher, answer: Any) -> None:
+        self.succeed(client, (self._serials, answer.next))
+
+
+class ObjectsLoad(RowsRead):
+    """Loads the first of these sorted oids.  Result: `(StoredRecords, the first oid that is left or
+    None)`, or Regroup."""
+
+    __slots__ = '_oids',
+
+    def __init__(self, partitions: tuple[int, ...], oids: list[int], before: int, background: bool,
+                 storage: str | None) -> None:
+        super().__init__(LoadObjects(tuple(oids[:INDEX_LOADED]), before, partitions, background),
+                         partitions, storage)
+        self._oids = oids
+
+    def makes_sense(self, answer: Any) -> bool:
+        oids, before = self.packet.oids, self.packet.before
+        covered = set(oids[:answer.covered])
+        makes_progress = min(1, len(oids)) <= answer.covered <= len(oids)
+        return makes_progress and all([record.oid in covered and record.tid < before
+                                       for record in answer.records])
+
+    def take(self, client: Fetcher, answer: Any) -> None:
+        left = self._oids[answer.covered:]
+        self.succeed(client, (answer.records, left[0] if left else None))
+
+
+class BlockRequest(RowsRead):
+    """Sends a request about blocks to `storage`, or to another one with this partition if that one
+    is down.  Result: the values of the answer.  The request is dropped, with the result None, if
+    the cluster has gone back in time since `past`."""
+
+    __slots__ = '_past',
+
+    def __init__(self, packet: Any, partition: int, storage: str | None, past: object) -> None:
+        super().__init__(packet, (partition,), storage)
+        self._past = past
+
+    def resume(self, client: Fetcher) -> None:
+        if client.phase == self.phase and client.past != self._past:
+            self.succeed(client)
+        else:
+            super().resume(client)

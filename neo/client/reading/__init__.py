@@ -1,1 +1,0 @@
-"""Loads, history and iterators."""

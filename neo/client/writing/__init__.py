@@ -1,1 +1,0 @@
-"""Commits, undo and imports."""

@@ -1,0 +1,1 @@
+"""Maintenance jobs that only the programs of NEO run."""
