@@ -19,6 +19,8 @@ from ..cluster.ids import term_of, tid_at
 from ..protocol.checksum import NO_DATA, matches, record_checksum
 from ..protocol.types import CHUNKS, MAX_TID, Encoding, Record
 from . import history as outcome
+from .access import SimulatedAccess
+from .turns import in_turns
 
 PARTS = 300                     # of one iteration
 REFERRED = 40                   # the lowest oids, which most runs use most
@@ -43,6 +45,7 @@ class Application:
         self._delivering = self._welcomed = False
         self.slow = rnd.choice([.0001, .001, .02])      # threads don't run at once
         self.reader_loads = None        # ReaderLoads, if it uses readers
+        self.access = SimulatedAccess(self)
         self._attach()
 
     def _attach(self):
@@ -53,6 +56,15 @@ class Application:
         """Run a generator as one more thread."""
         self.threads += 1
         self.process.call(lambda: self._go_on(generator, None))
+
+    def run(self, function, *args):
+        """Run blocking code within a thread: `yield from` gives `function(*args)`."""
+        turns = in_turns(lambda wait: function(*args))
+        self.world.blocked[turns] = None
+        try:
+            return (yield from turns)
+        finally:
+            del self.world.blocked[turns]
 
     def _go_on(self, generator, operation):
         self.client.now = self.process.now()

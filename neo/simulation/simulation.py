@@ -312,6 +312,8 @@ class Simulation:
         return [tid for tid, _ in self.history.heard.get(label, ())]
 
     def close(self):
+        for turns in reversed(list(self.world.blocked)):
+            turns.close()
         if self.collectors is not None:
             self.collectors.close()
         for name in self.applications:

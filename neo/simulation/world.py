@@ -57,6 +57,7 @@ class World:
             self.network = beside.network
         self.machines = {}
         self.violations = []
+        self.blocked = {}               # generators whose greenlets only `close` can free
         self.lawless = False        # nodes lie: nothing is a violation but that others end by it
         self.counts = Counter()     # packets by kind, deaths, …
         self.promises = {}          # (identity of a voter, term) -> identity of the candidate
