@@ -11,6 +11,7 @@ import socket
 import weakref
 from configparser import ConfigParser
 from contextlib import ExitStack
+from functools import partial
 from itertools import count
 
 from persistent.TimeStamp import TimeStamp
@@ -30,14 +31,17 @@ from ..protocol.types import ClientKind
 from ..runtime.system.forks import at_first_use, begin_anew, here
 from .blobs.directory import BlobDir
 from .blobs.fshelper import BlobHelper
+from .blobs.moved import have_same_content
 from .blobs.transfer import Blobs
 from .cache.cache_file import CacheFile
 from .commit.commits import Commits
-from .commit.undo import Undo
+from .commit.undo import Undo, tid_of
+from .commit.undo_log import undo_log
 from .core.client import Client
 from .core.sites.choice import Sites
 from .core.sites.state import OTHER_SITE
 from .encoding import compression
+from .encoding.ids import oid_to_write, serial_to_write
 from .exception import NEOStorageError
 from .history.current import CurrentRecords
 from .history.history import History
@@ -163,10 +167,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._history = History(self._access, self._restoring, self._reads)
         self._current = CurrentRecords(self._history, self._reads)
         self._packing = Packer(self._access, self._history, self._log, folder.scratch)
-        self._commits = Commits(self, self._access, self._restoring, compress,
-                                self.tryToResolveConflict, retry_after_vote)
-        self._undo = Undo(self._commits, self._reads, self._history, self.tryToResolveConflict,
-                          self._is_blob)
+        self._commits = Commits(self, self._access, self._restoring, compress, retry_after_vote)
         self._blobs = Blobs(self._access, self._commits, self._reads, folder, self._log)
         self._imports = imports.Imports(self._access, self._restoring, compress, self._blobs)
         self.fshelper = BlobHelper(folder, self._blobs.place)
@@ -304,7 +305,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def sync(self, force=True):
         """Process the invalidations of other clients' commits: with `server_sync` all of them,
         otherwise those that have already arrived, without a round trip."""
-        self._restoring.settle()
+        if self._restoring.under_way:
+            self._restoring.settle()
         access = self._access
         self._reads.from_readers.end_trail(access.ready())
         server = self._server_sync and force
@@ -313,8 +315,11 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
 
     def lastTransaction(self):
         """Return the tid of the last committed transaction of which ZODB has been notified."""
-        self._restoring.settle()
+        if self._restoring.under_way:
+            self._restoring.settle()
         access = self._access
+        if not here[0]:
+            begin_anew()
         if access.connections.adapter is None:      # a connection is about to take its snapshot
             access.connections.watch(access.delivery.db)
         access.ready()
@@ -386,7 +391,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     # -- transactions -----------------------------------------------------------------------
     def new_oid(self):
         self._check_writable(waits=False)
-        self._restoring.settle()        # not one that was restored
+        if self._restoring.under_way:
+            self._restoring.settle()    # not one that was restored
         return p64(self._access.run(lambda core: core.new_oid()))
 
     def _check_writable(self, waits=True):
@@ -394,7 +400,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         never `waits`, because a switchover waits for that commit."""
         if self._read_only:
             raise ReadOnlyError()
-        core = self._access.core
+        core = self._access.session.core
         table = core.table
         if core.sites is not None:
             if not core.may_write and (waits or core.sites.is_falling_back(core)):
@@ -435,10 +441,10 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def deleteObject(self, oid, serial, transaction):
         """Store a deletion, checked like `store`; later loads raise POSKeyError."""
         self._check_writable(waits=False)
-        self._commits.delete(transaction, oid, serial)
+        self._commits.store(transaction, oid, serial, None)
 
     def checkCurrentSerialInTransaction(self, oid, serial, transaction):
-        self._commits.check(transaction, oid, serial)
+        self._commits.commit_for(transaction).check(oid_to_write(oid), serial_to_write(serial))
 
     def tpc_vote(self, transaction):
         """Return the oids of resolved conflicts, or raise ConflictError or ReadConflictError.
@@ -460,13 +466,15 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def undoLog(self, first=0, last=-20, filter=None):
         """Describe the undoable transactions from position `first` to `last`, or `-last` of them if
         `last` is negative.  The newest one has position 0."""
-        return self._undo.log(first, last, filter)
+        return undo_log(self._history, first, last, filter)
 
     def undo(self, transaction_id, transaction):
         """Undo, as part of `transaction`, the transaction with this id from `undoLog`.  Return
         `(None, oids)`, or raise UndoError without having stored anything."""
         self._check_writable(waits=False)
-        return None, self._undo.undo(transaction, transaction_id)
+        undo = Undo(self._commits.commit_for(transaction), tid_of(transaction_id), self._is_blob,
+                    partial(have_same_content, self._reads))
+        return None, [p64(record.oid) for record in undo.run()]
 
     # -- blobs --------------------------------------------------------------------------------
     def storeBlob(self, oid, oldserial, data, blobfilename, version, transaction):

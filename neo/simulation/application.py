@@ -5,13 +5,15 @@ number of seconds to sleep.  All run in the turns of the client's process, so th
 one call.
 """
 from contextlib import suppress
+from functools import partial
 from random import Random
 
 from msgpack import packb, unpackb
-from ZODB.utils import p64
+from ZODB.POSException import ConflictError, POSKeyError
+from ZODB.utils import p64, u64
 
-from ..client.core.operation import LOOK, failed
-from ..client.exception import (NEOStorageError, NoObject, NoRevision, OutcomeUnknown,
+from ..client.core.operation import failed
+from ..client.exception import (ClientReplaced, NoObject, NoRevision, OutcomeUnknown,
                                 TransactionFailed)
 from ..client.history.scans import Regroup
 from ..client.importing.import_batch import Import, describe
@@ -20,7 +22,8 @@ from ..protocol.checksum import NO_DATA, matches, record_checksum
 from ..protocol.types import CHUNKS, MAX_TID, Encoding, Record
 from . import history as outcome
 from .access import SimulatedAccess
-from .turns import in_turns
+from .commits import WatchedCommit
+from .turns import follow, in_turns, wait
 
 PARTS = 300                     # of one iteration
 REFERRED = 40                   # the lowest oids, which most runs use most
@@ -154,6 +157,9 @@ class Work:
     Every method that waits is a generator, used with `yield from`.
     """
 
+    pause_after_vote = 0.0              # seconds in which other databases vote
+    after_pause = None                  # called when that pause has ended
+
     def __init__(self, application, kind, resolve=None, patience=1.0):
         self.application = application
         self.client = application.client
@@ -163,9 +169,9 @@ class Work:
         self.resolve = resolve          # function(old, committed, new values) -> value
         self.patience = patience        # chance to go on at each step
         self.paused = 0.0               # seconds, by its own will
-        self.transaction = self.operation = None
+        self.procedure = self.operation = None
         self._uploaded = []             # chunks that storages have
-        self._pointers = {}             # oid -> tid of the revision that an undo restores
+        self.undone = set()             # oids that an undo has stored
         self._values = {}               # oid -> value read
         self._serials = {}
         if application.reader_loads is not None:
@@ -213,10 +219,9 @@ class Work:
         self.remove(oid)
         self.attempt.collected.add(oid)
 
-    def restore(self, oid, base, data, data_tid):
-        """Write what there was at `data_tid`, without sending it; None: there was nothing."""
-        self.attempt.writes[oid] = base, data
-        self._pointers[oid] = data_tid
+    def undo(self, tid):
+        """Undo a transaction in this one, which has begun; gives the records."""
+        return self.application.run(self.procedure.undo, tid)
 
     def knows(self, oid, serial):
         """`serial` is that of the object at the snapshot, learnt without reading it."""
@@ -243,15 +248,11 @@ class Work:
         chunks = yield from self.new_blob(count, filler)
         for oid in chunks[-count:]:
             yield from self.pause(pause)
-            yield from self._store_chunk(oid)
+            yield from self.application.run(self._store_chunk, oid)
         return chunks
 
-    def ask(self, function, *arguments):
-        """The result of `function(transaction, *arguments)`, which gives an operation."""
-        return (yield function(self.transaction, *arguments))
-
     def _store_chunk(self, oid):
-        yield from self.ask(self.client.store_chunk, self.chunk(oid))
+        self.procedure.store_chunk(self.chunk(oid), partial(self.chunk, oid))
         self._uploaded.append(oid)
 
     def chunk(self, oid):
@@ -279,14 +280,21 @@ class Work:
         """What should be in this snapshot, or in another one, if that was not packed."""
         self.history.missed.append((before or self.before, problem))
 
+    @property
+    def transaction(self):
+        return self.procedure.transaction
+
     def begin(self):
         """Take a ttid before all else.  Whoever does so and then takes his time is older than most
         of those he meets."""
-        self.transaction = yield self.client.begin()
+        self.procedure = WatchedCommit(self)
+        yield from self.application.run(self.procedure.begin)
+        self.attempt.ttid = self.transaction.ttid
 
     def abort(self):
         """Who has begun, and can't go on to `commit`, has to say so."""
-        self.client.abort(self.transaction)
+        with suppress(ClientReplaced):
+            self.procedure.abort()
 
     def commit(self, wanted=None):
         """Gives the tid, or raises whatever prevents it; then nothing of it may stay.
@@ -294,17 +302,12 @@ class Work:
         attempt = self.attempt
         attempt.wanted = wanted
         try:
-            yield from self.vote(self.transaction or (yield self.client.begin(wanted)))
-        except BaseException:
-            attempt.state = outcome.ABORTED
-            if self.transaction is not None:
-                self.client.abort(self.transaction)
-            raise
-        try:
+            yield from self.vote()
             attempt.tid = yield from self.finish()
-        except Exception as error:
-            attempt.state = outcome_of(error)
-            self.client.abort(self.transaction)
+        except BaseException as error:
+            if isinstance(error, Exception) or attempt.state != outcome.FINISHING:
+                attempt.state = outcome_of(error)
+            self.abort()
             raise
         if wanted not in (None, attempt.tid):
             self.history.problems.append('%s was to have the tid %d' % (attempt, wanted))
@@ -312,26 +315,47 @@ class Work:
         return attempt.tid
 
     def finish(self):
-        self.attempt.state = outcome.FINISHING
-        self.attempt.began = self.application.world.now
-        self.attempt.ttid = self.transaction.ttid       # it has chosen one since it began
-        return (yield self.client.finish(self.transaction))
+        is_promised = self.procedure.watch_promise()
+        if self.pause_after_vote:
+            yield from self.pause(self.pause_after_vote)
+            if self.after_pause is not None:
+                self.after_pause()
+        try:
+            return (yield from self.application.run(
+                self.procedure.finish, self.procedure.finish_attempt))
+        except ConflictError:
+            if is_promised():
+                self.application.world.violation(
+                    '%s had voted, and has lost its locks with the primary' % self.attempt)
+            raise GaveUp from None
 
-    def vote(self, transaction):
+    def vote(self):
         """All up to the vote."""
+        if self.procedure is None:
+            yield from self.begin()
+        yield from self.application.run(self._vote)
+
+    def _vote(self):
         attempt = self.attempt
-        self.transaction = transaction
-        attempt.ttid = transaction.ttid
         self._step()
         for oid in attempt.chunks:
             if oid not in self._uploaded:
-                yield from self._store_chunk(oid)
-        for oid in attempt.writes:
-            yield from self._store(oid)
+                self._store_chunk(oid)
+        for oid, (base, data) in attempt.writes.items():
+            record = record_of(oid, base, data, attempt.wanted)
+            if oid in attempt.collected:
+                record = record._replace(encoding=int(Encoding.COLLECTED))
+            if oid not in self.undone:
+                self.procedure.store(record)
         for oid, serial in attempt.checks.items():
-            yield from self.ask(self.client.check, oid, serial)
+            self.procedure.check(oid, serial)
+        if attempt.number % 2:
+            self.procedure.flush()      # as a larger transaction would
         self._step()
-        yield from self._vote()
+        try:
+            self.procedure.vote()
+        except (ConflictError, POSKeyError):
+            raise GaveUp from None
         self._step()
 
     def soon(self, count=1):
@@ -397,63 +421,25 @@ class Work:
         while self.application.client.last_tid < attempt.tid:
             yield .001              # as tpc_finish, which tells ZODB before it returns
 
-    def _store(self, oid):
-        base, data = self.attempt.writes[oid]
-        data_tid = self._pointers.get(oid)
-        record = record_of(oid, base, data if data_tid is None else None, self.attempt.wanted)
-        if oid in self.attempt.collected:
-            record = record._replace(encoding=int(Encoding.COLLECTED))
-        yield from self.ask(self.client.store, record._replace(data_tid=data_tid))
+    # -- as the Resolver of its procedure: these two block ----------------------------------
+    def loadSerial(self, oid, serial):
+        with suppress(NoObject, NoRevision):
+            revision = follow(wait, load(self.application, u64(oid), u64(serial) + 1))
+            if revision[0] == u64(serial):
+                return revision[4]
+        if self.attempt.kind != 'undo':         # which also meets deletions
+            self.missed('%s finds no revision %d of object %d' % (
+                self.attempt, u64(serial), u64(oid)), u64(serial) + 1)
+        raise POSKeyError(oid)
 
-    def conflicts(self):
-        """All that a vote has met."""
-        metadata = ' ', b'user', b'%s %d' % (self.attempt.kind.encode(), self.attempt.number), b''
-        conflicts = yield from self.ask(self.client.vote, metadata)
-        self.history.conflicts += [(self.attempt, *conflict[:3]) for conflict in conflicts]
-        return conflicts
-
-    def _vote(self):
-        for _ in range(20):
-            primary = self.client.primary
-            conflicts = yield from self.conflicts()
-            if not conflicts:
-                return
-            for oid, base, serial, is_check in conflicts:
-                if is_check or self.resolve is None:
-                    yield from self._prepare_retry(serial, primary)
-                    raise GaveUp
-                yield from self._resolve(oid, base, serial)
-                yield from self._store(oid)
-        raise GaveUp
-
-    def _prepare_retry(self, serial, primary):
-        """Fetch held invalidations.  If `primary` answers in time, they include the conflict."""
-        client, began = self.client, self.application.world.now
-        if client is not self.application.client or serial <= client.heard:
-            return
-        with suppress(NEOStorageError):
-            yield client.hear_of(serial)
-            if (client.heard < serial and primary is client.primary is not None
-                    and not primary.silent and self.application.world.now - began < LOOK / 2):
-                self.suspect('%s would be retried without %#x' % (self.attempt, serial), serial + 1)
-
-    def _resolve(self, oid, base, serial):
-        try:
-            old = yield from load(self.application, oid, base + 1)
-        except (NoObject, NoRevision) as error:
-            self.missed('%s: %r' % (self.attempt, error), base + 1)
-            raise GaveUp from None
-        if old[0] != base:              # what was read is gone
-            self.suspect('%s read object %d of %d, which is not there' % (self.attempt, oid, base),
-                         base + 1)
-            raise GaveUp
-        committed = yield from load(self.application, oid, serial + 1)
-        if committed[0] != serial:
-            self.suspect('%s was told that the serial of %d is %d and read %d' % (
-                self.attempt, oid, serial, committed[0]), serial + 1)
-        value = self.resolve(unpack(old[4]), unpack(committed[4]),
-                             unpack(self.attempt.writes[oid][1]))
-        self.attempt.writes[oid] = serial, pack(self.attempt.number, value)
+    def tryToResolveConflict(self, oid, committed_serial, old_serial, new, committed=b''):
+        if self.resolve is None:
+            raise ConflictError
+        old = self.loadSerial(oid, old_serial)
+        committed = committed or self.loadSerial(oid, committed_serial)
+        data = pack(self.attempt.number, self.resolve(unpack(old), unpack(committed), unpack(new)))
+        self.attempt.writes[u64(oid)] = u64(committed_serial), data
+        return data
 
 
 def outcome_of(error):
@@ -507,21 +493,6 @@ def history_of(application, oid, before, limit):
     application.history.revisions.append(
         (application.label, oid, before, limit, [revision.tid for revision in revisions]))
     return revisions
-
-
-def prepare_undo(client, tid, oids):
-    """`[Undone]` of all these objects, through the core in which the transaction began."""
-    waiting, undone = [list(oids)], []
-    while waiting:
-        asked = waiting.pop()
-        found = yield client.prepare_undo(tid, asked)
-        if isinstance(found, Regroup):
-            placement = client.table.placement
-            waiting += [placement.within(asked, rows)
-                        for rows in found.groups]
-        else:
-            undone += found
-    return undone
 
 
 def iterate(application, start, stop):

@@ -171,8 +171,9 @@ class BlobSites(TwoSites):
     def referenced(self, site: Site) -> Thread:
         def scan(wait: Wait) -> set[str]:
             calls = Calls(site.application, wait, lambda wait: None)
+            calls.ready()
             return {blob.reference.key for blob in references.scan(
-                SimpleNamespace(_access=calls.ready(), _history=Past(calls)))}
+                SimpleNamespace(_access=calls, _history=Past(calls)))}
         return in_turns(scan)
 
     def _watch(self, site: Site) -> Thread:

@@ -18,8 +18,7 @@ from ..client.packing.pack import Packer
 from ..client.packing.reference_index import BlockRequest
 from ..protocol.packets import StoreIndex
 from .access import SimulatedAccess
-from .again import Work
-from .application import Application, GaveUp, unpack
+from .application import Application, GaveUp, Work, unpack
 from .turns import CutOff, Wait, follow, in_turns
 from .workloads import Workload
 
@@ -306,7 +305,6 @@ class Change:
                 else:
                     work.attempt.writes[oid] = base, data
             try:
-                work.transaction = self._begin()
                 tid = follow(self._calls.wait, work.commit())
                 return tid, [record.oid for record in self._records]
             except GaveUp:
@@ -319,12 +317,3 @@ class Change:
                 attempts += 1
                 if attempts == ATTEMPTS:
                     raise
-
-    def _begin(self) -> Any:
-        client = self._calls.core
-        beginning = client.begin()
-        try:
-            return self._calls.wait(beginning)
-        except BaseException:
-            client.abort_begun(beginning)
-            raise

@@ -5,22 +5,24 @@ write to a trial; learn the true outcome of each commit; and end at the site tha
 """
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import partial
 from random import Random
 from typing import Any
 
-from ZODB.POSException import ReadOnlyError
+from ZODB.POSException import ConflictError, POSError, ReadOnlyError
 
-from ..client.commit.retry import TIMES, BeginAgain
+from ..client.commit.procedure import Commit
 from ..client.core.client import Client
 from ..client.core.sites.choice import Sites
-from ..client.exception import NEOStorageError, OutcomeUnknown, StoreAgain, TransactionFailed
+from ..client.encoding.compression import uncompressed
+from ..client.exception import ClientReplaced, NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..cluster.table.sites import SiteRole, role_of
 from ..cluster.table.timelines import since
-from ..protocol.types import Record
-from .application import Application
+from ..protocol.types import Encoding, Record
+from .application import Application, Work
 from .history import History
-from .inventory import Inventory, Thread, records_of, store
+from .inventory import Inventory, Thread, records_of
 from .simulation import CLUSTER, Outcome
 from .sites import Site, SitePair
 from .switchovers import table_of
@@ -88,53 +90,48 @@ class Roamer(Inventory):
     def commit(self, prepared: Any = None, after_vote: Thread | None = None) -> Thread:
         """Return the tid, or None after a conflict."""
         past, records = prepared or (yield from self.prepare())
-        client, self._begun = self.client, self._begun + 1
+        self._begun += 1
         description = b'%s %d' % (self.name.encode(), self._begun)
-        transaction = yield client.begin()
+        application = self._application
+        commit = Commit(application.access, Work(application, 'roaming'), uncompressed,
+                        application.process.now, (' ', b'', description, b''), None)
         try:
-            if past != self.past:
-                raise TransactionFailed('the timeline has changed')
-            for _ in range(TIMES):
-                try:
-                    return (yield from self._try(client, transaction, records, description,
-                                                 after_vote))
-                except StoreAgain:
-                    if client is not self.client:
-                        raise
-                    beginning = client.attempt(BeginAgain(transaction))
-                    client.abort(transaction)
-                    transaction = yield beginning
-            raise TransactionFailed('it was begun too often')
+            yield from application.run(self._vote, commit, past, records)
+            yield from after_vote or ()
+            return (yield from application.run(commit.finish, partial(self._finish, commit)))
         except OutcomeUnknown:
             self.world.counts['unknown outcomes of a roamer'] += 1
             raise
-        except (NEOStorageError, ReadOnlyError):
+        except POSError as error:
             self._failed.add(description)
-            raise
+            if not isinstance(error, ConflictError):
+                raise
         finally:
-            client.abort(transaction)
+            with suppress(ClientReplaced):
+                commit.abort()
 
-    def _try(self, client: Client, transaction: Any, records: list[Record], description: bytes,
-             after_vote: Thread | None) -> Thread:
+    def _vote(self, commit: Commit, past: object, records: list[Record]) -> None:
+        commit.begin()
+        if past != self.past:
+            raise TransactionFailed('the timeline has changed')
         for record in records:
-            yield store(client, transaction, record)
-        conflicts = yield client.vote(transaction, (' ', b'', description, b''))
-        if conflicts:
-            self._failed.add(description)
-            return None
-        yield from after_vote or ()
-        site, table = self.site, client.table
-        tid = yield client.finish(transaction)
-        self._check_commit(site, table, tid)
-        return tid
+            if record.encoding == Encoding.CHUNK:
+                commit.store_chunk(record, record._replace)
+            else:
+                commit.store(record)
+        commit.vote()
 
-    def _check_commit(self, site: Any, table: Any, tid: int) -> None:
+    def _finish(self, commit: Commit) -> int:
+        site: Any = self.site
+        table = commit.core.table
+        tid = commit.finish_attempt()
         site.tids.append(tid)
         self.world.counts['commits of a roamer'] += 1
         if table.site.epoch < self._epoch:
             self.world.violation('%s commits in epoch %d after %d' % (
                 self.name, table.site.epoch, self._epoch))
         self._epoch = table.site.epoch
+        return tid
 
     # -- in a random run ------------------------------------------------------------------------
     def run_wild(self) -> None:

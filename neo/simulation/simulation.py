@@ -13,8 +13,7 @@ from ..protocol.versions import OLDEST
 from ..storage.node import Storage
 from ..storage.readers.reader import Reader
 from . import oracles, pruning
-from .again import Work
-from .application import Application
+from .application import Application, Work
 from .disk import Disk
 from .history import History
 from .past import read_past

@@ -37,7 +37,7 @@ def in_turns(function: Callable[[Wait], Any]) -> Generator[Any, Any, Any]:
     finally:
         while thread:                   # nobody will answer any more
             thread.parent = getcurrent()
-            with suppress(CutOff, Exception):
+            with suppress(CutOff):
                 thread.throw(CutOff)
 
 

@@ -2,8 +2,7 @@
 from random import Random
 
 from ..client.exception import NEOStorageError, NoObject, NoRevision
-from .again import Work
-from .application import GaveUp, record_of
+from .application import GaveUp, Work, record_of
 from .workloads import WORKLOADS
 
 LONGEST = 5.0                   # seconds between two transactions of a thread

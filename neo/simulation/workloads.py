@@ -3,8 +3,10 @@ must hold in every state they ever had.
 
 `setup` and `transact` are generators run by `Application`.
 """
+from ZODB.POSException import POSKeyError, UndoError
+
 from ..client.exception import NEOStorageError, NoObject, NoRevision
-from .application import GaveUp, history_of, iterate, load, load_latest, prepare_undo, referring
+from .application import GaveUp, history_of, iterate, load, load_latest, referring, unpack
 
 
 class Workload:
@@ -367,10 +369,9 @@ class Undos(Workload):
             return
         i = rnd.randrange(len(revisions))
         tid, doubts = revisions[i].tid, []
+        work.resolve = Counters.resolve
         yield from work.begin()
         try:
-            if tid <= work.client.begin_undo(work.transaction, tid).packed:
-                raise GaveUp
             yield from self._undo(work, tid, revisions[i + 1:i + 2], doubts)
         except (GaveUp, NEOStorageError):
             work.abort()
@@ -383,30 +384,32 @@ class Undos(Workload):
         def suspect(problem):
             """Packs wait for an undo, unless it has failed, as it does with its primary.  It may
             then read packed history, and the client must not commit it."""
-            if work.transaction.error is None:
+            if first.error is None:
                 work.suspect(problem)
             else:
                 work.missed(problem, tid)
                 doubts.append(problem)
         application = work.application
+        first = work.transaction
         try:
-            prepared = yield from prepare_undo(work.client, tid, self.oids)
-        except NoRevision as error:
-            suspect('the undo of %d finds no revision: %s' % (tid, error))
+            records = yield from work.undo(tid)
+        except (UndoError, POSKeyError) as error:
+            if isinstance(error.__cause__ or error, (NoRevision, POSKeyError)):
+                suspect('the undo of %d finds no revision: %s' % (tid, error))
             raise GaveUp from None
-        for oid, current, same, before in prepared:
-            if former and before != (former[0].tid if former[0].size else None):
-                suspect('the undo of %d would restore object %d as of %s, and not of %s' % (
-                    tid, oid, before, former))
-            if not same:
-                raise GaveUp
-            if current != tid:
-                there = yield from self._data(application, oid, current)
-                if there != (yield from self._data(application, oid, tid)):
-                    suspect('object %d is said to have the same data at %d and at %d' % (
-                        oid, current, tid))
-            data = yield from self._data(application, oid, before)
-            work.restore(oid, current, data, before)
+        for record in records:
+            present = yield from self._data(application, record.oid, record.base)
+            undone = yield from self._data(application, record.oid, tid)
+            before = yield from self._data(application, record.oid, tid - 1)
+            if record.data is None:
+                is_right = present == undone and work.attempt.writes[record.oid][1] == before
+                if former and record.data_tid != (former[0].tid if former[0].size else None):
+                    is_right = False
+            else:
+                merged = [undone, present, before]
+                is_right = all(merged) and unpack(record.data) == work.resolve(*map(unpack, merged))
+            if not is_right:
+                suspect('the undo of %d would store %s' % (tid, record))
 
     def _data(self, application, oid, tid):
         """Those of this revision; None: there are none."""

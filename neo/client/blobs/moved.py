@@ -5,6 +5,7 @@ from typing import Any
 from ZODB.POSException import POSKeyError
 
 from ...protocol.types import StoredMetadata
+from ..commit.undo import Undo
 from .record import oids_of
 
 USER, DESCRIPTION = b'neoctl', b'neoctl blobs move'
@@ -14,9 +15,9 @@ def is_move(metadata: StoredMetadata) -> bool:
     return (metadata.user, metadata.description) == (USER, DESCRIPTION)
 
 
-def have_same_content(reads: Any, pending: Any, oid: int, *tids: int) -> bool:
-    """Return whether these revisions of a blob are equal, wherever each one is stored.
-    `pending` is the transaction that undoes the earliest one."""
+def have_same_content(reads: Any, undo: Undo, oid: int, current: int) -> bool:
+    """Return whether this revision of a blob equals the undone one, wherever each is stored."""
+    tids = current, undo.tid
     try:
         blobs = [reads.blob(oid, tid) for tid in tids]
     except POSKeyError:
@@ -26,9 +27,8 @@ def have_same_content(reads: Any, pending: Any, oid: int, *tids: int) -> bool:
     digests = set()
     for blob, tid in zip(blobs, tids):
         digest = sha256()
-        for data in reads.chunks(pending.session, oids_of(blob), tid):
+        for data in reads.chunks(undo.commit.session, oids_of(blob), tid):
             digest.update(data)
-            pending.session.call(
-                pending.session.core.begin_undo, pending.core, min(tids))    # it is not idle
+            undo.keep_alive()
         digests.add(digest.digest() if blob.reference is None else blob.reference.digest)
     return len(digests) == 1

@@ -14,7 +14,6 @@ from ...protocol.checksum import matches, record_checksum
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import CHUNKS, Encoding, Record
 from ...runtime.system.locks import reentrant_lock
-from ..core.client import Client
 from ..encoding.ids import oid_to_read, oid_to_write, serial_to_read, serial_to_write
 from ..exception import BrokenData, MissingObject, NEOStorageError, TimelineChanged
 from ..session.timeline_change import CHANGED
@@ -23,7 +22,7 @@ from .bucket.buckets import Buckets, target_of
 from .bucket.downloads import Downloads
 from .directory import discard
 from .holes import has_hole
-from .uploads import TransactionUploads, pinned_table
+from .uploads import TransactionUploads
 
 ATTEMPTS = 10           # to open a file that others remove
 
@@ -46,38 +45,38 @@ class Blobs:
     def upload(self, transaction, oid, path, base=None):
         """Store the file `path`, which is ours from now on, for the blob `oid`.  Returns what makes
         the Record of the blob from that of its pickle.  `base` is the serial that it replaces."""
-        pending, oid = self._commits[transaction], oid_to_write(oid)
+        commit, oid = self._commits.commit_for(transaction), oid_to_write(oid)
         # ZODB passes the committed file where it does not find that of a savepoint.
         if base and path == self.place(oid, serial_to_write(base)):
             raise NEOStorageError('the new contents of blob %#x are lost: a savepoint file was'
                                   ' removed from %s' % (oid, self.folder.path))
         try:
             file = self.folder.take(path)
-            pending.at_end.append(partial(self._ended, self._access.core.outcomes.era, oid, file))
-            target = target_of(pinned_table(pending), os.stat(file).st_size)
+            commit.at_end.append(partial(self._ended, self._access.core.outcomes.era, oid, file))
+            target = target_of(commit.pin_table(), os.stat(file).st_size)
             if target is not None:
-                blob = self._uploads(pending).add(file, target)
-                pending.at_end.append(partial(self._remember, oid, blob.content.digest))
+                blob = self._uploads(commit).add(file, target)
+                commit.at_end.append(partial(self._remember, oid, blob.content.digest))
                 return blob.wrap
-            size, chunks = self._upload(pending, file)
+            size, chunks = self._upload(commit, file)
         except OSError as error:
             discard(path)               # it is still there if it could not be taken
             raise NEOStorageError('the blob file %s cannot be stored: %s' % (path, error))
         return lambda record: blob_record.wrap(record, size, BLOB_CHUNK, chunks)
 
-    def _uploads(self, pending):
-        if pending.uploads is None:
-            pending.uploads = TransactionUploads(self, pending)
-            pending.at_end.insert(0, pending.uploads.ended)
-        return pending.uploads
+    def _uploads(self, commit):
+        if commit.uploads is None:
+            commit.uploads = TransactionUploads(self, commit)
+            commit.at_end.insert(0, commit.uploads.ended)
+        return commit.uploads
 
-    def _upload(self, pending, path):
+    def _upload(self, commit, path):
         """`(bytes, oids of the chunks)`."""
         size, oids = 0, []              # of what was stored so far
         with open(path, 'rb', 0) as file:
             before = os.fstat(file.fileno())
             while data := file.read(BLOB_CHUNK):
-                oids.append(_store_chunk(pending, path, size, data))
+                oids.append(_store_chunk(commit, path, size, data))
                 size += len(data)
             after = os.fstat(file.fileno())
         if size != before.st_size or before.st_mtime_ns != after.st_mtime_ns:
@@ -200,13 +199,12 @@ class Blobs:
             '%s keeps being evicted before it can be opened: increase blob-cache-size' % path)
 
 
-def _store_chunk(pending, path, place, data):
+def _store_chunk(commit, path, place, data):
     """Its oid."""
-    oid = CHUNKS + pending.session.run(pending.session.core.new_oid)
-    record = Record(oid, 0, pending.core.imposed, Encoding.CHUNK, record_checksum(data), data,
+    oid = CHUNKS + commit.session.run(commit.core.new_oid)
+    record = Record(oid, 0, commit.imposed, Encoding.CHUNK, record_checksum(data), data,
                     None)
-    pending.run(Client.store_chunk, record)
-    pending.chunks.append(partial(_chunk_again, path, place, record._replace(data=None)))
+    commit.store_chunk(record, partial(_chunk_again, path, place, record._replace(data=None)))
     return oid
 
 

@@ -7,8 +7,7 @@ from contextlib import AbstractContextManager
 from typing import IO, Any
 
 from ...protocol.types import Record
-from ..commit.transactions import Transaction
-from ..core.client import Client
+from ..commit.procedure import Commit
 from ..exception import NEOStorageError, TransactionFailed
 from .bucket.buckets import Target, target_of
 from .bucket.content import Content, FileChanged, measure
@@ -95,18 +94,15 @@ class TransactionUploads:
     """Records are stored at once, with the name that an upload would have.  `complete` corrects
     them before each vote."""
 
-    def __init__(self, blobs: Any, pending: Any) -> None:
-        self._pending = pending
-        self._uploads = Uploads(blobs, self._keep_alive, verifies=bool(pending.core.imposed))
+    def __init__(self, blobs: Any, commit: Commit) -> None:
+        self._commit = commit
+        self._uploads = Uploads(blobs, self._commit.pin_table, verifies=bool(commit.imposed))
         self._blobs: list[StoredBlob] = []
-
-    def _keep_alive(self) -> None:
-        pinned_table(self._pending)
 
     def add(self, path: str, target: Target) -> StoredBlob:
         """Begin to upload a file."""
         with open(path, 'rb', 0) as file:
-            blob = StoredBlob(path, measure(file, self._keep_alive))
+            blob = StoredBlob(path, measure(file, self._commit.pin_table))
         blob.reference = Reference(target.bucket.id, blob.content.digest, target.generation)
         self._start(blob, target)
         self._blobs.append(blob)
@@ -120,9 +116,10 @@ class TransactionUploads:
     def complete(self) -> None:
         """Wait until the store has all blobs.  If the transaction has begun again under another
         Target, their objects are looked up again: they may have been deleted in between."""
-        pending = self._pending
-        pending.give()
-        stored, target = pending.core.records, target_of(pinned_table(pending))
+        commit = self._commit
+        commit.flush()
+        stored = commit.transaction.records
+        target = target_of(commit.pin_table())
         blobs = [blob for blob in self._blobs       # unless a later record has replaced its own
                  if blob.records and stored.get(blob.records[1].oid) is blob.records[1]]
         if not blobs:
@@ -137,18 +134,8 @@ class TransactionUploads:
             if reference != blob.reference:
                 assert blob.records is not None
                 blob.reference = reference
-                pending.records.append(blob.wrap(blob.records[0]))
+                # A flush here could begin another attempt, under another Target.
+                commit.transaction.buffer.append(blob.wrap(blob.records[0]))
 
     def ended(self, tid: int | None) -> None:
         self._uploads.close()
-
-
-def pinned_table(pending: Any) -> Any:
-    """Return the table that routes a Pending transaction from now on, and note that it is not
-    idle.  The primary can wait for all transactions of older tables."""
-    return pending.session.call(_pin, pending.session.core, pending.core)
-
-
-def _pin(core: Client, transaction: Transaction) -> Any:
-    transaction.keep_routing(core)
-    return transaction.table

@@ -128,8 +128,6 @@ def has_complete_copy(client: C, transaction: Open[C]) -> bool:
     """Return whether each touched partition has a readable cell with all of the transaction.  One
     storage may have been left out while another was down, and that other one later."""
     readable, without = client.table.readable, transaction.without
-    if not without:
-        return True
     for partition in set(touched(transaction)):
         written_to = transaction.cells_of(client, partition)
         if not any(id in readable[partition] and id not in without for id in written_to):

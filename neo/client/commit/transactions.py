@@ -4,7 +4,7 @@ Stores are batched per storage, and the last batch travels with the vote, so a s
 takes one message per storage before *finish*.  The application resolves conflicts: `vote` returns
 them, and is called again after the resolved data has been stored."""
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from ...cluster.ids import without_chunks
 from ...cluster.nodes.node import Peer, handles
@@ -28,7 +28,15 @@ from .states import ENDED, FINISHING, MAY_BECOME, OPEN, VOTED, VOTING, Transacti
 from .write_routing import Routing
 
 Description = tuple[str, bytes, bytes, bytes]   # status, user, description, extension
-Unresolved = tuple[int, int | None, int, bool]  # oid, base, current serial, whether it is a check
+
+
+class Unresolved(NamedTuple):
+    """A conflict: the transaction has read revision `base`, but `serial` is current."""
+
+    oid: int
+    base: int | None
+    serial: int
+    is_check: bool
 
 
 class Committer(Allocator, Promiser, Metered, Protocol):
@@ -79,7 +87,9 @@ class Transaction:
         self.abandoned = False          # the application has called abort
         self.parts: dict[str, Part] = {}        # by storage
         self.without: tuple[str, ...] = ()      # storages that have failed, and are not needed
-        self.records: dict[int, Record] = {}    # the last one stored for each oid
+        self.buffer: list[Record] = []          # the application appends without the core's lock
+        self.routed = 0                         # how many of those have been routed
+        self.records: dict[int, Record] = {}    # an index: the last routed record of each oid
         self.chunks: list[int] = []             # oids of the stored blob chunks
         self.checks: dict[int, int] = {}        # oid -> serial
         self.size = 0                   # of all records
@@ -174,6 +184,18 @@ class Transaction:
             part.add(client, record, check, size)
         if self.size > client.amounts.store_window:
             return self.waiting_for_window(client, internal)
+        return DONE
+
+    def route_buffer(self, client: Committer) -> Operation:
+        """Route the next buffered records: a limited number, and none that has to wait for room."""
+        for record in self.buffer[self.routed:self.routed + limits.STORED_AT_ONCE]:
+            if self.error is not None:
+                return failed(self.error)
+            self.routed += 1
+            self.records[record.oid] = record
+            operation = self.add(client, record)
+            if operation is not DONE:
+                return operation
         return DONE
 
     def store(self, client: Committer, record: Record) -> Operation:
@@ -308,11 +330,11 @@ class Transaction:
 
     def _unresolved(self, oid: int, serial: int) -> Iterator[Unresolved]:
         if self.checks.get(oid, serial) != serial:
-            yield oid, self.checks[oid], serial, True
+            yield Unresolved(oid, self.checks[oid], serial, True)
         elif oid in self.records and self.records[oid].base != serial:
-            yield oid, self.records[oid].base, serial, False
+            yield Unresolved(oid, self.records[oid].base, serial, False)
         elif serial and oid in self.chunks:     # its oid is in use
-            yield oid, 0, serial, False
+            yield Unresolved(oid, 0, serial, False)
 
     def part_has_voted(self, client: Committer, part: Part, round: int, for_all: bool) -> None:
         part.asked = False
@@ -336,15 +358,16 @@ class Transaction:
         if self.state != VOTING or self.error is not None or (
                 self.importing is not None and not client.imports.is_next(self.importing)):
             return
+        needs_all = self.routing is client.routing and not self.routing.blind
         late = []
         for part in self.parts.values():
             if not part.voted:
-                if outages.must_wait_for(client, self, part):
+                if needs_all or outages.must_wait_for(client, self, part):
                     return
                 late.append(part)
         if late:
             outages.set_deadline(client, self, late, limits.BLIND_GRACE)
-        elif not outages.has_complete_copy(client, self):
+        elif self.without and not outages.has_complete_copy(client, self):
             self.fail(client, StoreAgain(
                 'storages failed one after another, and none has the whole transaction',
                 client.outcomes.era))

@@ -5,12 +5,10 @@ Calls return an Operation, which may be done already.  Those that end later are 
 `invalidations` are for ZODB, in tid order: `Told`, with the own operation that waits for it.
 Whoever has told ZODB calls `delivered`.
 """
-from collections import deque
 
 from ...cluster.ids import tid_text
 from ...cluster.ids import may_be
 from ...cluster.table.policies import removes_history
-from ...protocol.limits import STORED_AT_ONCE
 from ...protocol.packets import (HoldHistory, ListObjects, ListRecords, ListTransactions,
                                  ObjectHistory)
 from ...protocol.types import CHUNKS, MAX_ID, MAX_OID, NO_PACK, HoldKind
@@ -19,6 +17,7 @@ from ..cache import cache_refresh
 from ..commit.begin import Begin
 from ..commit.finish import Finishing
 from ..commit.states import FINISHING, VOTED
+from ..commit.transactions import Description, Transaction
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
 from ..history import database_size, scans
@@ -28,7 +27,7 @@ from . import id_blocks
 from .holds import HoldRequest
 from .metrics_and_slow_log import BackupReport
 from .node import ClientNode
-from .operation import DONE, failed, succeeded
+from .operation import DONE, Operation, failed, succeeded
 from .primary_requests import (ConnectionCheck, HeldInvalidations, PackRequest, PromotionCheck,
                                Synchronization, WhenReady)
 from .sites.choice import WhenWritable
@@ -255,20 +254,6 @@ class Client(ClientNode):
             fault = NEOStorageError('object %#x was stored after the vote' % oid)
         return failed(fault) if fault else transaction.store(self, record)
 
-    def store_some(self, transaction, records):
-        """`store` the first ones of a deque, which takes them from there: STORED_AT_ONCE at most,
-        and none after one that has to be waited for.  One that is refused stays: it may be stored
-        when the transaction has begun again."""
-        operation = DONE
-        for _ in range(min(STORED_AT_ONCE, len(records))):
-            operation = self.store(transaction, records[0])
-            if operation.error is not None:
-                break
-            records.popleft()
-            if operation is not DONE:
-                break
-        return operation
-
     def store_chunk(self, transaction, record):
         """The same for a part of a blob, which is a new object: its oid is CHUNKS and one that
         `new_oid` has given."""
@@ -289,9 +274,8 @@ class Client(ClientNode):
             return failed(NEOStorageError('object %#x was checked after the vote' % oid))
         return transaction.check(self, oid, serial)
 
-    def vote(self, transaction, metadata):
-        """`metadata` is (status, user, description, extension).  Result: conflicts, as `[(oid,
-        base, current serial, is a check)]`, to be resolved by storing again, or []: all voted."""
+    def vote(self, transaction: Transaction, metadata: Description) -> Operation:
+        """Result: `[Unresolved]`, to be resolved by storing again, or [] if all have voted."""
         if transaction.error is not None:
             return failed(transaction.error)
         if not transaction.described:
@@ -302,11 +286,11 @@ class Client(ClientNode):
         """The conflict of this object, which `vote` has given, makes the transaction fail."""
         self.conflicts.not_resolved(self, transaction, oid)
 
-    def finish(self, transaction):
+    def finish(self, transaction: Transaction) -> Operation:
         """Result: the tid.  Errors: OutcomeUnknown; with any other one it is not committed."""
         if transaction.error is not None:
             return failed(transaction.error)
-        if transaction.state != VOTED:
+        if transaction.state != VOTED or transaction.routed < len(transaction.buffer):
             return failed(NEOStorageError('%r has not been voted' % transaction))
         finishing = Finishing(transaction.ttid, transaction.written(), transaction)
         finishing.send(self)
@@ -349,16 +333,3 @@ class Client(ClientNode):
     def delivered(self, tid):
         """ZODB has been told of all up to `tid`, whose timeline may have ended meanwhile."""
         self.last_tid = tid if self.replaces else min(tid, self.heard)
-
-
-def to_repeat(former, chunks):
-    """All that `former` has written and checked, for the transaction that BeginAgain gives in its
-    place: `(method of Client, its arguments after the transaction)`.  Each is called, and waited
-    for, before the next one is asked for.  `chunks` are functions that give a Record."""
-    for make_record in chunks:
-        yield Client.store_chunk, make_record()
-    records = deque(former.records.values())
-    while records:
-        yield Client.store_some, records
-    for oid, serial in former.checks.items():
-        yield Client.check, oid, serial

@@ -1,11 +1,18 @@
 """Compression of records, in the client only: storages keep the bytes as they come."""
 import zlib
+from collections.abc import Callable
 
 from ...cluster.records import zstd
 from ...protocol.limits import COMPRESS_ABOVE, MAX_OBJECT
 from ...protocol.types import Encoding
 from ..blobs import record as blob_record
 from ..exception import BrokenData
+
+Compressor = Callable[[bytes], tuple[int, bytes]]
+
+
+def uncompressed(data: bytes) -> tuple[int, bytes]:
+    return Encoding.PLAIN, data
 
 
 def parse(setting):
@@ -48,7 +55,7 @@ def compressor(setting):
     """A function from data to `(Encoding, data)`; it leaves alone what does not get smaller."""
     kind, level = parse(setting)
     if kind == Encoding.PLAIN:
-        return lambda data: (Encoding.PLAIN, data)
+        return uncompressed
     function = zlib.compress if kind == Encoding.ZLIB else zstd.compress
 
     def compress(data):

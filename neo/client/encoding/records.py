@@ -3,7 +3,7 @@ from ...protocol import limits
 from ...protocol.checksum import NO_DATA, matches, record_checksum
 from ...protocol.types import Encoding, Record
 from ..exception import BrokenData, NEOStorageError
-from .compression import decompress
+from .compression import decompress, uncompressed
 
 PLAIN = Encoding.PLAIN
 _new = tuple.__new__        # of a named tuple, in half of the time
@@ -19,7 +19,9 @@ def pack(compress, oid, base, tid, data, data_tid=None):
     if len(data) > limits.MAX_OBJECT:
         raise NEOStorageError('object %#x has %d bytes, which exceeds the limit of %d'
                               % (oid, len(data), limits.MAX_OBJECT))
-    kind, data = compress(data)
+    kind = PLAIN
+    if compress is not uncompressed:
+        kind, data = compress(data)
     return _new(Record, (oid, base, tid, kind, record_checksum(data), data, data_tid))
 
 

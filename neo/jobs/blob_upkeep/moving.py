@@ -23,7 +23,6 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import Scope, Task
 from ...client.blobs.directory import discard
 from ...client.blobs.moved import DESCRIPTION, USER
-from ...client.blobs.uploads import pinned_table
 from ...client.exception import BrokenData, BucketUnavailable, MissingObject, OutcomeUnknown
 from ...client.history.iteration import Revisions, chunks
 from ...protocol.checksum import matches
@@ -134,10 +133,10 @@ class Move:
         storage, transaction = self._storage, TransactionMetaData(USER, DESCRIPTION)
         storage.tpc_begin(transaction)
         try:
-            pending = storage._commits[transaction]
+            commit = storage._commits.commit_for(transaction)
             with TemporaryDirectory(dir=storage.temporaryDirectory(),
                                     ignore_cleanup_errors=True) as directory:
-                ready = self._prepared(batch, directory, partial(pinned_table, pending))
+                ready = self._prepared(batch, directory, commit.pin_table)
                 wraps = [storage._blobs.upload(transaction, p64(blob.oid), path)
                          for blob, path in ready]
             # A transfer is long, and one conflict would waste all of it.
@@ -148,7 +147,7 @@ class Move:
                     storage._commits.store(transaction, p64(blob.oid), p64(blob.tid), data, wrap)
                     stored.append(blob)
             # Unlike tpc_vote, this does not try to resolve a conflict by loading the pickle.
-            if not stored or pending.vote():
+            if not stored or commit.collect_votes():
                 return not stored
             storage.tpc_vote(transaction)
             tid = u64(storage.tpc_finish(transaction))

@@ -10,6 +10,7 @@ from ...protocol.packets import (Error, Finish, Identify, ListTransactions, Load
                                  TableChanged, TakeOids, TakeTtids, Vote)
 from ...protocol.types import (CellState, ErrorCode, NodeInfo, NodeKind, NodeState, Record,
                                StoredMetadata)
+from ...simulation.turns import in_turns
 from ..script import driven
 
 MASTER = '127.0.0.1', 10000
@@ -93,6 +94,14 @@ class Conversation(driven.Driven):
         operation = getattr(self.client, method)(*args)
         self.act()
         return operation
+
+    def run(self, function, *args):
+        """Run a procedure until it has to wait, and return the operation that it waits for."""
+        self.client.now = self.now
+        for operation in in_turns(lambda wait: function(*args)):
+            self.act()
+            if not operation.done:
+                return operation
 
     def load(self, oid):
         """As ZODB does at the last snapshot."""

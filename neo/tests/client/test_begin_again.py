@@ -1,18 +1,19 @@
 """Transactions that are open when the primary is lost, or ends."""
-from collections import deque
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
+from neo.client.commit.procedure import Commit
 from neo.client.commit.retry import BeginAgain
 from neo.client.commit.states import VOTED
-from neo.client.core.client import to_repeat
+from neo.client.encoding.compression import uncompressed
 from neo.client.exception import PrimaryLost, StoreAgain, TransactionFailed
 from neo.protocol import limits
 from neo.protocol.packets import (Abort, Conflict, Finish, HoldFinish, TableTaken, UndosTaken, Vote,
                                   WhatBecameOf)
 from neo.protocol.types import CHUNKS, ErrorCode, ObjectSerial
+from neo.simulation.access import SimulatedAccess
 
 from .conversation import METADATA, Conversation, record
 
@@ -28,6 +29,13 @@ def open_one(c: Conversation, storage: Any) -> Any:
     storage.votes()
     assert vote.done and transaction.state == VOTED
     return transaction
+
+
+def begun(c: Conversation) -> Commit:
+    access = SimulatedAccess(c)
+    commit = Commit(access, None, uncompressed, lambda: c.now, METADATA, None)
+    c.run(commit.begin)
+    return commit
 
 
 def lose(c: Conversation, **welcome: Any) -> None:
@@ -61,14 +69,17 @@ def test_it_is_begun_again_once_there_is_another_primary() -> None:
 
 def test_what_was_only_checked_is_compared_anew() -> None:
     c = Conversation()
-    former = open_one(c, c.up()[0])
+    c.up()
+    commit = begun(c)
+    c.run(commit.store, record(1, 3))
+    c.run(commit.flush)
+    c.run(commit.store_chunk, record(CHUNKS + 5, 0), lambda: record(CHUNKS + 5, 0))
+    c.run(commit.check, 3, 4)
     lose(c)
     c.gives_ids()
     storage = c.meet('S1')
-    transaction = c.do('attempt', BeginAgain(former)).result
-    for method, *arguments in to_repeat(former, [lambda: record(CHUNKS + 5, 0)]):
-        c.do(method.__name__, transaction, *arguments)
-    vote = c.do('vote', transaction, METADATA)
+    vote = c.run(commit.collect_votes)
+    transaction = commit.transaction
     stored, _ = storage.hears(Vote, checks=((3, 4),))
     assert [(it.oid, it.base) for it in stored.records] == [(CHUNKS + 5, 0), (1, 3)]
     storage.says(Conflict(transaction.ttid, 0, (ObjectSerial(3, 7),)))
@@ -144,11 +155,15 @@ def test_a_pack_takes_nothing_from_who_undoes_nothing() -> None:
 def test_nothing_of_what_is_stored_at_once_gets_lost_with_the_primary() -> None:
     c = Conversation()
     c.up()
-    transaction = c.begin()
-    records = deque([record(5, 3), record(6, 3)])
+    commit = begun(c)
+    c.run(commit.store, record(5, 3))
     lose(c)
-    assert type(c.do('store_some', transaction, records).error) is PrimaryLost
-    assert [it.oid for it in records] == [5, 6]
+    assert type(commit.transaction.error) is PrimaryLost
+    c.gives_ids()
+    storage = c.meet('S1')
+    c.run(commit.store, record(6, 3))
+    c.run(commit.vote)
+    assert [it.oid for it in storage.hears(Vote)[0].records] == [5, 6]
 
 
 def test_no_pack_begins_while_an_undo_is_begun_again() -> None:

@@ -32,7 +32,7 @@ def test_a_conflict_after_the_vote_is_not_resolved() -> None:
     def commit() -> Generator[Any, Any, Any]:
         yield from work.change(0, 1)
         yield from work.begin()
-        yield from work.vote(work.transaction)
+        yield from work.vote()
         sim.kill(primary(sim), 'S1', 'S2')      # the vote is lost with the storages
         sim.restart('S1', 'S2')
         yield 3

@@ -150,7 +150,7 @@ def test_an_import_does_not_keep_replicated_partitions_unreadable(sim: Any) -> N
         work = sim.work('C1')
         for oid in range(100, 100 + OBJECTS):
             work.write(oid, 1)
-        yield from work.vote((yield work.client.begin()))
+        yield from work.vote()
     rebuild(sim)
     sim.world.node('S3').fill_rate = 3000
     assert sim.run_for(10, lambda: is_deferred(sim))

@@ -3,7 +3,7 @@ from collections.abc import Generator
 from random import Random
 from typing import Any
 
-from neo.simulation.again import Work
+from neo.simulation.application import Work
 from neo.simulation.checks import Checks
 from neo.simulation.damage import Damage
 from neo.simulation.losses import Losses

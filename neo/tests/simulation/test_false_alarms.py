@@ -62,7 +62,7 @@ def test_a_client_that_is_cut_off_from_its_locks_may_be_closed():
     def cut_after_vote():
         work = sim.work('C1')
         yield from work.change(0, 'first')
-        yield from work.vote((yield work.client.begin()))
+        yield from work.vote()
         sim.world.network.cut('C1', 'S1')
         sim.world.network.cut('S1', 'C1')
         sim.world.disturb('C1')
@@ -227,7 +227,7 @@ def test_pruning_gives_no_more_time_to_other_leftovers():
         yield sim.applications['C1'].client.when_ready()
         work = sim.work('C1')
         yield from work.change(1, 0)
-        yield from work.vote((yield work.client.begin()))
+        yield from work.vote()
     sim.wait(sim.do('C1', never_finish()))
     violation, = Ending(sim).violations()
     assert 'not within %d s' % SETTLE in violation and "M1 has 'a pack'" in violation

@@ -112,7 +112,7 @@ def test_an_open_transaction_goes_on_under_the_next_primary(end: Callable[[Simul
     def commit() -> Generator[Any, Any, Any]:
         yield from work.change(5, 1)
         yield from work.begin()
-        yield from work.vote(work.transaction)
+        yield from work.vote()
         if not voted:
             work.client.abort(work.transaction)
             yield from work.begin()
@@ -131,7 +131,7 @@ def test_one_that_somebody_else_has_overtaken_conflicts() -> None:
     def commit() -> Generator[Any, Any, Any]:
         yield from work.change(0, 1)
         yield from work.begin()
-        yield from work.vote(work.transaction)
+        yield from work.vote()
         sim.kill(primary(sim), 'S1', 'S2')      # the vote is lost with the storages
         sim.restart('S1', 'S2')
         yield 3

@@ -253,7 +253,7 @@ def test_who_hangs_with_a_lock_is_named_and_only_that_transaction_is_ended() -> 
     def hang() -> Generator[Any, Any, Any]:
         work = sim.work('C1')
         yield from work.change(0, 2)
-        yield from work.vote((yield sim.applications['C1'].client.begin()))
+        yield from work.vote()
         yield 3 * LOCK_PATIENCE
         yield sim.applications['C1'].client.finish(work.transaction)
     hanging = sim.do('C1', hang())

@@ -103,7 +103,7 @@ def test_an_abort_ends_a_reservation() -> None:
 
     def abort() -> Generator[Any, Any, Any]:
         yield from work.change(0, 1)
-        yield from work.vote((yield work.client.begin()))
+        yield from work.vote()
         leave(sim)
         yield 2
         work.abort()

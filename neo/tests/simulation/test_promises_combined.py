@@ -10,7 +10,7 @@ from neo.protocol.limits import AMOUNTS, CLIENT_PATIENCE, STOP_GRACE
 from neo.protocol.packets import SetClusterState, Truncate
 from neo.protocol.types import ClusterState
 from neo.protocol.versions import NEO_2_2
-from neo.simulation.application import GaveUp, load, prepare_undo, record_of
+from neo.simulation.application import GaveUp, record_of
 from neo.simulation.simulation import Simulation
 from neo.simulation.two_sites import START, TwoSites
 
@@ -142,7 +142,7 @@ def test_a_new_standby_does_not_wait_for_a_voted_transaction() -> None:
 def test_a_pack_ends_a_voted_undo_only_if_it_covers_the_undone_transaction(beyond: bool) -> None:
     sim = cluster()
     application = sim.applications['C1']
-    client, first = application.client, application.client.heard
+    first = application.client.heard
     change = sim.commit('C1', o0=1)
     sim.wait(change)
     work = sim.work('C1')
@@ -150,9 +150,7 @@ def test_a_pack_ends_a_voted_undo_only_if_it_covers_the_undone_transaction(beyon
 
     def undo() -> Generator[Any, Any, Any]:
         yield from work.begin()
-        client.begin_undo(work.transaction, change.tid)
-        (oid, base, _, before), = yield from prepare_undo(application.client, change.tid, [0])
-        work.restore(oid, base, (yield from load(application, oid, before + 1))[4], before)
+        yield from work.undo(change.tid)
         return (yield from work.commit())
 
     def pack() -> Generator[Any, Any, Any]:

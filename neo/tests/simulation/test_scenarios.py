@@ -37,12 +37,12 @@ def test_no_tid_is_told_before_a_lower_one():
         for client in ('C1', 'C2'):
             probe = sim.do(client, begin(sim, client))
             sim.wait(probe)
-            row[probe.result.ttid % 2] = client, probe.result
+            row[probe.result.transaction.ttid % 2] = client, probe.result
     locks = sim.world.counts['Lock']
-    first = sim.do(row[0][0], write(sim, *row[0], oid=0))   # row 0 is on S1 only
+    first = sim.do(row[0][0], write(row[0][1], oid=0))   # row 0 is on S1 only
     assert sim.run_for(1, lambda: sim.world.counts['Lock'] > locks)
     sim.freeze('S1')
-    second = sim.do(row[1][0], write(sim, *row[1], oid=1))
+    second = sim.do(row[1][0], write(row[1][1], oid=1))
     sim.run_for(.5)                                         # S1 is not given up yet
     assert not first.done and not second.done
     sim.thaw('S1')
@@ -53,14 +53,14 @@ def test_no_tid_is_told_before_a_lower_one():
 
 
 def begin(sim, client):
-    return (yield sim.applications[client].client.begin())
-
-
-def write(sim, client, transaction, oid):
-    """Commit a new object in a transaction that has begun."""
     work = sim.work(client)
+    yield from work.begin()
+    return work
+
+
+def write(work, oid):
+    """Commit a new object in a transaction that has begun."""
     work.write(oid, 0)
-    work.transaction = transaction
     return (yield from work.commit())
 
 
@@ -110,9 +110,8 @@ def test_an_abort_that_is_lost_with_its_connection_is_told_again():
         work = sim.work('C1')
         work.write(0, 1)
         work.write(1, 1)
-        transaction = yield client.begin()
-        yield from work.vote(transaction)
-        return transaction
+        yield from work.vote()
+        return work.transaction
     voted = sim.do('C1', vote_only())
     sim.wait(voted)
     # The abort is on its way to S1 when the connection breaks, and S1 sees that only.

@@ -45,7 +45,8 @@ def test_a_takeover_saves_packed_history_and_a_blob_without_chunks(tmp_path: Pat
         assert neoctl('standby', '-y')[1] == 0
         follower.run(lambda: here.ask(Sync())[1].last == u64(db.lastTransaction()))
         there.session.run(
-            there.session.core.hold_history, HoldKind.STANDBY, None, standby_key(here.session.core.cluster_id))
+            there.session.core.hold_history, HoldKind.STANDBY, None,
+            standby_key(here.session.core.cluster_id))
 
         put(db, second=b'replaced')
         put(db, second=b'hidden')

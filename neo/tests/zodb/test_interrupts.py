@@ -152,7 +152,7 @@ def test_a_commit_interrupted_at_any_line(cluster):
         connection.close()
         core, delivery = storage._access.core, storage._access.delivery
         assert not core.transactions and not core.outcomes.finishing, struck
-        assert not storage._commits._pending and not delivery.own, struck
+        assert not storage._commits._open and not delivery.own, struck
         number += 5
     assert number > 500 and slowest < 2
     db.close()
