@@ -1,18 +1,16 @@
-"""The ZODB face of the client: the interfaces of ZODB, and who serves them.
-
-What is decided is decided in core/; data are compressed, checked and merged, and ZODB is called,
-without the lock of the core, by the objects that a Storage is made of.
-"""
+"""The ZODB storage that applications use (docs/design/client.md, "Procedures")."""
 import atexit
 import logging
 import os
 import random
 import socket
 import weakref
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from configparser import ConfigParser
 from contextlib import ExitStack
 from functools import partial
 from itertools import count
+from typing import Any, BinaryIO
 
 from persistent.TimeStamp import TimeStamp
 from ZODB import interfaces
@@ -24,7 +22,7 @@ from ZODB.utils import p64, u64
 from zope.interface import implementer
 
 from ..cluster.nodes.roles import READER
-from ..cluster.table.partition_table import read_only_text
+from ..cluster.table.partition_table import PartitionTable, read_only_text
 from ..cluster.table.sites import is_paused
 from ..protocol import limits
 from ..protocol.types import ClientKind
@@ -34,7 +32,7 @@ from .blobs.fshelper import BlobHelper
 from .blobs.moved import have_same_content
 from .blobs.transfer import Blobs
 from .cache.cache_file import CacheFile
-from .commit.commits import Commits
+from .commit.commits import Callback, Commits
 from .commit.undo import Undo, tid_of
 from .commit.undo_log import undo_log
 from .core.client import Client
@@ -43,29 +41,35 @@ from .core.sites.state import OTHER_SITE
 from .encoding import compression
 from .encoding.ids import oid_to_write, serial_to_write
 from .exception import NEOStorageError
+from .history import iteration
 from .history.current import CurrentRecords
 from .history.history import History
 from .history.usage import Usage
 from .importing import imports
 from .importing.restoring import Restoring
 from .load.reads import Reads
+from .packing.collector import Garbage
 from .packing.pack import Packer
 from .session.threads import ThreadAccess
 from .session.log import Log
 from .site_options import listed_site, with_other
 from .statistics import statistics
 
-_storages = weakref.WeakValueDictionary()       # id -> Storage
+Flag = bool | str                       # a text is read as in configuration files
+Masters = str | Iterable[str]
+Path = str | os.PathLike[str]
+
+_storages = weakref.WeakValueDictionary[int, 'Storage']()       # by id
 _numbers = count(1)
 
 
 class NoDatabase:
     """In place of a database that nobody has opened: there are no caches to be told."""
 
-    def invalidate(self, tid, oids, version=''):
+    def invalidate(self, tid: bytes, oids: Iterable[bytes], version: str = '') -> None:
         pass
 
-    def invalidateCache(self):
+    def invalidateCache(self) -> None:
         pass
 
 
@@ -117,20 +121,26 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     _client_name = ''
     _client_kind = ClientKind.APPLICATION
 
-    def __init__(self, master_nodes, name, compress=False, cache_size=limits.CACHE_SIZE,
-                 read_only=False, logfile=None, wait=True, wait_timeout=limits.WAIT_TIMEOUT,
-                 server_sync=False, blob_dir=None, shared_blob_dir=False, blob_cache_size=None,
-                 pack_gc=None, read_ahead=True, client=None, var=None, ca=None, cert=None,
-                 key=None, secret_file=None, slow_after=limits.SLOW, retry_after_vote=True,
-                 topology=None, other_name=None, other_masters=None, other_ca=None,
-                 other_cert=None, other_key=None, other_secret_file=None,
-                 read_only_fallback=None):
+    def __init__(self, master_nodes: Masters, name: str, compress: Flag = False,
+                 cache_size: int | str = limits.CACHE_SIZE, read_only: Flag = False,
+                 logfile: Path | None = None, wait: Flag = True,
+                 wait_timeout: float | str = limits.WAIT_TIMEOUT, server_sync: Flag = False,
+                 blob_dir: Path | None = None, shared_blob_dir: Flag = False,
+                 blob_cache_size: int | str | None = None, pack_gc: Flag | None = None,
+                 read_ahead: Flag = True, client: str | None = None, var: Path | None = None,
+                 ca: Path | None = None, cert: Path | None = None, key: Path | None = None,
+                 secret_file: Path | None = None, slow_after: float | str = limits.SLOW,
+                 retry_after_vote: Flag = True, topology: str | None = None,
+                 other_name: str | None = None, other_masters: Masters | None = None,
+                 other_ca: Path | None = None, other_cert: Path | None = None,
+                 other_key: Path | None = None, other_secret_file: Path | None = None,
+                 read_only_fallback: Flag | None = None) -> None:
         if not here[0]:
             begin_anew()
         listed = self._listed = with_other(
             listed_site(name, master_nodes, (ca, cert, key, secret_file)), other_name,
             other_masters, (other_ca, other_cert, other_key, other_secret_file))
-        compress = compression.compressor(compress)
+        compressor = compression.compressor(compress)
         read_only, wait = _boolean('read_only', read_only), _boolean('wait', wait)
         fallback = read_only or len(listed) == 1 if read_only_fallback is None else _boolean(
             'read_only_fallback', read_only_fallback)
@@ -150,7 +160,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         blob_cache_size = None if blob_cache_size is None or shared_blob_dir else _amount(
             'blob_cache_size', int, blob_cache_size)
         self._name = '+'.join(sorted([site.name for site in listed]))
-        self._sort_key = self._name if len(listed) > 1 else None    # the same at either site
+        self._sort_key = self._name if len(listed) > 1 else ''      # the same at either site
         self._read_only = read_only
         self._server_sync = server_sync
         self._log = Log(logfile)
@@ -167,12 +177,12 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._history = History(self._access, self._restoring, self._reads)
         self._current = CurrentRecords(self._history, self._reads)
         self._packing = Packer(self._access, self._history, self._log, folder.scratch)
-        self._commits = Commits(self, self._access, self._restoring, compress, retry_after_vote)
+        self._commits = Commits(self, self._access, self._restoring, compressor, retry_after_vote)
         self._blobs = Blobs(self._access, self._commits, self._reads, folder, self._log)
-        self._imports = imports.Imports(self._access, self._restoring, compress, self._blobs)
+        self._imports = imports.Imports(self._access, self._restoring, compressor, self._blobs)
         self.fshelper = BlobHelper(folder, self._blobs.place)
         self._cache_file = None if not (client and cache_size) else CacheFile(
-            self._access, var or '', client, self._name, self._log)
+            self._access, os.fspath(var or ''), client, self._name, self._log)
         self._number = next(_numbers)
         _storages[id(self)] = self
         try:
@@ -188,7 +198,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             self.close()
             raise
 
-    def _warn_of_one_list(self, table):
+    def _warn_of_one_list(self, table: PartitionTable) -> None:
         """Warn if `master_nodes` may list two sites: the first one that answers is used forever."""
         site, *others = self._listed
         is_namesake = table.follows and table.upstream.cluster == site.name
@@ -197,7 +207,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
                                        ' %s' % (site.name, OTHER_SITE))
 
     # -- about the storage --------------------------------------------------------------------
-    def close(self):
+    def close(self) -> None:
         """Close the connections; waiting threads get StorageClosed.  Restored transactions are
         committed first, and NEOStorageError is raised if that fails."""
         with ExitStack() as stack:      # the last one is the first
@@ -213,23 +223,25 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             self._restoring.settle()
         self._restoring.close()
 
-    def getName(self):
+    def getName(self) -> str:
         """Return the cluster name, followed by the cluster id once that is known; or the names of
         both sites."""
         return self._sort_key or self._known_sort_key() or self._name
 
-    def sortKey(self):
+    def sortKey(self) -> str:
         """Return a key that identifies the cluster in every process; wait until it is known."""
-        if self._sort_key is None:
+        if not self._sort_key:
             self._access.ready()
             self._sort_key = self._known_sort_key()
         return self._sort_key
 
-    def _known_sort_key(self):
+    def _known_sort_key(self) -> str:
         cluster_id = self._access.core.cluster_id
-        return cluster_id and '%s:%s' % (self._name, cluster_id.hex())
+        if not cluster_id:
+            return ''
+        return '%s:%s' % (self._name, cluster_id.hex())
 
-    def isReadOnly(self):
+    def isReadOnly(self) -> bool:
         """Return whether the storage was opened read-only, its certificate or secret is read-only,
         or it reads from a standby or a fenced site.  With two sites, only a fallback counts."""
         core = self._access.core
@@ -243,7 +255,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
 
     is_read_only = isReadOnly           # as in ZEO
 
-    def is_connected(self, test=False):
+    def is_connected(self, test: bool = False) -> bool:
         """Return whether the primary of a running cluster serves this client, as ZEO does for its
         server.  With `test`, the primary must answer a request.  That, or the first connection of
         a process, is awaited for 2 s at most."""
@@ -252,57 +264,57 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         except NEOStorageError:         # closed, or refused by the cluster
             return False
 
-    def ping(self):
+    def ping(self) -> None:
         """Make a round trip to the primary, as in ZEO; raise ClusterUnavailable after
         `wait_timeout`."""
         self._access.run(lambda core: core.sync())
 
-    def supportsUndo(self):
+    def supportsUndo(self) -> bool:
         return True
 
-    def __bool__(self):
+    def __bool__(self) -> bool:
         return True                     # without asking for the length
 
-    def __len__(self):
+    def __len__(self) -> int:
         """Return the number of objects."""
         return self._measure()[0]
 
-    def getSize(self):
+    def getSize(self) -> int:
         """Return the size of the database in bytes, counting one copy."""
         return self._measure()[1]
 
-    def _measure(self):
+    def _measure(self) -> Any:
         self._restoring.settle()
         return self._access.run(lambda core: core.measure())
 
-    def cache_statistics(self):
+    def cache_statistics(self) -> dict[str, int]:
         """Return a dict of the cache's counters."""
         return self._access.call(lambda core: core.cache.statistics())
 
-    def statistics(self):
+    def statistics(self) -> dict[str, Any]:
         """Return a dict of connection state and activity (docs/reference/metrics.md).
         Never blocks."""
         if not here[0]:
             begin_anew()
         return {**statistics(self._access.session), 'bucket': self._blobs.buckets.statistics()}
 
-    def usage(self):
+    def usage(self) -> Usage:
         """Return a Usage, with which `neoctl top` measures space by class."""
         return Usage(self._access, self._history)
 
     # A wrapper, which hears of transactions for its database, looks for that here if it has none.
     db = NoDatabase()
 
-    def registerDB(self, wrapper):
+    def registerDB(self, wrapper: Any) -> None:
         super().registerDB(wrapper)
         self._access.delivery.db = wrapper
         self._access.connections.adapter = None
 
-    def _is_blob(self, data):
+    def _is_blob(self, data: bytes) -> bool:
         """… which a wrapper may have changed on their way."""
         return is_blob_record(self._crs_untransform_record_data(data))
 
-    def sync(self, force=True):
+    def sync(self, force: bool = True) -> None:
         """Process the invalidations of other clients' commits: with `server_sync` all of them,
         otherwise those that have already arrived, without a round trip."""
         if self._restoring.under_way:
@@ -313,7 +325,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         access.delivery.deliver_until(access.run(
             lambda core: core.sync()) if server else access.take_in())
 
-    def lastTransaction(self):
+    def lastTransaction(self) -> bytes:
         """Return the tid of the last committed transaction of which ZODB has been notified."""
         if self._restoring.under_way:
             self._restoring.settle()
@@ -326,7 +338,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         access.delivery.settled()
         return p64(access.core.last_tid)
 
-    def pack(self, pack_time, referencesf, gc=True, dry_run=False):
+    def pack(self, pack_time: float, referencesf: Callable[..., Iterable[bytes]] | None,
+             gc: bool | None = True, dry_run: bool = False) -> Garbage | None:
         """Remove the revisions that were no longer current at `pack_time` (a Unix time), and with
         `gc` the unreferenced objects.  Return when all storages are done.  A failed pack never
         removes a referenced object, and a later pack removes the rest.
@@ -342,60 +355,61 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             self._blobs.folder.forget_known()
         return garbage
 
-    def report_backup(self, tid, age=0):
+    def report_backup(self, tid: bytes, age: float = 0) -> None:
         """Report that a backup is complete up to `tid`, which was the last transaction `age`
         seconds ago.  `neoctl print summary` shows its age.  A read-only storage may call this
         too."""
         self._access.run(lambda core: core.report_backup(u64(tid), age))
 
     # -- reads ----------------------------------------------------------------------------
-    def load(self, oid, version=''):
+    def load(self, oid: bytes, version: str = '') -> tuple[bytes, bytes]:
         """Return `(data, tid)` of the current revision, or raise POSKeyError."""
         assert not version
         return self._reads.load(oid)
 
-    def loadBefore(self, oid, tid):
+    def loadBefore(self, oid: bytes, tid: bytes) -> tuple[bytes, bytes, bytes | None] | None:
         """Return `(data, tid, next tid or None)` of the last revision before `tid`, or None if all
         revisions are later.  Raise POSKeyError if the object does not exist."""
         return self._reads.load_before(oid, tid)
 
-    def loadSerial(self, oid, serial):
+    def loadSerial(self, oid: bytes, serial: bytes) -> bytes:
         """Return the data of exactly this revision, or raise POSKeyError."""
         return self._reads.load_serial(oid, serial)
 
-    def getTid(self, oid):
+    def getTid(self, oid: bytes) -> bytes:
         """Return the tid of the current revision, or raise POSKeyError."""
         return self._reads.load(oid)[1]
 
-    def prefetch(self, oids, tid):
+    def prefetch(self, oids: Iterable[bytes], tid: bytes) -> None:
         """Start loading these objects into the cache, as `loadBefore` would see them."""
         self._reads.prefetch(oids, tid)
 
-    def history(self, oid, size=1):
+    def history(self, oid: bytes, size: int = 1) -> list[dict[str, Any]]:
         """Return dicts for the last `size` revisions, newest first, or raise POSKeyError."""
         return self._history.of_object(oid, size)
 
-    def iterator(self, start=None, stop=None):
+    def iterator(self, start: bytes | None = None, stop: bytes | None = None) -> iteration.Iterator:
         """Iterate over the transactions committed so far, from `start` to `stop` inclusive."""
         return self._history.iterator(start, stop)
 
-    def record_iternext(self, next=None):
+    def record_iternext(self,
+                        next: bytes | None = None) -> tuple[bytes, bytes, bytes, bytes | None]:
         """Return `(oid, tid, data, next)` for the lowest oid that is at least `next`.  For the last
         object, the returned `next` is None.  Raise ValueError if there is no such object."""
         return self._current.record(next)
 
-    def lastInvalidations(self, size):
+    def lastInvalidations(self, size: int) -> list[tuple[bytes, list[bytes]]]:
         """Return `[(tid, oids)]` for the last `size` transactions, oldest first."""
         return self._history.last_invalidations(size)
 
     # -- transactions -----------------------------------------------------------------------
-    def new_oid(self):
+    def new_oid(self) -> bytes:
         self._check_writable(waits=False)
         if self._restoring.under_way:
             self._restoring.settle()    # not one that was restored
         return p64(self._access.run(lambda core: core.new_oid()))
 
-    def _check_writable(self, waits=True):
+    def _check_writable(self, waits: bool = True) -> None:
         """Raise ReadOnlyError, or wait for a site that accepts writes.  A call within a commit
         never `waits`, because a switchover waits for that commit."""
         if self._read_only:
@@ -411,22 +425,24 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             if table.follows:
                 raise ReadOnlyError('%s. %s' % (read_only_text(table), OTHER_SITE))
 
-    def tpc_begin(self, transaction, tid=None, status=' '):
+    def tpc_begin(self, transaction: object, tid: bytes | None = None, status: str = ' ') -> None:
         """Begin a two-phase commit; with `tid`, which must be above the last one, impose its
         tid."""
         self._check_writable()
         self._commits.begin(transaction, tid, status)
 
-    def tpc_transaction(self):
+    def tpc_transaction(self) -> Any:
         """Return the open transaction that began most recently."""
         return self._commits.latest()
 
-    def store(self, oid, serial, data, version, transaction):
+    def store(self, oid: bytes, serial: bytes | None, data: bytes, version: str,
+              transaction: object) -> None:
         assert not version
         self._check_writable(waits=False)
         self._commits.store(transaction, oid, serial, data)
 
-    def restore(self, oid, serial, data, version, prev_txn, transaction):
+    def restore(self, oid: bytes, serial: bytes, data: bytes | None, version: str,
+                prev_txn: bytes | None, transaction: object) -> None:
         """Store a revision without checking for conflicts.
 
         `serial` is the tid that was passed to `tpc_begin`.  `prev_txn` is a hint: if that revision
@@ -438,20 +454,21 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
                 and self._reads.has(oid, prev_txn, data))
         self._commits.restore(transaction, oid, serial, data, u64(prev_txn) if same else None)
 
-    def deleteObject(self, oid, serial, transaction):
+    def deleteObject(self, oid: bytes, serial: bytes, transaction: object) -> None:
         """Store a deletion, checked like `store`; later loads raise POSKeyError."""
         self._check_writable(waits=False)
         self._commits.store(transaction, oid, serial, None)
 
-    def checkCurrentSerialInTransaction(self, oid, serial, transaction):
+    def checkCurrentSerialInTransaction(self, oid: bytes, serial: bytes,
+                                        transaction: object) -> None:
         self._commits.commit_for(transaction).check(oid_to_write(oid), serial_to_write(serial))
 
-    def tpc_vote(self, transaction):
+    def tpc_vote(self, transaction: object) -> list[bytes]:
         """Return the oids of resolved conflicts, or raise ConflictError or ReadConflictError.
         After an error, the transaction can only be aborted."""
         return self._commits.vote(transaction)
 
-    def tpc_finish(self, transaction, f=None):
+    def tpc_finish(self, transaction: object, f: Callback | None = None) -> bytes | None:
         """Commit, call `f(tid)` in tid order, and return the tid.
 
         Without `f`, a transaction that was begun with a tid and has only restored revisions is
@@ -459,16 +476,17 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         `lastTransaction`, `close` and all reads wait for it."""
         return self._commits.finish(transaction, f)
 
-    def tpc_abort(self, transaction):
+    def tpc_abort(self, transaction: object) -> None:
         """Abort the transaction, unless it is unknown or finished.  This never fails."""
         self._commits.abort(transaction)
 
-    def undoLog(self, first=0, last=-20, filter=None):
+    def undoLog(self, first: int = 0, last: int = -20,
+                filter: Callable[[dict[str, Any]], object] | None = None) -> list[dict[str, Any]]:
         """Describe the undoable transactions from position `first` to `last`, or `-last` of them if
         `last` is negative.  The newest one has position 0."""
         return undo_log(self._history, first, last, filter)
 
-    def undo(self, transaction_id, transaction):
+    def undo(self, transaction_id: bytes, transaction: object) -> tuple[None, list[bytes]]:
         """Undo, as part of `transaction`, the transaction with this id from `undoLog`.  Return
         `(None, oids)`, or raise UndoError without having stored anything."""
         self._check_writable(waits=False)
@@ -477,34 +495,36 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         return None, [p64(record.oid) for record in undo.run()]
 
     # -- blobs --------------------------------------------------------------------------------
-    def storeBlob(self, oid, oldserial, data, blobfilename, version, transaction):
+    def storeBlob(self, oid: bytes, oldserial: bytes | None, data: bytes, blobfilename: str,
+                  version: str, transaction: object) -> None:
         """Like `store`, with a blob file, which the storage takes over."""
         assert not version
         self._check_writable(waits=False)
         wrap = self._blobs.upload(transaction, oid, blobfilename, oldserial)
         self._commits.store(transaction, oid, oldserial, data, wrap)
 
-    def restoreBlob(self, oid, serial, data, blobfilename, prev_txn, transaction):
+    def restoreBlob(self, oid: bytes, serial: bytes, data: bytes, blobfilename: str,
+                    prev_txn: bytes | None, transaction: object) -> None:
         """Like `restore`, with a blob file, which the storage takes over."""
         self._check_writable(waits=False)
         wrap = self._blobs.upload(transaction, oid, blobfilename)
         self._commits.restore(transaction, oid, serial, data, wrap=wrap)
 
-    def loadBlob(self, oid, serial):
+    def loadBlob(self, oid: bytes, serial: bytes) -> str:
         """Return the path of a file with this revision of a blob, or raise POSKeyError.  The file
         may be evicted once it has not been requested for some seconds."""
         return self._blobs.load(oid, serial)
 
-    def openCommittedBlobFile(self, oid, serial, blob=None):
+    def openCommittedBlobFile(self, oid: bytes, serial: bytes, blob: Any = None) -> BinaryIO:
         """Open this revision of a blob for reading; as a BlobFile if `blob` is given."""
         return self._blobs.open(oid, serial, blob)
 
-    def temporaryDirectory(self):
+    def temporaryDirectory(self) -> str:
         """Return the best directory in which to create blob files that will be stored."""
         return self._blobs.folder.temporary()
 
     # -- imports ------------------------------------------------------------------------------
-    def import_transactions(self, batches):
+    def import_transactions(self, batches: Iterable[Sequence[Sequence[Any]]]) -> Iterator[int]:
         """Commit transactions from another database with their tids, which must increase.
 
         Each batch is a list of `(tid, status, user, description, extension, [(oid, data,
@@ -518,7 +538,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._check_writable()
         return self._imports.run(batches)
 
-    def copyTransactionsFrom(self, other, verbose=0):
+    def copyTransactionsFrom(self, other: Any, verbose: int = 0) -> None:
         """Copy all transactions of another storage, which must have an iterator.  They are
         committed in batches; with `verbose`, the time of each batch's last transaction is
         printed.  A cluster that was empty counts as incomplete until a call has succeeded."""
@@ -532,7 +552,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._imports.report_migration(finished=True)
 
 
-def _boolean(option, value):
+def _boolean(option: str, value: Any) -> bool:
     """Texts are read as in configuration files; what else is there is as true as Python says."""
     if not value or not isinstance(value, str):
         return bool(value)
@@ -541,7 +561,7 @@ def _boolean(option, value):
     return ConfigParser.BOOLEAN_STATES[value.lower()]
 
 
-def _amount(option, kind, value):
+def _amount(option: str, kind: type, value: Any) -> Any:
     """… of bytes or seconds."""
     try:
         result = kind(value)
@@ -553,7 +573,7 @@ def _amount(option, kind, value):
     return result
 
 
-def all_statistics():
+def all_statistics() -> list[tuple[int, dict[str, Any]]]:
     """`[(number, statistics)]` of the storages that are open in this process.  Each keeps its
     number."""
     return [(storage._number, storage.statistics()) for storage in _all()
@@ -561,24 +581,24 @@ def all_statistics():
 
 
 # -- forks, and the end of the process -------------------------------------------------------------
-def _all():
+def _all() -> list[Storage]:
     found = [reference() for reference in _storages.valuerefs()]
     return [storage for storage in found if storage is not None]
 
 
-def _before_fork():
+def _before_fork() -> None:
     if not here[0]:
         return                          # they are those of the parent, and so are their threads
     for storage in _all():
         storage._access.before_fork()
 
 
-def _after_fork_in_parent():
+def _after_fork_in_parent() -> None:
     for storage in _all():
         storage._access.after_fork_in_parent()
 
 
-def _begin_anew():
+def _begin_anew() -> None:
     for storage in _all():
         if storage._access.inherited:
             storage._log.begin_anew()
@@ -591,7 +611,7 @@ def _begin_anew():
 
 
 @atexit.register
-def _at_exit():
+def _at_exit() -> None:
     """What was restored is committed, and the cache is saved, also if nobody has closed the
     storage, or another one fails."""
     if not here[0]:

@@ -59,7 +59,7 @@ def label(text):
 
 class NEOStorage(BaseConfig):
 
-    def open(self, database_name='unnamed', databases=None):
+    def open(self, database_name: str = 'unnamed', databases: object = None) -> Storage:
         names = self.config.getSectionAttributes()
         options = {name: getattr(self.config, name) for name in names}
         try:

@@ -1,6 +1,6 @@
 """The options of a Storage that name its sites."""
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ..cluster.addresses import parse_list, readable
 from ..protocol import limits
@@ -13,7 +13,7 @@ class Listed(NamedTuple):
     protection: Protection
 
 
-def listed_site(name: str, masters: str | Iterable[str], files: tuple[str | None, ...],
+def listed_site(name: str, masters: str | Iterable[str], files: tuple[Any, ...],
                 prefix: str = '') -> Listed:
     """Check the options of one site, whose names begin with `prefix`.  `files` are the arguments of
     `protection`.  Raises ValueError."""
@@ -22,13 +22,13 @@ def listed_site(name: str, masters: str | Iterable[str], files: tuple[str | None
         raise ValueError('%sname must be the cluster name, 1 to %d printable characters, not %r'
                          % (prefix, limits.MAX_NAME, name))
     try:
-        return Listed(name, addresses, protection(*files))     # type: ignore[arg-type]
+        return Listed(name, addresses, protection(*files))
     except ProtectionError as error:
         raise ValueError('for the other site: ' * bool(prefix) + str(error)) from None
 
 
 def with_other(first: Listed, name: str | None, masters: str | Iterable[str] | None,
-               files: tuple[str | None, ...]) -> list[Listed]:
+               files: tuple[Any, ...]) -> list[Listed]:
     """Return the listed sites.  Without files of its own, the other site uses those of the first.
     Raises ValueError."""
     if not (name or masters or any(files)):

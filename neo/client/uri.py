@@ -22,7 +22,7 @@ SCHEMA = '''
 NUMBERS = {'1': 'true', '0': 'false'}   # as URIs of other storages have them
 
 
-def resolve(uri):
+def resolve(uri: str) -> tuple[partial[Storage], dict[str, str]]:
     """A function that opens the storage, and what is left of the options: they are for ZODB.DB.
     ValueError says what is wrong."""
     uri = uri.strip()
@@ -41,7 +41,7 @@ def resolve(uri):
     return partial(Storage, masters, unquote(name), **options), others
 
 
-def resolve_tls(uri):
+def resolve_tls(uri: str) -> tuple[partial[Storage], dict[str, str]]:
     """The same for neos://."""
     storage, others = resolve(uri)
     if not all(storage.keywords.get(name) for name in ('ca', 'cert', 'key')):
