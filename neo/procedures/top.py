@@ -28,7 +28,7 @@ PACKING = ('A pack ran during the scan, so the figures may be too low. Run this 
            ' pack.')
 
 
-def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, str | None]) -> Data:
+def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, Any]) -> Data:
     """Return the data for --json, and show progress on stderr.  Raise Nothing or NoAnswer.  `tls`
     holds further arguments for Storage."""
     since = options.since if options.days is None else tid_at(time.time() - options.days * DAY)

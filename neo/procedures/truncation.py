@@ -46,7 +46,7 @@ class Survey:
     holds further arguments for Storage."""
 
     def __init__(self, description: DescribeCluster.Answer, tid: int, timeout: float,
-                 tls: dict[str, str | None], most: int | None = None) -> None:
+                 tls: dict[str, Any], most: int | None = None) -> None:
         self.tid, self.most = tid, most
         self.number, self.first, self.last = 0, 0, description.last_tid
         packed = description.table.packed if description.table else 0
@@ -88,13 +88,13 @@ class Survey:
                 'last_time': moment(self.last) if self.number else None}
 
 
-def as_options(tls: dict[str, str | None]) -> list[str]:
+def as_options(tls: dict[str, Any]) -> list[str]:
     return [part for name, file in tls.items() if file
             for part in ('--' + name.replace('_', '-'), file)]
 
 
 def loss_of(description: DescribeCluster.Answer, tid: int, timeout: float,
-            tls: dict[str, str | None]) -> str:
+            tls: dict[str, Any]) -> str:
     """Describe what a truncation removes.  Return '' if the primary will remove nothing."""
     # Unless the primary has answered, `protocols` is empty, and `last_tid` is 0.
     if description.state == ClusterState.RUNNING and description.protocols and description.table:
@@ -115,7 +115,7 @@ def loss_of(description: DescribeCluster.Answer, tid: int, timeout: float,
         'before-truncate.blobs', '-c', description.cluster, *as_options(tls)]))
 
 
-def truncate(options: Namespace, answers: Admins, tid: int, tls: dict[str, str | None]) -> Any:
+def truncate(options: Namespace, answers: Admins, tid: int, tls: dict[str, Any]) -> Any:
     """Return the primary's answer.  Wait for an automatic pack: if there was nothing to remove
     before, there may be something afterwards.  Raises Declined."""
     survey = partial(loss_of, tid=tid, timeout=options.timeout, tls=tls)

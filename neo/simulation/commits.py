@@ -65,6 +65,8 @@ class WatchedCommit(Commit):
         self._world.counts['transactions begun again'] += 1
 
     def finish_attempt(self) -> int:
+        if self.transaction.checks != self._attempt.checks:
+            self._world.violation('%s finishes without its checks' % self._attempt)
         self._attempt.state = history.FINISHING
         self._attempt.began = self._world.now
         self._attempt.ttid = self.transaction.ttid      # it has chosen one since it began

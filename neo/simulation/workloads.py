@@ -367,12 +367,12 @@ class Undos(Workload):
                 work.write(oid, work.attempt.number)
             yield from work.commit()
             return
-        i = rnd.randrange(len(revisions))
-        tid, doubts = revisions[i].tid, []
+        doubts = []
         work.resolve = Counters.resolve
         yield from work.begin()
         try:
-            yield from self._undo(work, tid, revisions[i + 1:i + 2], doubts)
+            for i in sorted(set(rnd.choices(range(len(revisions)), k=2))):
+                yield from self._undo(work, revisions[i].tid, revisions[i + 1:i + 2], doubts)
         except (GaveUp, NEOStorageError):
             work.abort()
             raise
@@ -391,6 +391,7 @@ class Undos(Workload):
                 doubts.append(problem)
         application = work.application
         first = work.transaction
+        stored = dict(work.attempt.writes)      # by an earlier undo
         try:
             records = yield from work.undo(tid)
         except (UndoError, POSKeyError) as error:
@@ -399,6 +400,7 @@ class Undos(Workload):
             raise GaveUp from None
         for record in records:
             present = yield from self._data(application, record.oid, record.base)
+            _, present = stored.get(record.oid, (None, present))
             undone = yield from self._data(application, record.oid, tid)
             before = yield from self._data(application, record.oid, tid - 1)
             if record.data is None:
@@ -408,7 +410,7 @@ class Undos(Workload):
             else:
                 merged = [undone, present, before]
                 is_right = all(merged) and unpack(record.data) == work.resolve(*map(unpack, merged))
-            if not is_right:
+            if not is_right or tid <= first.table.packed:
                 suspect('the undo of %d would store %s' % (tid, record))
 
     def _data(self, application, oid, tid):
