@@ -80,6 +80,7 @@ class Admin(Node):
 
     def _forget(self):
         self.phase, self.reason = ClusterState.RECOVERING, ''
+        self.awaits_start = False
         self.primary = None             # Peer
         self.nodes = {}                 # node id -> NodeInfo
         self.table = None               # Table, as the protocol has it
@@ -223,7 +224,8 @@ class Admin(Node):
             self.primary.id if self.primary else None, self._node_infos(), self.partitions,
             self.table, *told, protocols=() if ids is None else ids.protocols,
             jobs=() if ids is None else ids.jobs,
-            pack_awaits_standby=ids is not None and ids.pack_awaits_standby)
+            pack_awaits_standby=ids is not None and ids.pack_awaits_standby,
+            awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
 
     def _backup(self, age):
         if not self.backup_max_age:

@@ -67,6 +67,7 @@ def leave(admin, peer, packet, request_id):
 
 @handles(ClusterStateChanged, sender=MASTER)
 def state_changed(admin, peer, packet, request_id):
+    admin.awaits_start = packet.awaits_start
     told = ClusterState(packet.state), packet.reason
     if told != (admin.phase, admin.reason):
         admin.phase, admin.reason = told

@@ -70,7 +70,8 @@ class Announcements:
         lacks = self._storages.lacks(peer) if kind == NodeKind.STORAGE and self._is_served() else ()
         return NodeInfo(id, kind, data.address, NodeState.PENDING if pending else NodeState.RUNNING,
                         data.name, data.topology, condition_of(peer), data.database, lacks,
-                        data.protection or self._protection_of(peer), disk=data.disk)
+                        data.protection or self._protection_of(peer), disk=data.disk,
+                        lacks_files=data.lacks_files)
 
     def _info_for_storages(self, id: str) -> NodeInfo:
         client = self._members.clients.get(id)

@@ -19,10 +19,10 @@ class Joined:
     """What the master keeps of a node that has joined; the `data` of its Peer."""
 
     __slots__ = ('identity', 'address', 'name', 'topology', 'database', 'session', 'cluster_id',
-                 'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled',
-                 'condition', 'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful',
-                 'full', 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk',
-                 'width', 'wide_below', 'space', 'expiry', 'client_kind', 'read_only')
+                 'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled', 'condition',
+                 'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful', 'full',
+                 'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk', 'width',
+                 'wide_below', 'space', 'expiry', 'client_kind', 'read_only', 'lacks_files')
 
     def __init__(self, packet, address, session, now):
         self.identity = packet.identity
@@ -41,6 +41,7 @@ class Joined:
         self.canvassed = None                   # its Canvass.Answer
         self.settled = False                    # it was told in this term what to end
         self.disk = None                        # of a storage: its DiskShortage
+        self.lacks_files = False                # of a storage: those of large values
         self.space = UNKNOWN_DISK               # of a storage: its DiskUse
         self.condition = ''                     # what is wrong with it, in words
         self.expiry = ''                        # of a client: the warning about its certificate

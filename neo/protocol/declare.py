@@ -57,7 +57,7 @@ def _declare(cls, code, routes, since, writes=False):
         '__qualname__': cls.__qualname__, '__repr__': _repr, '__eq__': _eq, '__hash__': None,
         'code': code, 'routes': frozenset(routes), 'fields': fields, 'types': types,
         'is_answer': bool(code & ANSWER), 'introduced': since, 'writes': writes,
-        **_sizes(types), **_older(types),
+        **_sizes(types), **_older(fields, types),
         '__init__': _Method('__init__(self, %s)' % ', '.join(
             field + ('=%r' % (t.default,) if t.is_new else '') for field, t in zip(fields, types)),
                             ['self.%s = %s' % (field, field) for field in fields] or ['pass']),
@@ -73,7 +73,7 @@ def _declare(cls, code, routes, since, writes=False):
     return declared
 
 
-def _older(types):
+def _older(fields, types):
     """Compile converters for each protocol version in which the packet has other fields.
 
     `older_values` return the fields of that version.  `from_older` complete one of its frames,
@@ -89,7 +89,8 @@ def _older(types):
             scope_of(()))
         from_older[version] = _compile('from_older(frame)', [
             '_code, _id%s = frame' % there,
-            'return (_code, _id, %s)' % ', '.join(completed(types, names, version))], scope_of(()))
+            'return (_code, _id, %s)' % ', '.join(completed(fields, types, names, version))],
+            scope_of(()))
     return {'older_values': older_values, 'from_older': from_older}
 
 

@@ -4,13 +4,14 @@ A frame is `[code, request id, field…]`.  A packet that expects no answer has 
 On one connection, packets arrive in the order in which they were sent; several rules below
 depend on this.
 """
+from . import older_texts
 from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, INDEX_KEPT,
                      INDEX_LOADED, LOADS_AT_ONCE, MAX_BUCKETS, MAX_MASTERS, MAX_NODES, MAX_NOTES,
                      MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, MAX_SENT_ALERTS, MAX_STANDBYS,
                      OUTVOTED_AT_ONCE, PRUNED_AT_ONCE, PURGE_KEYS, RECORDS_AT_ONCE, SLOW_OF_ALL,
                      SLOW_OF_CLIENT, TOMBSTONE_SEGMENTS, UNDO_OBJECTS, VOTE_TIMEOUT)
-from .type_system import Default, List, New, Optional
+from .type_system import Default, FromText, List, New, Optional
 from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Bucket, BucketId,
                     BucketRound, Candidates, Certificate, CheckedRow, Checksum, Claim,
                     ClientKindType, ClusterStateType, Collected, Columns, ConfirmedRound, Conflicts,
@@ -121,6 +122,7 @@ class ConditionChanged:
     without: Default(List(RowCopy), ())
     protection: Default(ProtectionType, 0)
     disk: Default(Optional(DiskShortage), None)
+    lacks_files: FromText(Bool, 'condition', older_texts.lacks_files)   # of large values
 
 
 @packet(code=103, route='admin -> master, master -> master')
@@ -693,7 +695,10 @@ class ListRecords:
     so that the sender can skip it.
 
     With `columns`, small records are returned in `columns` instead of `records`, and unverified.  A
-    storage that finds a mismatch asks again without it, so that the source learns of its damage."""
+    storage that finds a mismatch asks again without it, so that the source learns of its damage.
+
+    If the file of a value cannot be read, a storage gets NOT_READY.  If it `postpones` partitions,
+    it gets only the record's position in `next`, and the reason in `unreadable`."""
     start: Tid
     after_oid: Optional(Oid)
     stop: Tid
@@ -703,12 +708,14 @@ class ListRecords:
     background: Default(Bool, False)    # for a client: wait while other clients need the time
     blobs: Default(Bool, False)     # return only blobs, chunks, and deletions made by a pack
     columns: Default(Bool, False)   # for a storage
+    postpones: New(Bool, False, since=5)
 
     class Answer:
         records: List(StoredRecord)
         next: Optional(RecordPosition)
         broken: Default(Bool, False)    # the record at `next` is corrupt; nothing else is returned
         columns: Default(Optional(Columns), None)
+        unreadable: New(Text, '', since=5)
 
 
 @request(code=50, route='storage -> storage')
@@ -805,6 +812,7 @@ class DescribeCluster:
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
         pack_awaits_standby: New(Bool, False, since=4)
+        awaits_start: FromText(Bool, 'reason', older_texts.awaits_start)
 
 
 @request(code=61, route='ctl -> admin, admin -> master')

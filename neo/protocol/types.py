@@ -1,9 +1,9 @@
 """Types of the fields of packets.  type_system.py compiles their checks."""
 from enum import IntEnum
 
-from . import limits
-from .type_system import (HEADER, UTF8, Default, Enum, Integer, List, New, Optional, Sized, Struct,
-                          Type)
+from . import limits, older_texts
+from .type_system import (HEADER, UTF8, Default, Enum, FromText, Integer, List, New, Optional,
+                          Sized, Struct, Type)
 from .versions import FINALIZED, OLDEST
 
 MAX_ID = (1 << 63) - 1          # oids, tids and ttids are below 2^63
@@ -305,7 +305,8 @@ that cannot reach the node.  If peers have `refused` its certificate, it begins 
                   database=Database, broken=Default(Rows, ()),
                   protection=Default(ProtectionType, 0), identity=Default(Optional(Uuid), None),
                   reach=Default(ReachType, 0), disk=Default(Optional(DiskShortage), None),
-                  refused=New(Bool, False, since=5))
+                  refused=New(Bool, False, since=5),
+                  lacks_files=FromText(Bool, 'condition', older_texts.lacks_files))
 NodeProtocol = Struct('NodeProtocol', """The protocol `version` that a node or client speaks with
 the primary.""", id=NodeId, version=Count)
 Certificate = Struct('Certificate', """The common `name` of a TLS certificate, and when its validity
@@ -329,7 +330,9 @@ is left out, and `obsolete` says why.""",
                    last=Optional(Backup), seconds=Count, most=Count,
                    obsolete=New(Label, '', since=4))
 JobProblem = Struct('JobProblem', """A `job` that has failed or is unfinished: "backup check",
-"migration" or "copy".""", job=Name, text=Text)
+"migration" or "copy".  A migration `is_in_use` if applications have committed since (None:
+unknown, or another job).""", job=Name, text=Text,
+                    is_in_use=FromText(Optional(Bool), 'text', older_texts.is_in_use))
 Lag = Struct('Lag', """Replication lag of a standby: it has everything committed until
 `milliseconds` ago, and lacks `transactions`, or `more` (None: unknown).  `trouble` says why it
 cannot continue.""",
@@ -338,14 +341,17 @@ Attempt = Struct('Attempt', """A switchover: what it waits for, or why it has `f
                  id=Uuid, failed=Bool, text=Text)
 SiteReport = Struct('SiteReport', """A cluster's state, for its other site.  It has recent reports
 of the cluster id that it `watches`, which named the offer `saw_offer`.  The `attempt` of a standby
-is a request to its upstream.  `obstacle` says why it cannot take part in a switchover.""",
+is a request to its upstream.  `obstacle` says why it cannot take part in a switchover; if that
+`is_transient`, the command is repeated.""",
                     cluster=Name, cluster_id=Uuid, history=Uuid, site=Site,
                     upstream=Optional(Upstream), last_tid=Tid, pack=Pack, collects=Bool,
                     policies=Policies, lag=Optional(Lag), watches=Optional(Uuid),
                     saw_offer=Optional(Uuid), attempt=Optional(Attempt), obstacle=Text,
                     version=New(Version, OLDEST, since=4),
                     in_drill=New(Optional(Bool), None, since=4),
-                    incomplete=New(Optional(IncompleteType), None, since=5))
+                    incomplete=New(Optional(IncompleteType), None, since=5),
+                    is_importing=FromText(Bool, 'obstacle', older_texts.is_importing),
+                    is_transient=FromText(Bool, 'obstacle', older_texts.is_transient))
 SiteStatus = Struct('SiteStatus', """A fence or a drill (`problem`), the last switchover, and
 a recent report of the `other` site.""",
                     problem=Text, attempt=Optional(Attempt), other=Optional(SiteReport))

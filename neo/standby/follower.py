@@ -13,7 +13,7 @@ from ..client.importing.bulk import BATCH_TRANSACTIONS
 from ..client.packing.deletions import is_of_pack, is_packed_elsewhere
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import beyond
-from ..cluster.table.sites import IMPORTING, is_granted
+from ..cluster.table.sites import is_granted
 from ..cluster.table.timelines import binding
 from ..protocol.packets import (AdoptPolicies, DescribeSite, Follow, IsPacking, ReportRescue,
                                 SetPackGc, SetUpstream, Sync)
@@ -458,7 +458,7 @@ class Follower:
 
     def _check_no_import(self) -> None:
         """An import adopts its pack last.  Until then, nothing says which state is consistent."""
-        if self._there.ask(DescribeSite())[0].report.obstacle == IMPORTING:
+        if self._there.ask(DescribeSite())[0].report.is_importing:
             raise RequestRefused('cluster %s is importing packed history: replication continues'
                                  ' when that is complete' % self._there.name)
 

@@ -1,7 +1,6 @@
 """What is wrong with a storage, in words for the operator: its log, and `neoctl`."""
 import logging
 
-from ..cluster.monitoring.summary import LOST_FILES
 from ..cluster.nodes.node import Refused
 from ..protocol.limits import MAX_MESSAGE
 from ..protocol.packets import ConditionChanged
@@ -11,6 +10,7 @@ PLACES = 1000                   # so many broken places are told apart
 BROKEN = 'corrupt data'         # condition
 INDEX = 'damaged index'         # condition
 FILES = 'lost files'            # condition
+LOST_FILES = 'files of large values are missing, unreadable or too short'
 
 
 class Conditions:
@@ -26,7 +26,7 @@ class Conditions:
 
     @property
     def text(self):
-        # `may-stop` looks for the lost files, so they must not be cut off.
+        # NEO 2.3 looks for the lost files, so they must not be cut off.
         names = sorted(self._texts, key=lambda name: name != FILES)
         return '; '.join([self._texts[name] for name in names])[:MAX_MESSAGE]
 
@@ -48,9 +48,9 @@ class Conditions:
         """To each master what it does not know yet."""
         node = self._node
         told = (self.text, self._damage.partitions(), self._damage.useless_copies(),
-                node.protection, self._disk)
+                node.protection, self._disk, FILES in self._texts)
         for link in self._masters.joined():
-            if told != (link.told or ('', (), (), Protection.UNKNOWN, None)):
+            if told != (link.told or ('', (), (), Protection.UNKNOWN, None, False)):
                 link.told = told
                 node.send(link.peer, ConditionChanged(*told))
 

@@ -5,6 +5,7 @@ from functools import partial
 from ..cluster.nodes.node import Refused, handles
 from ..protocol.checksum import NO_DATA
 from ..protocol.codec import deflated
+from ..protocol.limits import MAX_MESSAGE
 from ..protocol.packets import (CopyHistory, FindMissing, ListObjects, ListRecords, ListSerials,
                                 ListTombstones, ListTransactions, Load, LoadSome, Measure,
                                 ObjectHistory, RowsTold)
@@ -196,7 +197,11 @@ def list_records(node, peer, packet, request_id):
         refusal = node.conditions.broken(error)
         if isinstance(error, Unreadable) and peer.kind == STORAGE:
             # It would skip a corrupt record, and let this copy be dropped.
-            raise Refused(ErrorCode.NOT_READY, str(error)) from error
+            if not packet.postpones or error.position is None:
+                raise Refused(ErrorCode.NOT_READY, str(error)) from error
+            node.answer(peer, request_id, ListRecords.Answer(
+                [], RecordPosition(*error.position), unreadable=str(error)[:MAX_MESSAGE]))
+            return
         if not packet.around or error.position is None:
             raise refusal from error
         node.answer(peer, request_id, ListRecords.Answer([], RecordPosition(*error.position), True))

@@ -22,7 +22,6 @@ OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'
 SERVES = 'cluster'                      # subject of a problem of the whole cluster
 DOWN = '%s is down'
-AWAITS_START = 'for `neoctl start`'     # in the reason of a primary that has found no cluster
 MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
 
 
@@ -108,7 +107,7 @@ def _has_reserve_with(description: DescribeCluster.Answer, ids: Collection[str])
 
 
 def is_restoring(description: DescribeCluster.Answer) -> bool:
-    if COPY in dict(description.jobs):  # a promotion has marked the table
+    if any(problem.job == COPY for problem in description.jobs):  # a promotion has marked the table
         return False
     return bool(description.table and description.table.restoring)
 
@@ -154,7 +153,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
         return ['Start the masters, or find out why they are unreachable.']
     if description.state == ClusterState.STOPPING:
         return ['Wait until the cluster has stopped.']
-    if AWAITS_START in description.reason:
+    if description.awaits_start:
         return ['Start all storages. If the cluster is new, then run `neoctl start`.']
     if not is_serving(description):
         return ['Start the missing nodes. Only if they are permanently lost, run `neoctl start'
@@ -195,14 +194,14 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     if is_restoring(description):
         result.append('If `neobackup --restore` or `neomigrate` is no longer running, repeat it. To'
                       ' abandon the restore, run `neoctl truncate 0x0`.')
-    migration = found['jobs'].get(MIGRATION)
-    if migration == MIGRATION_IN_USE:
+    is_migrating = any(problem.is_in_use is False for problem in description.jobs)
+    if any(problem.is_in_use for problem in description.jobs):
         result.append('Keep the source of the migration, and check that the applications have its'
                       ' latest changes. Then run `neobackup`.')
-    elif migration == MIGRATING:
+    elif is_migrating:
         result.append('If `neomigrate` is no longer running, repeat it. To abandon the migration'
                       ' and delete all data of the cluster, run `neoctl truncate 0x0`.')
-    if is_restoring(description) or migration == MIGRATING:
+    if is_restoring(description) or is_migrating:
         result.append(ACCEPT + '.')
     if BACKUP_CHECK in found['jobs']:
         result.append('Run `neobackup --check` with the cluster again for each directory that'

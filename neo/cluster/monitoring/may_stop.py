@@ -6,7 +6,7 @@ from ..ids import node_order
 from ..nodes.quorum import agree, half, majority
 from ..table.partition_table import PartitionTable
 from .health import MASTER, STORAGE, is_serving, why_not_serving
-from .summary import is_damaged, lacks_files
+from .summary import is_damaged
 
 
 def why_not_stop(description: DescribeCluster.Answer, id: str) -> str | None:
@@ -41,7 +41,7 @@ def _why_needed(description: DescribeCluster.Answer, id: str, running: set[str])
         damaged = left & {other for partition in alone for other in table.readable[partition]}
         return 'without %s, no copy of %s is known to be intact: %s' % (
             id, rows_text(alone), ', '.join(
-                other + (' lacks files of large values' if lacks_files(nodes[other])
+                other + (' lacks files of large values' if nodes[other].lacks_files
                          else ' has corrupt records') for other in sorted(damaged, key=node_order)))
     if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
         return '%s is the only running master' % id

@@ -24,7 +24,6 @@ from .machines import machine_names
 from .quorum_reserve import quorum_reserve
 
 Data = dict[str, Any]
-LOST_FILES = 'files of large values are missing, unreadable or too short'       # a condition
 ID = '[MSAC][0-9]{1,11}'        # of a node
 
 
@@ -135,13 +134,9 @@ def last(description: DescribeCluster.Answer, id: int) -> str | None:
     return '0x%016x' % id if id or serves else None
 
 
-def lacks_files(info: NodeInfo) -> bool:
-    return LOST_FILES in info.condition
-
-
 def is_damaged(info: NodeInfo, partition: int) -> bool:
     """Return whether a copy cannot be relied on.  A lost file may have values of any partition."""
-    return partition in info.broken or lacks_files(info)
+    return partition in info.broken or info.lacks_files
 
 
 def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
@@ -153,7 +148,7 @@ def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
              if info.kind == NodeKind.STORAGE and info.state == NodeState.RUNNING}
     table = PartitionTable.unpack(description.table)
     broken = {(partition, info.id) for info in description.nodes
-              for partition in (range(table.partitions) if lacks_files(info) or info.refused
+              for partition in (range(table.partitions) if info.lacks_files or info.refused
                                 else info.broken)}
     storages, machines, zones = balance.may_lose(table, homes, broken)
     if storages < 0:
@@ -426,7 +421,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'last_tid': last(description, description.last_tid),
             'last_time': moment(description.last_tid),
             'backup': backup(description),
-            'jobs': dict(description.jobs),
+            'jobs': {problem.job: problem.text for problem in description.jobs},
             'following': following(description),
             'site': site(description),
             'version': version(description),

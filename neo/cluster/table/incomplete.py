@@ -1,6 +1,5 @@
 """How messages describe a cluster whose data is incomplete (docs/design/history.md)."""
 from ...protocol.types import Incomplete, SiteReport
-from .sites import IMPORTING
 
 REASONS = {
     Incomplete.EMPTIED: 'the cluster was emptied',
@@ -18,7 +17,7 @@ def incomplete_in(report: SiteReport) -> Incomplete:
     unfinished restores."""
     if report.incomplete is not None:
         return Incomplete(report.incomplete)
-    if report.obstacle == IMPORTING:
+    if report.is_importing:
         return Incomplete.RESTORE
     return Incomplete.NO
 

@@ -103,10 +103,11 @@ def job_problems(backups: Backups, imports: Imports, last_tid: int | None,
         found.append(JobProblem(COPY, incomplete_text(incomplete)))
     elif imports.has_unfinished_migration():
         if last_tid is None:
-            text = UNFINISHED
+            found.append(JobProblem(MIGRATION, UNFINISHED))
+        elif imports.has_commits_after_migration(last_tid):
+            found.append(JobProblem(MIGRATION, MIGRATION_IN_USE, is_in_use=True))
         else:
-            text = MIGRATION_IN_USE if imports.has_commits_after_migration(last_tid) else MIGRATING
-        found.append(JobProblem(MIGRATION, text))
+            found.append(JobProblem(MIGRATION, MIGRATING, is_in_use=False))
     return tuple(found)
 
 

@@ -49,6 +49,7 @@ def condition_changed(master: MasterWithServing, peer: Peer, packet: ConditionCh
     # Also if this master does not lead yet: the report is not repeated when it does.
     peer.data.condition, peer.data.disk = packet.condition, packet.disk
     peer.data.lacks, peer.data.without = packet.broken, packet.without
+    peer.data.lacks_files = packet.lacks_files
     peer.data.protection = packet.protection
     if master.serving is not None:
         # Copies may have stayed for what is repaired now.

@@ -166,7 +166,7 @@ def _check_may_commit(storage: Any) -> None:
         raise Nothing(read_only_text(table))
     # Without a bucket nothing moves.
     if table.policies.blobs.buckets and storage._access.run(
-            lambda core: core.attempt(Question(DescribeSite()))).report.obstacle == IMPORTING:
+            lambda core: core.attempt(Question(DescribeSite()))).report.is_importing:
         raise Nothing(IMPORTING + ', and could not continue after a move: finish it first')
 
 

@@ -10,7 +10,6 @@ A transaction on its way is *pending* (some of its records, until it is locked o
 *locked* (it is in the history, and the others may not know yet), then *unlocked*: it was told.
 The tids of one transaction are those from its `first` to its `tid`, and no other has one between.
 """
-import re
 from abc import ABC, abstractmethod
 from collections import namedtuple
 from typing import NamedTuple
@@ -70,12 +69,6 @@ class Unreadable(BrokenData):
 
     def in_record(self, tid: int, oid: int) -> 'Unreadable':
         return Unreadable('object %#x at %#x: %s' % (oid, tid, self), (tid, oid))
-
-    @staticmethod
-    def oid_in(message: str) -> int | None:
-        """Return the object that a message from `in_record` names, or None for other messages."""
-        match = re.match('object (0x[0-9a-f]{1,16}) at 0x[0-9a-f]+: ', message)
-        return int(match[1], 16) if match else None
 
 
 class RewriteOrder(NamedTuple):

@@ -13,10 +13,12 @@ from typing import Any, Protocol
 
 from ...cluster.nodes.context import Context
 from ...cluster.nodes.node import Peer
+from ...protocol import older_texts
 from ...protocol.packets import ListRecords, ListTombstones, ListTransactions, RowsTold
 from ...protocol.types import MAX_ID, ErrorCode, Origin
+from ...protocol.versions import NEO_2_4
 from ..base import StorageBase
-from ..engine.interface import COPIED, Unreadable
+from ..engine.interface import COPIED
 from .origins import Origins
 from .peers.validation import MISMATCH, before, wrong_with
 from .repair import Repair
@@ -57,6 +59,7 @@ class Job(Context):
         self.request: Any = None        # the next one to send
         self._asked: Any = None         # the one in flight
         self.failure: tuple[str, bool] | None = None    # the reason; is the source corrupt?
+        self._unreadable_oid: int | None = None         # the failure is that its file is missing
         self.ended = False
 
     def ask(self, node: StorageBase) -> bool:
@@ -80,8 +83,10 @@ class Job(Context):
         """Set `request`, if it does not have to wait until this page is written."""
 
     def answered(self, node: StorageBase, peer: Peer, answer: Any) -> None:
-        wrong = wrong_with(answer, self._asked, node.placement)
-        if wrong is None:
+        if type(answer) is ListRecords.Answer and answer.unreadable:
+            self.failure = answer.unreadable, False
+            self._unreadable_oid = answer.next.after_oid if answer.next else None
+        elif (wrong := wrong_with(answer, self._asked, node.placement)) is None:
             self.pages.append((self._asked, answer))
             self._received(node, self._asked, answer)
         elif wrong is MISMATCH:
@@ -94,6 +99,8 @@ class Job(Context):
 
     def refused(self, node: StorageBase, peer: Peer, error: Any) -> None:
         self.failure = error.message, error.error == ErrorCode.BROKEN_DATA
+        if peer.version < NEO_2_4:
+            self._unreadable_oid = older_texts.unreadable_oid(error.message)
         self._filling.advance(node)
 
     def lost(self, node: StorageBase, peer: Peer) -> None:
@@ -121,7 +128,7 @@ class Transfer(Job):
     def unreadable_partition(self, node: StorageBase) -> int | None:
         """Return the partition for which the source lacks a file, if that is the failure."""
         if self.failure and not self.failure[1] and type(self._asked) is ListRecords:
-            oid = Unreadable.oid_in(self.failure[0])
+            oid = self._unreadable_oid
             if oid is not None and (partition := node.placement.of_oid(oid)) in self.rows:
                 return partition
         return None
@@ -130,7 +137,7 @@ class Transfer(Job):
         """Repeat the refused request for the other partitions.  No page may be waiting."""
         self.rows = tuple([other for other in self.rows if other != partition])
         self._origins = [origin for origin in self._origins if origin.row != partition]
-        self.failure = None
+        self.failure = self._unreadable_oid = None
         self.request = self._records_from(self._asked.start, self._asked.after_oid)
 
     def share_done(self) -> float:
@@ -161,7 +168,7 @@ class Transfer(Job):
 
     def _records_from(self, tid: int, after_oid: int | None) -> ListRecords:
         return ListRecords(tid, after_oid, self.upto + 1, self.rows, self.packed, self.around,
-                           columns=not self.around)
+                           columns=not self.around, postpones=True)
 
     def _write(self, node: StorageBase, asked: Any, answer: Any) -> int:
         filling = self._filling

@@ -3,7 +3,6 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.table.sites import IMPORTING
 from neo.protocol import packets
 from neo.protocol.types import NO_PACK, ClusterState, HoldKind, Imported, Incomplete, Lag, Upstream
 
@@ -36,7 +35,7 @@ def interrupt_migration(site: Timed) -> None:
 
 
 @pytest.mark.parametrize('report', [
-    {'history': b'x' * 16}, {'last_tid': 0}, {'incomplete': None, 'obstacle': IMPORTING}],
+    {'history': b'x' * 16}, {'last_tid': 0}, {'incomplete': None, 'is_importing': True}],
     ids=['another timeline', 'before the restore', 'a restore under NEO 2.3'])
 def test_reports_that_leave_a_standby_incomplete(report: dict[str, Any]) -> None:
     site = Timed()

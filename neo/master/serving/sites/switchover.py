@@ -69,12 +69,13 @@ class Switching:
         """Describe this site, from the committed table only."""
         table, other, last = self._tables.in_force, self._sites.other, self._standby.last_shown
         facts, offer = Facts.of_table(table).up_to(last), other and other.site.offer
-        return SiteReport(
+        report = SiteReport(
             self._name, self._sites.cluster_id, self._tables.history or b'', table.site,
             table.upstream, last, Pack(facts.packed, 0, facts.collected), table.collects,
             table.policies, self._standby.lag(), other.cluster_id if other else None,
-            offer.id if offer else None, self._attempt, as_reason(self._obstacle()), table.version,
+            offer.id if offer else None, self._attempt, '', table.version,
             self._sites.drills.is_running, self._completeness.reason)
+        return self._with_obstacle(report)
 
     def status(self) -> SiteStatus | None:
         status = SiteStatus(as_reason(self._sites.problem()), self._attempt, self._sites.other)
@@ -85,21 +86,24 @@ class Switching:
         other = self._sites.other
         return bool(self._running or other and other.attempt and not other.attempt.failed)
 
-    def _obstacle(self) -> str:
-        """Return why this cluster cannot take part in a switchover, or ''."""
+    def _with_obstacle(self, report: SiteReport) -> SiteReport:
+        """Add why this cluster cannot take part in a switchover, if there is a reason."""
         full = sorted([id for id, peer in self._members.storages.items()
                        if peer.data.full or peer.data.disk and peer.data.disk.full], key=node_order)
         other = self._sites.other
         if other is not None and other.version < self._tables.newest.version:
-            return FINALIZED % other.cluster
+            return report._replace(obstacle=as_reason(FINALIZED % other.cluster), is_transient=True)
         if self._tables.in_force.follows:
-            return 'the disk of %s is full' % ', '.join(full) if full else ''
+            text = 'the disk of %s is full' % ', '.join(full) if full else ''
+            return report._replace(obstacle=as_reason(text))
         incomplete = self._completeness.reason
         if incomplete is Incomplete.PROMOTED:
-            return incomplete_text(incomplete)
+            return report._replace(obstacle=incomplete_text(incomplete))
         if is_partial(incomplete) or self._holds.has_importers():
-            return IMPORTING
-        return STARTING if self._standby.is_starting else ''
+            return report._replace(obstacle=IMPORTING, is_importing=True)
+        if self._standby.is_starting:
+            return report._replace(obstacle=STARTING, is_transient=True)
+        return report
 
     def _pair(self) -> tuple[SiteReport, SiteReport]:
         """Return the reports of the writing site and of its standby.  Raises Refused unless they
@@ -124,8 +128,8 @@ class Switching:
         if new.site.epoch > old.site.epoch:
             raise refused('cluster %s has lost its site epoch: run `neoctl takeover` there first',
                           old.cluster)
-        for site, other in (old, new), (new, old):
-            if site.obstacle in (STARTING, FINALIZED % other.cluster):
+        for site in old, new:
+            if site.is_transient:
                 raise _not_yet('in cluster %s, %s', site.cluster, as_reason(site.obstacle))
             if site.obstacle:
                 raise refused('in cluster %s, %s', site.cluster, as_reason(site.obstacle))
