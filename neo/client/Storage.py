@@ -29,6 +29,7 @@ from ..protocol.types import ClientKind
 from ..runtime.system.forks import at_first_use, begin_anew, here
 from .blobs.directory import BlobDir
 from .blobs.fshelper import BlobHelper
+from .blobs.import_uploads import ImportUploads
 from .blobs.moved import have_same_content
 from .blobs.transfer import Blobs
 from .cache.cache_file import CacheFile
@@ -46,11 +47,11 @@ from .history.current import CurrentRecords
 from .history.history import History
 from .history.usage import Usage
 from .importing import imports
-from .importing.restoring import Restoring
+from .importing.other_storages import past
 from .load.reads import Reads
 from .packing.collector import Garbage
 from .packing.pack import Packer
-from .session.threads import ThreadAccess
+from .session.threads import ThreadAccess, ThreadRestoring
 from .session.log import Log
 from .site_options import listed_site, with_other
 from .statistics import statistics
@@ -172,14 +173,15 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             read_only=read_only, topology=topology or '', client_kind=self._client_kind,
             sites=Sites([site[:2] for site in listed], fallback) if chooses else None),
             self._log, *[site.protection for site in listed])
-        self._restoring = Restoring(self._access)
+        self._restoring = ThreadRestoring(self._access)
         self._reads = Reads(self._access, self._restoring)
         self._history = History(self._access, self._restoring, self._reads)
         self._current = CurrentRecords(self._history, self._reads)
         self._packing = Packer(self._access, self._history, self._log, folder.scratch)
         self._commits = Commits(self, self._access, self._restoring, compressor, retry_after_vote)
         self._blobs = Blobs(self._access, self._commits, self._reads, folder, self._log)
-        self._imports = imports.Imports(self._access, self._restoring, compressor, self._blobs)
+        self._imports = imports.Imports(self._access, self._restoring, compressor,
+                                        partial(ImportUploads, self._blobs, verifies=True))
         self.fshelper = BlobHelper(folder, self._blobs.place)
         self._cache_file = None if not (client and cache_size) else CacheFile(
             self._access, os.fspath(var or ''), client, self._name, self._log)
@@ -545,7 +547,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._check_writable()
         if not u64(self.lastTransaction()):
             self._imports.report_migration(finished=False)
-        transactions = (imports.past(other, transaction) for transaction in other.iterator())
+        transactions = (past(other, transaction) for transaction in other.iterator())
         for tid in self.import_transactions(imports.batches(transactions)):
             if verbose:
                 print(TimeStamp(p64(tid)))

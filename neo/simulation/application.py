@@ -16,8 +16,7 @@ from ..client.core.operation import failed
 from ..client.exception import (ClientReplaced, NoObject, NoRevision, OutcomeUnknown,
                                 TransactionFailed)
 from ..client.history.scans import Regroup
-from ..client.importing.import_batch import Import, describe
-from ..cluster.ids import term_of, tid_at
+from ..cluster.ids import tid_at
 from ..protocol.checksum import NO_DATA, matches, record_checksum
 from ..protocol.types import CHUNKS, MAX_TID, Encoding, Record
 from . import history as outcome
@@ -96,7 +95,7 @@ class Application:
         """A thread that has not heard of a replacement yet is told by what it does next."""
         if operation.done or operation in self.client.operations.unfinished:
             return operation
-        if hasattr(operation, 'ttid'):          # an import: nobody was waiting for it yet
+        if hasattr(operation, 'ttid'):          # it may have been committed
             return self.client.find_out(operation)
         return failed(TransactionFailed('the client was replaced'))
 
@@ -169,7 +168,7 @@ class Work:
         self.resolve = resolve          # function(old, committed, new values) -> value
         self.patience = patience        # chance to go on at each step
         self.paused = 0.0               # seconds, by its own will
-        self.procedure = self.operation = None
+        self.procedure = None
         self._uploaded = []             # chunks that storages have
         self.undone = set()             # oids that an undo has stored
         self._values = {}               # oid -> value read
@@ -305,7 +304,7 @@ class Work:
             yield from self.vote()
             attempt.tid = yield from self.finish()
         except BaseException as error:
-            if isinstance(error, Exception) or attempt.state != outcome.FINISHING:
+            if isinstance(error, Exception) or attempt.state == outcome.OPEN:
                 attempt.state = outcome_of(error)
             self.abort()
             raise
@@ -377,41 +376,6 @@ class Work:
         found = sorted(tid for tid in gone - history.returned if heard < tid <= last)[:count]
         history.returned.update(found)
         return found
-
-    def import_batch(self, tids, after=None):
-        """Commit what was written, dealt out to transactions with these tids, as one.  Begins at
-        once; gives what waits for its end.  `after`: such a one of before."""
-        attempt, history = self.attempt, self.history
-        batch = [(tid, {}) for tid in tids]
-        for i, (oid, (_, data)) in enumerate(attempt.writes.items()):
-            batch[i % len(batch)][1][oid] = data
-        attempt.imposed = batch
-        history.imported.update((tid, attempt) for tid, _ in batch)
-        attempt.state = outcome.FINISHING
-        attempt.began = self.application.world.now
-        transactions = [
-            (tid, 'p', b'', b'import', b'', [record_of(oid, None, data, tid)
-                                             for oid, data in sorted(writes.items())])
-            for tid, writes in batch]
-        client, after = self.client, after and after.operation
-        self.operation = (client.imports.begin(client, Import(), after) if attempt.chunks else
-                          client.import_batch(transactions, after))
-        return self._import(attempt, tids[0], transactions)
-
-    def _import(self, attempt, tid, transactions):
-        try:
-            for oid, data in attempt.chunks.items():
-                yield self.operation.add(self.client, [record_of(oid, None, data, tid)])
-            if attempt.chunks:
-                records = [record for *_, found in transactions for record in found]
-                self.operation.add(self.client, records,
-                                   describe(transactions, {tid: tuple(attempt.chunks)}))
-            attempt.tid = yield self.operation
-            attempt.term = term_of(self.operation.ttid)
-        except Exception as error:
-            attempt.state = outcome_of(error)
-            raise
-        yield from self.committed()
 
     def committed(self):
         attempt = self.attempt
@@ -543,7 +507,10 @@ def unpack(data):
 
 
 def attempt_of(data):
-    return unpackb(data)[0]
+    fields = unpackb(data)
+    if len(fields) > 4:                 # the record of an imported blob ends with the data
+        return attempt_of(fields[-1])
+    return fields[0]
 
 
 def record_of(oid, base, data, tid=None):

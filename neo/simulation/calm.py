@@ -1,6 +1,5 @@
 """What is expected while nothing goes wrong: no error, and a known rate of commits."""
-from ..client.exception import (BrokenData, PrimaryLost, RequestRefused, StoreAgain, TidRefused,
-                                TransactionFailed)
+from ..client.exception import BrokenData, RequestRefused, TidRefused, TransactionFailed
 
 # In ways of a message: a transaction of these workloads takes 10 to 40 of them, and up to 120 where
 # there are few of them and many contend.
@@ -19,7 +18,6 @@ class Calm:
         self.began = None           # virtual time; None: it is not calm
         self.ends = float('inf')
         self.killed_until = 0.0         # a storage that the operator has ended is back by then
-        self.handover_until = 0.0       # a handover that the operator has ordered is over by then
         self._held_until = 0.0          # when the last pause after a vote ended
         self._times = []
         self._committed = 0
@@ -67,10 +65,6 @@ class Calm:
         client that followed fail with it."""
         if type(error) in (BrokenData, TransactionFailed) and began < self.killed_until:
             return True                     # it may miss the vote or data of who has come back
-        if type(error) is StoreAgain and attempt is not None and attempt.imposed:
-            return True                     # whoever imports does it again
-        if type(error) is PrimaryLost and attempt is not None and attempt.imposed:
-            return began < self.handover_until      # it is done again under the next primary
         if attempt is not None and attempt.kind == 'undo' and 'has no data at' in str(error):
             return True                     # a pack has begun since it has looked
         if attempt is None or not (attempt.imposed or attempt.wanted):

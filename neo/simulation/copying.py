@@ -1,125 +1,93 @@
-"""Imports of other storages, in batches (neo.client.importing.imports) or one transaction at a time
-(neo.client.importing.restoring).  They continue after the primary is lost."""
-from collections.abc import Generator, Iterator
-from random import Random
+"""Drives the client's import procedures, with notes for the oracles."""
+from collections.abc import Generator
+from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
+from ..client.blobs.import_uploads import ImportUploads
+from ..client.encoding.compression import uncompressed
 from ..client.encoding.records import pack
 from ..client.exception import NEOStorageError
 from ..client.importing.imports import Imports
-from ..client.importing.restoring import Restoring
-from ..protocol.limits import RESTORE_BATCH
-from ..protocol.types import Encoding
-from . import application, history
-from .access import SimulatedAccess
-from .turns import Wait, follow, in_turns
-from .workloads import Workload
+from ..client.importing.restoring import Loss, Restoring
+from ..cluster.ids import term_of
+from ..protocol.limits import BLOB_CHUNK, RESTORE_BATCH
+from . import history
+from .application import Work, outcome_of
+from .turns import follow, wait
 
-MOST = 10                       # transactions of a copy
-COPYING = .3                    # the others commit something themselves
-FEW = 3                         # are enough for an import
-
-Records = list[tuple[int, bytes, int | None]]       # (oid, data, back-pointer)
+FEW = 3                         # restored transactions that fill a batch
 
 
-class Copies(Workload):
-    """Transactions with imposed tids that repeatedly change the same objects, sometimes back to an
-    earlier state.  Each client runs one import at a time."""
+class Copy(Imports):
+    """Imports what each Work has written as a batch, with an equal share of the tids.  Data that an
+    earlier batch has becomes a back-pointer."""
 
-    kind = 'copy'
+    def __init__(self, works: list[Work], tids: list[int]) -> None:
+        self._application = works[0].application
+        access = self._application.access
+        super().__init__(access, Restoring(access), uncompressed, partial(ImportUploads, None))
+        self._left = works[:len(tids)]          # not known to be committed
+        self._first_tids: dict[tuple[int, bytes], int] = {}
+        share = len(tids) // len(works) or 1
+        self._batches = [self._batch(work.attempt, tids[i * share:][:share])
+                         for i, work in enumerate(self._left)]
 
-    def __init__(self, rnd: Random) -> None:
-        super().__init__(rnd)
-        self.busy: set[str] = set()     # labels of clients
+    def _batch(self, attempt: Any, tids: list[int]) -> list[Any]:
+        attempt.state = history.FINISHING
+        attempt.began = self._application.world.now
+        blobs = {oid: SimpleNamespace(size=len(chunks) * BLOB_CHUNK, chunks=chunks.copy)
+                 for oid, chunks in attempt.blobs.items()}
+        buffer = bytes if attempt.number % 4 else memoryview
+        batch = []
+        for i, tid in enumerate(tids):
+            writes = {}
+            revisions = []
+            for oid, (_, data) in list(attempt.writes.items())[i::len(tids)]:
+                writes[oid] = data
+                revisions.append((oid, buffer(data), self._first_tids.get((oid, data))))
+                self._first_tids.setdefault((oid, data), tid)
+            attempt.imposed += (tid, writes),
+            self._application.history.imported[tid] = attempt
+            batch.append((tid, 'p', b'', b'import', b'', revisions, blobs))
+        return batch
 
-    def initial(self) -> list[int]:
-        return [0] * 20
-
-    def transact(self, work: Any, rnd: Random) -> Generator[Any, Any, Any]:
-        client = work.attempt.client
-        if client in self.busy or rnd.random() > COPYING:
-            yield from work.change(rnd.choice(self.oids), work.attempt.number)
-            yield from work.commit()
-            return
-        self.busy.add(client)
+    def commit(self, one_by_one: bool = False) -> Generator[Any, Any, None]:
+        """`one_by_one` is as `Storage.restore`: it needs one tid for each Work, and no blobs."""
         try:
-            tids = work.soon(rnd.randint(1, MOST))
-            copy = copy_in_batches if rnd.random() < .5 else copy_one_by_one
-            yield from copy(work, list(self.transactions(work, rnd, tids)))
-        finally:
-            self.busy.discard(client)
-
-    def transactions(self, work: Any, rnd: Random, tids: list[int]) -> Iterator['Copied']:
-        former: dict[int, list[tuple[int, bytes]]] = {oid: [] for oid in self.oids}
-        for number, tid in enumerate(tids):
-            one, records = work.another() if number else work, Records()
-            for oid in rnd.sample(self.oids, rnd.randint(1, 3)):
-                data_tid, data = None, application.pack(one.attempt.number, number)
-                if former[oid] and rnd.random() < .3:
-                    data_tid, data = rnd.choice(former[oid])
-                else:
-                    former[oid].append((tid, data))
-                records.append((oid, data, data_tid))
-            yield Copied(one, tid, records)
-
-
-class Copied:
-
-    def __init__(self, work: Any, tid: int, records: Records) -> None:
-        self.work, self.tid, self.records = work, tid, records
-
-    def begins(self) -> 'Copied':
-        attempt = self.work.attempt
-        attempt.imposed = [(self.tid, {oid: data for oid, data, _ in self.records})]
-        attempt.state, attempt.began = history.FINISHING, self.work.application.world.now
-        self.work.history.imported[self.tid] = attempt
-        return self
-
-    def ends(self, wait: Wait, error: Exception | None) -> None:
-        attempt = self.work.attempt
-        if error is None:
-            attempt.tid = self.tid
-            follow(wait, self.work.committed())
-        elif attempt.state == history.FINISHING:
-            attempt.state = application.outcome_of(error)
-
-
-def copy_in_batches(work: Any, copied: list[Copied]) -> Generator[Any, Any, Any]:
-    """Import in batches of one transaction each, so that every outcome is known."""
-    def run(wait: Wait) -> None:
-        access = SimulatedAccess(work.application, wait)
-        imports = Imports(access, Restoring(access), plain)
-        left = list(copied)
-        try:
-            for _ in imports.run([(one.tid, 'p', b'', b'', b'', one.records)]
-                                 for one in map(Copied.begins, copied)):
-                left.pop(0).ends(wait, None)
+            yield from self._application.run(self._restore if one_by_one else self._import)
         except NEOStorageError as error:
-            for one in left:
-                one.ends(wait, error)
+            for work in self._left:
+                work.attempt.state = outcome_of(error)
             raise
-    return in_turns(run)
 
+    def _import(self) -> None:
+        for tid in self.run(self._batches):
+            self._committed(tid)
 
-def copy_one_by_one(work: Any, copied: list[Copied]) -> Generator[Any, Any, Any]:
-    def run(wait: Wait) -> None:
-        restoring, failed = Restoring(SimulatedAccess(work.application, wait)), None
-        for one in copied:
-            try:
-                restoring.add((one.tid, 'p', b'', b'', b'', [
-                    pack(plain, oid, None, one.tid, data, data_tid)
-                    for oid, data, data_tid in one.begins().records]), RESTORE_BATCH // FEW)
-            except NEOStorageError as error:
-                failed = one.tid, error
-                break
+    def _wait_once(self, writer: Any) -> int:
+        operation = writer.under_way[0].operation
+        tid = super()._wait_once(writer)
+        self._left[0].attempt.term = term_of(operation.ttid)
+        return tid
+
+    def _restore(self) -> None:
+        restoring = self._restoring
+        failure = None
+        try:
+            for (tid, *_, revisions, _), in self._batches:
+                records = [pack(uncompressed, oid, None, tid, *rest) for oid, *rest in revisions]
+                restoring.add((tid, 'p', b'', b'', b'', records), RESTORE_BATCH // FEW)
+        except NEOStorageError as error:
+            failure = Loss(tid, error)
         restoring.settle()
-        lost, why = restoring.lost or failed or (copied[-1].tid + 1, None)
-        for one in copied:
-            one.ends(wait, why if one.tid >= lost else None)
-        if why is not None:
-            raise why
-    return in_turns(run)
+        lost = restoring.lost or failure
+        for (tid, *_), in self._batches:
+            if lost and tid >= lost.tid:
+                raise lost.error
+            self._committed(tid)
 
-
-def plain(data: bytes) -> tuple[int, bytes]:
-    return Encoding.PLAIN, data
+    def _committed(self, tid: int) -> None:
+        work = self._left.pop(0)
+        work.attempt.tid = tid
+        follow(wait, work.committed())

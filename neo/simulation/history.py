@@ -14,7 +14,7 @@ class Attempt:
     """One transaction that a client tried to commit, and how it ended as far as it knows."""
 
     __slots__ = ('number', 'client', 'kind', 'ttid', 'writes', 'checks', 'chunks', 'state', 'tid',
-                 'imposed', 'wanted', 'began', 'told', 'collected', 'term')
+                 'imposed', 'wanted', 'began', 'told', 'collected', 'term', 'blobs')
 
     def __init__(self, number, client, kind):
         self.number = number
@@ -24,6 +24,7 @@ class Attempt:
         self.writes = {}            # oid -> (base, data); no data: it is deleted
         self.checks = {}            # oid -> serial
         self.chunks = {}            # of blobs: oid -> data
+        self.blobs = {}             # of an import's first transaction: oid -> data of its chunks
         self.state = OPEN
         self.tid = None
         self.imposed = ()           # of an import: [(tid, {oid: data})]

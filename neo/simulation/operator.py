@@ -90,8 +90,6 @@ class Operator:
         self._request = request
         if type(request) is DropStorage:
             self.sim.world.dropped.add(request.node)
-        if type(request) in (ChangeMasters, SetPrimary):
-            self.calm.handover_until = self.sim.world.now + BACK
         self._began = self.sim.world.now
         self.sim.world.start(NAME)
 

@@ -2,6 +2,7 @@
 `History`, with what the engines hold, a `Past`.  Each oracle yields complaints."""
 from bisect import bisect_right
 
+from ..client.blobs.record import chunks_of
 from ..cluster.ids import term_of
 from ..cluster.table.timelines import is_removed, was_removed
 from . import packs, pruning
@@ -292,8 +293,20 @@ ORACLES = (durable, atomic, whole_blobs, no_zombies, snapshot, current, listed, 
            equal_replicas, nothing_left_over, packs.packed, pruning.pruned)
 
 
+def _find_chunks(history, past):
+    """An import chooses the oids of a blob's chunks itself: expect those that its record names."""
+    for tid, attempt in history.imported.items():
+        for oid, chunks in attempt.blobs.items():
+            _, writes = attempt.imposed[0]
+            stored = past.data.get((oid, tid))
+            if stored and stored.endswith(writes[oid]):
+                writes[oid] = stored
+                attempt.chunks = dict(zip(chunks_of(stored), chunks))
+
+
 def judge(history, past, workloads):
     """All complaints of all oracles, each with the name of its oracle."""
+    _find_chunks(history, past)
     if past.strange:
         history = history.without_tids(past.strange)
     if past.cuts:

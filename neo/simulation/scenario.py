@@ -12,7 +12,6 @@ from .checks import Checks, check_continuously
 from .choices import choose_cluster, choose_contested, choose_readers, choose_run
 from .collect_every import choose_workers
 from .collecting import Collecting
-from .copying import Copies
 from .damage import Damage
 from .disk import SqliteDisk
 from .faults import Faults
@@ -34,7 +33,6 @@ BULK_RUNS = 4, 16, 64           # keys
 # Shares of the seeds.
 PAGES = .4                      # of those that are not aimed have them
 PRUNES = .6                     # of those with packs remove transaction metadata
-COPIES = .4                     # … where no operator is
 CACHES = .6                     # of those in which clients save their caches
 COLLECTING = .5                 # of those in which it can be
 CHUNK_ROWS = 100                # for that
@@ -140,9 +138,6 @@ class Scenario:
         books = Random('books %s' % seed)
         if not aimed and books.random() < PAGES:
             self.workers.add(Pages(books))
-        copies = Random('copies %s' % seed)
-        if not aimed and self.operator is None and copies.random() < COPIES:
-            self.workers.add(Copies(copies))    # no truncation asks in which term they were made
         disks = Random('caches %s' % seed)
         if disks.random() < CACHES:
             self.workers.saved_caches = SavedCaches(disks, lambda: self.workers.stopping)

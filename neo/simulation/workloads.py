@@ -7,6 +7,7 @@ from ZODB.POSException import POSKeyError, UndoError
 
 from ..client.exception import NEOStorageError, NoObject, NoRevision
 from .application import GaveUp, history_of, iterate, load, load_latest, referring, unpack
+from .copying import Copy
 
 
 class Workload:
@@ -185,6 +186,7 @@ class Imports(Workload):
     def initial(self):
         self.foreign = self.FOREIGN
         self.failed = False             # the last one
+        self.restorers = {}             # client -> the rnd of its only thread that restores
         return [0] * 3
 
     def transact(self, work, rnd):
@@ -195,42 +197,39 @@ class Imports(Workload):
             yield from work.change(self.oids[0], work.attempt.number)
             yield from work.commit()
             return
-        works, waiting, tids = [work], [], ()
-        for _ in range(rnd.choice([0, 0, 1, 3])):
-            works.append(work.another())
-        after = None
-        for work in works:
-            yield from self._prepare(work, rnd)
-            count = rnd.randint(1, 4)
-            tids = [tid for tid in work.removed(count) or work.soon(count)
-                    if tid > max(tids, default=0)]
-            if not tids:
-                break
-            # Each may be waited for in any order: they end in that in which they have begun.
-            waiting.append(work.import_batch(tids, after))
-            after = work if rnd.random() < .5 else None
-        errors = []
-        for wait in waiting:
-            try:
-                yield from wait
-            except NEOStorageError as error:
-                errors.append(error)
-        if errors:
+        may_restore = self.restorers.setdefault(work.attempt.client, rnd) is rnd
+        one_by_one = may_restore and rnd.random() < .5
+        works = [work] + [work.another() for _ in range(rnd.choice([0, 0, 1, 3, 7]))]
+        for one in works:
+            if not one_by_one and rnd.random() < .3:
+                self._write_blob(one, rnd)
+            yield from self._prepare(one, work, rnd)
+        count = len(works) * (1 if one_by_one else rnd.randint(1, 4))
+        try:
+            yield from Copy(works, work.removed(count) or work.soon(count)).commit(one_by_one)
+        except NEOStorageError:
             self.failed = True
-            raise errors[0]
+            raise
 
-    def _prepare(self, work, rnd):
+    def _write_blob(self, work, rnd):
+        chunks = [rnd.randbytes(rnd.choice([8, 1000])) for _ in range(rnd.choice([1, 10]))]
+        work.attempt.blobs[self._write_foreign(work)] = chunks
+
+    def _prepare(self, work, first, rnd):
         for oid in rnd.sample(self.oids, rnd.randint(0, 3)):
             work.write(oid, 0)
+            if oid in first.attempt.writes and rnd.random() < .5:       # as an undo
+                work.attempt.writes[oid] = first.attempt.writes[oid]
         for i in range(rnd.choice([1, 5, 30])):
             yield from work.new(i, bytes(rnd.choice([0, 1000])))
         if rnd.random() < .3:
-            yield from work.new_blob(rnd.choice([1, 10]), bytes(rnd.choice([0, 1000])))
-        if rnd.random() < .3:
-            self.foreign += self.APART
-            work.history.given(self.foreign, work.attempt.client)
-            work.write(self.foreign, 0)
-            self.oids.append(self.foreign)
+            self.oids.append(self._write_foreign(work))
+
+    def _write_foreign(self, work):
+        self.foreign += self.APART
+        work.history.given(self.foreign, work.attempt.client)
+        work.write(self.foreign, 0)
+        return self.foreign
 
 
 class Blobs(Workload):

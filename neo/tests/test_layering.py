@@ -61,7 +61,8 @@ FORBIDDEN = {'time', 'random', 'socket', 'select', 'selectors', 'threading', 'os
              'sqlite3', 'pathlib', 'shutil', 'logging.handlers', 'concurrent',
              # No server loads what applications have stored.
              'pickle', 'ZODB', 'persistent'}
-PROCEDURES = ['neo.client.commit.procedure', 'neo.client.commit.undo']
+PROCEDURES = ['neo.client.commit.procedure', 'neo.client.commit.undo',
+              'neo.client.importing.imports']
 ENGINES = 'neo.storage.engine'
 # Where the parts of the master meet: it makes them there, or decides who is let in, and goes on
 # without whom.

@@ -3,16 +3,12 @@ import logging
 import os
 from functools import partial
 from hashlib import sha256
-from itertools import chain
 
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
-from ...protocol.checksum import record_checksum
 from ...protocol.limits import BLOB_CHUNK, MiB
-from ...protocol.types import CHUNKS, Encoding, Record
 from ..exception import BrokenData, NEOStorageError
-from . import record as blob_record
 from .transfer import Blobs
 
 LOGGER = logging.getLogger('neo.client')
@@ -45,6 +41,19 @@ class ForeignBlob:
                     whole.update(data)
             self._digest = whole.digest()[:16]
         return self._digest
+
+    def chunks(self):
+        """Its bytes, cut into chunks."""
+        left = self.size
+        with self.open() as file:
+            while left:
+                data = file.read(min(left, BLOB_CHUNK))
+                if not data:
+                    break
+                left -= len(data)
+                yield data
+            if left or file.read(1):
+                raise NEOStorageError('the blob file changed while it was being stored')
 
     def __eq__(self, other):
         return (isinstance(other, ForeignBlob) and self.size == other.size
@@ -96,54 +105,3 @@ def _is_intact(storage, record):
     except BrokenData:
         return False
     return True
-
-
-def new_chunks(session, size):
-    return tuple([CHUNKS + session.run(session.core.new_oid) for _ in range(0, size, BLOB_CHUNK)])
-
-
-class Upload:
-    """The records of a batch that are read only when storages take them: mostly chunks of blobs.
-    `placed` has the blobs that go to a bucket."""
-
-    def __init__(self, session, placed):
-        self._session = session
-        self._placed = placed
-        self._blobs = []                # (ForeignBlob, tid, oids of its chunks)
-        self.oids = {}                  # of these records, by tid
-        self._later = []                # iterators of Records
-
-    def wrap(self, record, blob):
-        """The Record of this blob, from that of its pickle."""
-        reference = self._placed.reference(blob)
-        if reference is not None:
-            return blob_record.wrap_reference(record, blob.size, reference)
-        oids = new_chunks(self._session, blob.size)
-        self._blobs.append((blob, record.tid, oids))
-        self.oids[record.tid] = self.oids.get(record.tid, ()) + oids
-        return blob_record.wrap(record, blob.size, BLOB_CHUNK, oids)
-
-    def later(self, tid, oids, records):
-        """These Records of a transaction are given one after another, as chunks are."""
-        self.oids[tid] = oids + self.oids.get(tid, ())
-        self._later.append(records)
-
-    def records(self):
-        yield from chain.from_iterable(self._later)
-        for blob, tid, oids in self._blobs:
-            for oid, data in zip(oids, _parts(blob), strict=True):
-                yield Record(oid, None, tid, Encoding.CHUNK, record_checksum(data), data, None)
-
-
-def _parts(blob):
-    """Its bytes, cut into chunks."""
-    left = blob.size
-    with blob.open() as file:
-        while left:
-            data = file.read(min(left, BLOB_CHUNK))
-            if not data:
-                break
-            left -= len(data)
-            yield data
-        if left or file.read(1):
-            raise NEOStorageError('the blob file changed while it was being stored')

@@ -17,7 +17,7 @@ from ...runtime.system.forks import begin_anew, here
 from ..blobs.uploads import TransactionUploads
 from ..encoding.compression import Compressor
 from ..encoding.ids import SIZE, oid_to_write, serial_to_write, tid_to_impose
-from ..encoding.records import pack
+from ..encoding.records import checked_status, pack
 from ..exception import ClientReplaced, FailedAfterVote, NEOStorageError, Reentered
 from ..importing.restoring import Restoring
 from ..session.delivery import Own
@@ -202,6 +202,7 @@ class Commits:
             if callback is None:
                 del self._open[id(transaction)]
                 size = sum(map(size_of, commit.restored)) + RECORD_OVERHEAD
+                assert commit.imposed is not None
                 self._restoring.add((commit.imposed, *commit.metadata, commit.restored), size)
                 return None
             self.commit_for(transaction).vote()
@@ -242,12 +243,6 @@ class Commits:
 
 def _identity(value: object) -> object:
     return value
-
-
-def checked_status(status: object) -> str:
-    if not isinstance(status, str) or len(status) != 1 or not status.isascii():
-        raise NEOStorageError('a transaction status must be one character, not %r' % (status,))
-    return status
 
 
 def described(transaction: Any) -> tuple[bytes, bytes, bytes]:

@@ -21,7 +21,6 @@ from ..commit.transactions import Description, Transaction
 from ..exception import (NEOStorageError, RequestRefused, StoreAgain, TidRefused,
                          TransactionFailed)
 from ..history import database_size, scans
-from ..importing.import_batch import Import
 from ..load import loads
 from . import id_blocks
 from .holds import HoldRequest
@@ -313,22 +312,11 @@ class Client(ClientNode):
         beginning.fail(self, TransactionFailed('aborted'))
         return DONE if beginning.error is not None else self.abort(beginning.result)
 
-    def import_batch(self, transactions, after=None):
-        """Commit `[(tid, status, user, description, extension, records)]`, in tid order, as one.
-        Records have base None and that tid.  `after` is the operation of the batch before, with
-        which this one fails.
-        Result: the last tid.  Errors: StoreAgain, after which the same may be imported again."""
-        return self.imports.begin_whole(self, Import(), transactions, after)
-
     def restore(self, transaction, size, after=None):
-        """Commit one such transaction of `size` bytes soon, together with those that come
+        """Commit a `Prepared` transaction of `size` bytes soon, together with those that come
         meanwhile.  `after` is what this has given for the one before, with which this one fails.
         Result: a tid that is not lower."""
         return self.restoring.add(self, transaction, size, after)
-
-    def give_up_import(self, importing, error):
-        """What is missing of it can't be given."""
-        importing.fail(self, error)
 
     def delivered(self, tid):
         """ZODB has been told of all up to `tid`, whose timeline may have ended meanwhile."""

@@ -25,6 +25,12 @@ def pack(compress, oid, base, tid, data, data_tid=None):
     return _new(Record, (oid, base, tid, kind, record_checksum(data), data, data_tid))
 
 
+def checked_status(status: object) -> str:
+    if not isinstance(status, str) or len(status) != 1 or not status.isascii():
+        raise NEOStorageError('a transaction status must be one character, not %r' % (status,))
+    return status
+
+
 def verify(oid, tid, expected, data):
     """BrokenData if the stored bytes are not those that were sent to be stored."""
     if not matches(data, expected):

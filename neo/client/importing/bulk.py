@@ -3,7 +3,7 @@ bounded memory (docs/design/transactions.md, "Imports")."""
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import Record
@@ -11,6 +11,7 @@ from ..commit.part import size_of
 from ..core.client import Client
 from ..core.operation import Operation, failed
 from ..exception import ClientReplaced, NEOStorageError
+from ..session.access import Access, Session
 from .import_batch import Described, Import, are_enough
 
 # A batch is large enough to hide the cost of its commit, and small enough that several fit into
@@ -28,11 +29,19 @@ def is_full(size: int, records: int, transactions: int = 0,
     return size >= BATCH_BYTES or records >= BATCH_RECORDS or transactions >= most
 
 
+def wait_for_outcome(access: Access, session: Session, operation: Operation) -> None:
+    """Wait for an import.  If its core was replaced, the successor finds out how it has ended."""
+    try:
+        session.wait(operation)
+    except ClientReplaced:
+        access.run(lambda core: core.find_out(operation))
+
+
 class Batch(Generic[Note]):
     """Transactions that are committed as one.  A batch must `end` or `fail`, or all later ones wait
     for it.  The `note` is the caller's."""
 
-    def __init__(self, session: Any, importing: Import, after: Operation | None,
+    def __init__(self, session: Session, importing: Import, after: Operation | None,
                  note: Note) -> None:
         self._session, self._importing, self._after = session, importing, after
         self.operation: Operation = importing
@@ -77,14 +86,15 @@ class Batch(Generic[Note]):
         self.operation = failed(error)
         if self._has_begun:
             with suppress(NEOStorageError):     # it is lost already
-                self._session.call(self._session.core.give_up_import, self._importing, error)
+                self._session.call(self._importing.fail, self._session.core, error)
 
 
 class BulkWriter(Generic[Note]):
     """Batches that commit in order, in this `past` of the client (see Import).  With `future`,
     their tids may be any time ahead of the clock.  The session of a Storage needs its `access`."""
 
-    def __init__(self, session: Any, past: object, future: bool, access: Any = None) -> None:
+    def __init__(self, session: Session, past: object, future: bool,
+                 access: Access | None = None) -> None:
         self.session, self._past, self._future, self._access = session, past, future, access
         self.under_way = deque[Batch[Note]]()
 
@@ -109,12 +119,9 @@ class BulkWriter(Generic[Note]):
         """Return the note of the oldest batch once that is durable.  If it has failed, raise its
         error, and leave it `under_way`."""
         operation = self.under_way[0].operation
-        try:
+        if self._access is None:
             self.session.wait(operation)
-        except ClientReplaced:
-            if self._access is None:
-                raise
-            self._access.run(lambda core: core.find_out(operation))
-        if self._access is not None:
+        else:
+            wait_for_outcome(self._access, self.session, operation)
             self._access.deliver_until(0)
         return self.under_way.popleft().note

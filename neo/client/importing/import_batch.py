@@ -1,7 +1,7 @@
 """Importing a batch of existing transactions, with their tids, in one commit."""
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Protocol
+from typing import Protocol
 
 from ...cluster.ids import without_chunks
 from ...cluster.table.partition_table import PartitionTable
@@ -13,7 +13,9 @@ from ..commit.transactions import Committer, Importing, Transaction, Waiting
 from ..core.operation import Operation, failed
 from ..exception import NEOStorageError, StoreAgain, TransactionFailed
 
-Batch = Sequence[tuple[int, str, bytes, bytes, bytes, Sequence[Record]]]
+# The tid, status, user, description and extension of a transaction, and its records.
+Prepared = tuple[int, str, bytes, bytes, bytes, Sequence[Record]]
+Batch = Sequence[Prepared]
 Described = tuple[StoredMetadata, Imported]
 FOLLOWS_FAILED = 'an earlier import has failed'
 BROUGHT_BACK = ('the cluster was reverted to an earlier state, or the client has moved to its other'
@@ -254,7 +256,7 @@ class Gathered(Operation):
 
     def __init__(self, past: object) -> None:
         super().__init__()
-        self.batch: list[Any] = []
+        self.batch: list[Prepared] = []
         self.size = 0                   # bytes
         self.past = past
         self.importing: Import | None = None
@@ -284,7 +286,7 @@ class Batching:
         self._under_way: dict[Import, Gathered] = {}
         self._lost = 0                  # batches lost since the last commit
 
-    def add(self, client: Importer, transaction: Any, size: int,
+    def add(self, client: Importer, transaction: Prepared, size: int,
             after: Gathered | None) -> Gathered:
         """Add a transaction; `after` is what this method returned for the previous one."""
         if after is not None and after.error is not None:

@@ -1,12 +1,24 @@
 """Transactions that are restored one by one, and committed together
 (docs/design/transactions.md)."""
 from collections import deque
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from typing import Any, NamedTuple
 
-from ...runtime.system.forks import begin_anew, here
-from ...runtime.system.locks import reentrant_lock
-from ..exception import ClientReplaced, NEOStorageError, ReadOnlyError, TidRefused
-from .import_batch import are_enough
+from ..exception import NEOStorageError, ReadOnlyError, TidRefused
+from ..session.access import Access, Session
+from .bulk import wait_for_outcome
+from .import_batch import Gathered, Prepared, are_enough
+
+
+class Started(NamedTuple):
+    session: Session
+    operation: Gathered
+    first_tid: int
+
+
+class Loss(NamedTuple):
+    tid: int                    # the first one that is not committed
+    error: Exception
 
 
 class Restoring:
@@ -14,32 +26,33 @@ class Restoring:
     committed.  Whoever reads, or begins something else, waits for them (`settle`).  After one that
     could not be committed none is taken until somebody goes on from there: there is never a gap."""
 
-    def __init__(self, access):
+    _lock: Any = nullcontext()          # threads need a real one: see ThreadRestoring
+
+    def __init__(self, access: Access) -> None:
         self._access = access
         self.forget()
 
-    def forget(self):
+    def forget(self) -> None:
         """In a child process: they are those of its parent."""
-        self._lock = reentrant_lock()
         self._settles = False
-        self.under_way = deque()        # (session, operation, its first tid)
+        self.under_way = deque[Started]()
         self.last_tid = 0               # of those taken
-        self.lost = None                # (first tid that is not committed, why)
-        self._untold = False            # … and nobody has heard of that
+        self.lost: Loss | None = None
+        self._untold = False            # nobody has been notified of the loss
 
-    def begin(self, tid):
+    def begin(self, tid: int) -> None:
         """NEOStorageError if transactions before this one have been lost."""
         lost = self.lost
         if lost is None:
             return
-        if tid > lost[0]:
+        if tid > lost.tid:
             self._untold = False
             raise NEOStorageError('restored transactions were not committed, from %#x on: %s'
-                                   % lost) from lost[1]
+                                   % lost) from lost.error
         self.lost, self._untold, self.last_tid = None, False, 0
 
-    def add(self, transaction, size):
-        """Commit it soon: `(tid, status, user, description, extension, records)`, and its bytes."""
+    def add(self, transaction: Prepared, size: int) -> None:
+        """Commit a transaction of `size` bytes soon."""
         tid = transaction[0]
         with self._lock:
             self.begin(tid)
@@ -47,32 +60,34 @@ class Restoring:
                 raise TidRefused('transaction %#x cannot be restored after %#x: restore them in'
                                  ' order' % (tid, self.last_tid))
             session = self._access.current()
+            last: Gathered | None
             *_, (former, last, _) = [(session, None, 0), *self.under_way]
             if former is not session:
                 self.settle()
                 self.begin(tid)
                 last = None
-            operation = session.call(self._give, session.core, session, transaction, size, last)
+            operation = session.call(self._give, session, transaction, size, last)
             # More is not taken than what can be committed meanwhile.
             for first in list(self.under_way):
-                if not (first[1].done or operation.is_full and are_enough(
-                        [begun.size for _, begun, _ in self.under_way][:-1])):
+                must_wait = operation.is_full and are_enough(
+                    [started.operation.size for started in list(self.under_way)[:-1]])
+                if not (first.operation.done or must_wait):
                     break
                 self._end(first)
             self.begin(tid + 1)
 
-    def _give(self, core, session, transaction, size, last):
+    def _give(self, session: Session, transaction: Prepared, size: int,
+              last: Gathered | None) -> Gathered:
         """In one call of the core: an interrupt leaves nothing under way that is not known."""
-        operation, tid = core.restore(transaction, size, last), transaction[0]
+        tid = transaction[0]
+        operation = session.core.restore(transaction, size, last)
         if operation is not last:
-            self.under_way.append((session, operation, tid))
+            self.under_way.append(Started(session, operation, tid))
         self.last_tid = tid
         return operation
 
-    def settle(self):
+    def settle(self) -> None:
         """Wait until it is known what has become of all of them."""
-        if not here[0]:
-            begin_anew()
         with self._lock:
             if self._settles:
                 return                  # a finalizer or a signal handler asks in the middle of it
@@ -83,21 +98,17 @@ class Restoring:
             finally:
                 self._settles = False
 
-    def _end(self, first):
-        session, operation, tid = first
+    def _end(self, first: Started) -> None:
         try:
-            try:
-                session.wait(operation)
-            except ClientReplaced:
-                self._access.run(lambda core: core.find_out(operation))
+            wait_for_outcome(self._access, first.session, first.operation)
         except (NEOStorageError, ReadOnlyError) as error:
             if self.lost is None:
-                self.lost, self._untold = (tid, error), True
+                self.lost, self._untold = Loss(first.first_tid, error), True
         with suppress(ValueError):      # a finalizer or a signal handler has done so meanwhile
             self.under_way.remove(first)
         self._access.deliver_until(0)
 
-    def close(self):
+    def close(self) -> None:
         """After `settle`: NEOStorageError if something was lost, and nobody has heard of it."""
-        if self._untold:
-            self.begin(self.lost[0] + 1)
+        if self.lost and self._untold:
+            self.begin(self.lost.tid + 1)

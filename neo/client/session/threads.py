@@ -14,6 +14,7 @@ from ...runtime.system.forks import begin_anew, here
 from ...runtime.system.locks import reentrant_lock
 from ...runtime.threads.threaded import ThreadedNode
 from ..exception import ClientReplaced, NEOStorageError, Reentered, StorageClosed
+from ..importing.restoring import Restoring
 from .access import Access, Session
 from .background_reads import BackgroundReads
 from .delivery import Delivery
@@ -21,6 +22,19 @@ from .open_connections import OpenConnections, free_garbage
 from .read_connections import ReadConnections
 
 FORK_TIMEOUT = 5.0      # seconds that a fork waits for a thread that tells ZODB something
+
+
+class ThreadRestoring(Restoring):
+    """Is shared by threads, and notices a fork."""
+
+    def forget(self) -> None:
+        self._lock = reentrant_lock()
+        super().forget()
+
+    def settle(self) -> None:
+        if not here[0]:
+            begin_anew()
+        super().settle()
 
 
 class ThreadAccess(Access):

@@ -2,6 +2,7 @@
 import random
 
 from ...client.core.client import Client
+from ...client.importing.import_batch import Import
 from ...cluster.balancing.balance import first
 from ...cluster.nodes import events
 from ...protocol import limits
@@ -102,6 +103,12 @@ class Conversation(driven.Driven):
             self.act()
             if not operation.done:
                 return operation
+
+    def import_batch(self, transactions, after=None):
+        self.client.now = self.now
+        operation = self.client.imports.begin_whole(self.client, Import(), transactions, after)
+        self.act()
+        return operation
 
     def load(self, oid):
         """As ZODB does at the last snapshot."""

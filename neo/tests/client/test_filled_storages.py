@@ -310,7 +310,7 @@ def test_of_a_row_that_it_has_lost_a_storage_is_given_nothing_any_more():
 
 def test_an_import_that_waits_for_who_is_filled_when_the_primary_is_lost():
     c, (one, two) = one_is_filled()
-    done = c.do('import_batch', [(15, ' ', b'', b'', b'', [record(1, None, tid=15)])])
+    done = c.import_batch([(15, ' ', b'', b'', b'', [record(1, None, tid=15)])])
     one.votes()
     assert not done.done and two.heard
     c.master.breaks()

@@ -210,7 +210,7 @@ def test_a_nonsense_invalidation(tid):
 def test_an_import_ends_with_its_last_tid():
     c = Conversation()
     storage, = c.up()
-    done = c.do('import_batch', [past(5, 0), past(7, 1)])
+    done = c.import_batch([past(5, 0), past(7, 1)])
     storage.votes()
     packet, answer = c.master.hears(Finish)
     answer(Finish.Answer(packet.ttid, 9))
@@ -239,7 +239,7 @@ def past(tid, *oids):
 def test_an_import_is_one_transaction():
     c = Conversation()
     storage, = c.up()
-    done = c.do('import_batch', [past(5, 0, 1), past(7, 1)])
+    done = c.import_batch([past(5, 0, 1), past(7, 1)])
     storage.votes(oids=(0, 1), records=(
         record(0, None, tid=5), record(1, None, tid=5), record(1, None, tid=7)), transactions=(
             (5, ' ', b'u', b'd', b'', (0, 1)), (7, ' ', b'u', b'd', b'', (1,))))
@@ -253,7 +253,7 @@ def test_an_import_is_one_transaction():
 def test_imports_are_finished_in_their_order():
     c = Conversation()
     storage, = c.up()
-    first, second = (c.do('import_batch', [past(tid, tid)]) for tid in (5, 7))
+    first, second = (c.import_batch([past(tid, tid)]) for tid in (5, 7))
     _, vote = storage.hears(Vote)
     ttid = storage.heard[0][0].ttid
     storage.votes()
@@ -271,7 +271,7 @@ def test_imports_are_finished_in_their_order():
 def test_an_import_that_waits_for_its_turn_gives_way():
     c = Conversation()
     storage, = c.up()
-    first, second = (c.do('import_batch', [past(tid, tid)]) for tid in (5, 7))
+    first, second = (c.import_batch([past(tid, tid)]) for tid in (5, 7))
     _, vote = storage.hears(Vote)
     c.gives_ids()
     ttid = storage.heard[0][0].ttid
@@ -295,7 +295,7 @@ def test_an_import_that_waits_for_its_turn_gives_way():
 def test_an_import_that_fails_while_it_waits_for_its_turn():
     c = Conversation(storages=2, partitions=1, replicas=1)
     storages = c.up()
-    first, second = (c.do('import_batch', [past(tid, tid)]) for tid in (5, 7))
+    first, second = (c.import_batch([past(tid, tid)]) for tid in (5, 7))
     _, vote = storages[0].hears(Vote)
     for storage in storages:
         storage.hears(Vote) if len(storage.heard) > 1 else None
@@ -311,7 +311,7 @@ def test_an_import_that_fails_while_it_waits_for_its_turn():
 def test_an_import_fails_with_the_one_before_it():
     c = Conversation()
     storage, = c.up()
-    first, second = (c.do('import_batch', [past(tid, tid)]) for tid in (5, 7))
+    first, second = (c.import_batch([past(tid, tid)]) for tid in (5, 7))
     storage.refuses(Vote, ErrorCode.UNKNOWN_TTID)
     assert isinstance(first.error, TransactionFailed)
     assert isinstance(second.error, TransactionFailed)
@@ -350,7 +350,7 @@ def test_an_import_fails_between_two_chunks():
     c = Conversation()
     c.up()
     done = begun(c, past(5, 0))
-    following = c.do('import_batch', [past(7, 0)], done)
+    following = c.import_batch([past(7, 0)], done)
     assert done.add(c.client, [chunk(8, 5)]).done and not done.done
     c.master.breaks()
     assert isinstance(done.add(c.client, [chunk(9, 5)]).error, TransactionFailed)
@@ -363,7 +363,7 @@ def test_chunks_that_can_not_be_given():
     storage, = c.up()
     done = begun(c, past(5, 0))
     error = NEOStorageError('the file has gone')
-    c.client.give_up_import(done, error)
+    done.fail(c.client, error)
     assert done.error is error and not c.client.imports.queue and not c.client.transactions
     assert done.add(c.client, [chunk(8, 5)]).error is error
 
@@ -407,7 +407,7 @@ def test_large_imports_go_in_batches():
     c = Conversation()
     storage, = c.up()
     big = bytes(limits.STORE_BATCH)
-    c.do('import_batch', [(5, ' ', b'', b'', b'', [record(1, None, big, 5)])])
+    c.import_batch([(5, ' ', b'', b'', b'', [record(1, None, big, 5)])])
     storage.hears(Store)
     storage.votes(records=())
     c.master.hears(Finish)
@@ -419,7 +419,7 @@ def test_large_imports_go_in_batches():
 def test_what_can_not_be_imported(batch):
     c = Conversation()
     storage, = c.up()
-    assert isinstance(c.do('import_batch', batch).error, NEOStorageError)
+    assert isinstance(c.import_batch(batch).error, NEOStorageError)
     assert not storage.heard and not c.client.imports.queue
 
 

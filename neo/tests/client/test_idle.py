@@ -96,7 +96,7 @@ def test_an_import_that_is_not_given_the_rest_fails_with_those_that_follow() -> 
     c, txn, (storage,) = begun()
     first = c.client.imports.begin(c.client, Import())
     first.add(c.client, [record(1, None, tid=15)])
-    second = c.do('import_batch', [(16, ' ', b'', b'', b'', [record(1, None, tid=16)])], first)
+    second = c.import_batch([(16, ' ', b'', b'', b'', [record(1, None, tid=16)])], first)
     pass_time(c, 15)
     ended, _, _, _ = asked(c, key=(1, 2), timeout=15)
     assert first.ttid in ended

@@ -70,8 +70,8 @@ def test_one_that_has_never_been_connected():
 def test_an_import_is_asked_about_too():
     c = Conversation()
     storage, = c.up()
-    importing = c.do('import_batch', [past(5, 0), past(7, 1)])
-    early = c.do('import_batch', [past(9, 1)])
+    importing = c.import_batch([past(5, 0), past(7, 1)])
+    early = c.import_batch([past(9, 1)])
     storage.votes()
     c.master.hears(Finish)
     heir = replace(c)

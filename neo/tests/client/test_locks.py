@@ -5,9 +5,8 @@ import threading
 import pytest
 
 from ...client.core.client import Client
-from ...client.importing.restoring import Restoring
 from ...client.packing.pack import Packer
-from ...client.session.threads import ThreadAccess
+from ...client.session.threads import ThreadAccess, ThreadRestoring
 from ...client.session.delivery import Delivery
 from ..alarms import alarms
 
@@ -47,7 +46,7 @@ def take_again_and_again(lock):
 
 
 @pytest.mark.parametrize('make', [
-    new_access, lambda: Delivery(None, None), lambda: Restoring(None),
+    new_access, lambda: Delivery(None, None), lambda: ThreadRestoring(None),
     lambda: Packer(None, None, None)], ids=['access', 'delivery', 'restoring', 'packing'])
 def test_an_interrupt_leaves_no_lock(make):
     rnd, lock = random.Random(1), make()._lock

@@ -45,7 +45,7 @@ def test_an_outcome_is_certain_unless_its_tid_may_be_pruned(pruned: int, error: 
 def test_the_outcome_of_an_import(pruned: int, found: int | None, outcome: type | None) -> None:
     c = Conversation()
     storage, = c.up()
-    importing = c.do('import_batch', [past(5, 0), past(7, 1)])
+    importing = c.import_batch([past(5, 0), past(7, 1)])
     storage.votes()
     c.master.hears(Finish)
     heir = replace(c)

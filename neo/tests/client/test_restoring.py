@@ -45,7 +45,7 @@ def test_what_comes_meanwhile_is_committed_together(c):
 
 
 def test_what_comes_during_another_import_follows_it(c):
-    c.do('import_batch', [past(5, 0)])
+    c.import_batch([past(5, 0)])
     restored = c.restore(7)
     assert not restored.done
     c.committed(5)

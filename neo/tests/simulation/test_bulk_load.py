@@ -10,6 +10,7 @@ from neo.client.core.primary_requests import Adopt
 from neo.cluster.table.facts import Facts
 from neo.protocol.limits import AMOUNTS
 from neo.protocol.versions import FINALIZED, OLDEST
+from neo.simulation.copying import Copy
 from neo.simulation.disk import SqliteDisk
 from neo.simulation.simulation import Simulation
 from neo.simulation.two_sites import START, TwoSites
@@ -111,7 +112,7 @@ def import_batch(sim: Any) -> None:
         work = sim.work('C1')
         for oid in range(OBJECTS):
             work.write(OBJECTS * (1000 - len(sim.history.imported)) + oid, 1)
-        yield from work.import_batch(work.soon())
+        yield from Copy([work], work.soon()).commit()
     done = sim.do('C1', run())
     sim.wait(done)
     assert done.error is None

@@ -8,6 +8,7 @@ import pytest
 from neo.client.exception import NEOStorageError
 from neo.cluster.ids import term_of
 from neo.protocol.types import Backup
+from neo.simulation.copying import Copy
 from neo.simulation.simulation import Simulation
 
 from .test_truncation import Order, committed, is_whole, read
@@ -45,7 +46,7 @@ def copy(sim: Simulation, client: str, tids: list[int]) -> Any:
             for oid in range(2 * len(tids)):
                 work.write(oid, oid)
             try:
-                yield from work.import_batch(tids)
+                yield from Copy([work], tids).commit()
             except NEOStorageError as error:
                 assert 'is not above' not in str(error)
                 yield .5

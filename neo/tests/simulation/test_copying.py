@@ -5,21 +5,28 @@ from typing import Any
 
 import pytest
 
-from neo.simulation.copying import Copies, copy_in_batches, copy_one_by_one
+from neo.client.importing import imports
+from neo.simulation.copying import Copy
 from neo.simulation.simulation import Simulation
 
 from .test_hand_over import cluster, leave, primary
 
 
-@pytest.mark.parametrize('copy', [copy_in_batches, copy_one_by_one])
+@pytest.mark.parametrize('one_by_one', [False, True])
 @pytest.mark.parametrize('end', [leave, lambda sim: sim.kill(primary(sim))])
-def test_nothing_is_missing_or_there_twice(end: Callable[[Simulation], Any], copy: Any) -> None:
+def test_nothing_is_missing_or_there_twice(end: Callable[[Simulation], Any],
+                                           one_by_one: bool) -> None:
     sim, rnd = cluster(clients=1), Random(0)
-    copies = Copies(rnd)
-    copies.oids = [0, 1, 5]
-    work = sim.work('C1')
+    works = [sim.work('C1') for _ in range(299)]
+    for work in works:
+        if not one_by_one:
+            oid = 10 + work.attempt.number
+            work.write(oid, 0)
+            work.attempt.blobs[oid] = [rnd.randbytes(8), rnd.randbytes(8)]
+        for oid in rnd.sample([0, 1, 5], rnd.randint(1, 3)):
+            work.write(oid, 0)
     tids = [work.client.heard + number for number in range(1, 300)]
-    outcome = sim.do('C1', copy(work, list(copies.transactions(work, rnd, tids))))
+    outcome = sim.do('C1', Copy(works, tids).commit(one_by_one))
     for _ in range(3):
         sim.run_for(rnd.uniform(0, .1))
         assert not outcome.done
@@ -31,3 +38,31 @@ def test_nothing_is_missing_or_there_twice(end: Callable[[Simulation], Any], cop
     sim.wait(outcome)
     assert outcome.error is None and not sim.judge()
     assert sim.past().transactions.keys() >= set(tids)
+
+
+def test_the_last_attempt_is_awaited(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise a batch would be reported as lost, and then be committed."""
+    monkeypatch.setattr(imports, 'TIMES', 1)
+    sim = cluster(clients=1)
+    work = sim.work('C1')
+    work.write(0, 0)
+    sim.kill(primary(sim))
+    outcome = sim.do('C1', Copy([work], [work.client.heard + 1]).commit())
+    sim.wait(outcome)
+    sim.restart()
+    sim.run_for(10)
+    assert not sim.judge() and outcome.error is None
+
+
+@pytest.mark.parametrize('one_by_one', [False, True])
+def test_a_new_core_finds_out_that_the_batch_was_committed(one_by_one: bool) -> None:
+    sim = cluster(clients=1)
+    work = sim.work('C1')
+    work.write(0, 0)
+    locks = sim.world.counts['Lock']
+    outcome = sim.do('C1', Copy([work], [work.client.heard + 1]).commit(one_by_one))
+    assert sim.run_for(5, lambda: sim.world.counts['Lock'] > locks)
+    work.application.replace()
+    sim.wait(outcome)
+    sim.run_for(1)
+    assert not sim.judge() and outcome.error is None

@@ -122,15 +122,13 @@ def test_a_seed_in_which_an_import_meets_a_handover():
     assert not Run(80978)().violations
 
 
-@pytest.mark.parametrize('is_import, is_ordered', [(True, False), (False, True)])
-def test_any_other_loss_of_the_primary_is_found(is_import, is_ordered):
+@pytest.mark.parametrize('is_import', [True, False])
+def test_a_loss_of_the_primary_is_found(is_import):
     calm = Calm(World(0))
     calm.begin()
     attempt = Attempt(1, 'C1', 'any')
     if is_import:
         attempt.imposed = [(1, {})]
-    if is_ordered:
-        calm.handover_until = 1
     calm.failed(attempt, 0, PrimaryLost('the primary was lost', 0))
     assert 'while nothing is wrong' in calm.world.violations[0]
 
