@@ -48,6 +48,7 @@ from .history.history import History
 from .history.usage import Usage
 from .importing import imports
 from .importing.other_storages import past
+from .internals import Internals
 from .load.reads import Reads
 from .packing.collector import Garbage
 from .packing.pack import Packer
@@ -119,8 +120,9 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     thread is interrupted in the middle of an operation, the storage reconnects: open transactions
     fail, and can be retried."""
 
-    _client_name = ''
-    _client_kind = ClientKind.APPLICATION
+    # For NEO's own programs, like `internals`: how the client identifies itself to the primary.
+    client_name = ''
+    client_kind = ClientKind.APPLICATION
 
     def __init__(self, master_nodes: Masters, name: str, compress: Flag = False,
                  cache_size: int | str = limits.CACHE_SIZE, read_only: Flag = False,
@@ -168,9 +170,9 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         folder = BlobDir(blob_dir, blob_cache_size, self._log, shared_blob_dir)
         self._access = ThreadAccess(lambda: Client(
             random.Random(), name, listed[0].masters, cache_size, wait_timeout,
-            name=self._client_name or 'pid %d at %s' % (os.getpid(), socket.gethostname()),
+            name=self.client_name or 'pid %d at %s' % (os.getpid(), socket.gethostname()),
             read_ahead=read_ahead, slow_after=slow_after,
-            read_only=read_only, topology=topology or '', client_kind=self._client_kind,
+            read_only=read_only, topology=topology or '', client_kind=self.client_kind,
             sites=Sites([site[:2] for site in listed], fallback) if chooses else None),
             self._log, *[site.protection for site in listed])
         self._restoring = ThreadRestoring(self._access)
@@ -182,6 +184,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         self._blobs = Blobs(self._access, self._commits, self._reads, folder, self._log)
         self._imports = imports.Imports(self._access, self._restoring, compressor,
                                         partial(ImportUploads, self._blobs, verifies=True))
+        self.internals = Internals(self._access, self._history, self._reads, self._commits,
+                                   self._blobs, self._imports, self._packing, listed[0].protection)
         self.fshelper = BlobHelper(folder, self._blobs.place)
         self._cache_file = None if not (client and cache_size) else CacheFile(
             self._access, os.fspath(var or ''), client, self._name, self._log)
@@ -351,7 +355,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         if not dry_run:
             self._check_writable()
         self._restoring.settle()
-        warns = self._client_kind == ClientKind.APPLICATION and not dry_run
+        warns = self.client_kind == ClientKind.APPLICATION and not dry_run
         garbage = self._packing.run(pack_time, referencesf, gc is None or gc, dry_run, warns)
         if not dry_run:
             self._blobs.folder.forget_known()

@@ -1,67 +1,58 @@
 """How a cluster reports the facts of its history, and adopts those of another one."""
 from contextlib import suppress
-from typing import Any
 
-from ..client.core.primary_requests import Adopt, KeepGarbage, Question, ReadFacts
+from ..client.core.primary_requests import Adopt, KeepGarbage, ReadFacts
 from ..client.exception import RequestRefused
 from ..client.packing.deletions import METADATA, is_of_pack
+from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
 from ..cluster.table.incomplete import incomplete_in
 from ..cluster.table.policies import settings_text
-from ..protocol.packets import (AdoptFacts, AdoptPolicies, DescribeSite, IsPacking,
-                                MarkPlaceholders, ReportMigration)
+from ..protocol.packets import AdoptFacts, AdoptPolicies, DescribeSite, IsPacking, MarkPlaceholders
 from ..protocol.types import NO_POLICIES, Incomplete, Policies
 
 
 class ClusterFacts:
 
-    def __init__(self, storage: Any) -> None:
-        self._access, self._history = storage._access, storage._history
-
-    def _run(self, operation: Any, *arguments: Any) -> Any:
-        """Make a new operation for each session."""
-        return self._access.run(lambda core: core.attempt(operation(*arguments)))
+    def __init__(self, storage: Storage) -> None:
+        self._cluster = storage.internals
 
     def read(self) -> Facts:
-        scheduled = self._run(Question, IsPacking()).collected      # first: it moves to the table
-        facts: Facts = self._run(ReadFacts)
+        scheduled = self._cluster.ask(IsPacking()).collected      # first: it moves to the table
+        facts: Facts = self._cluster.run(ReadFacts)
         return facts.with_collection(scheduled)
 
     def last_and_incomplete(self) -> tuple[int, Incomplete]:
         """Return the last tid, and why the data up to there is incomplete."""
         while True:
             # Asked afterwards, the primary could describe a restore that has finished meanwhile.
-            report = self._run(Question, DescribeSite()).report
-            last = self._access.run(lambda core: core.sync())
+            report = self._cluster.ask(DescribeSite()).report
+            last = self._cluster.sync()
             if report.last_tid or not last:     # else one may have begun meanwhile
                 return last, incomplete_in(report)
 
-    def report_migration(self, finished: bool) -> None:
-        with suppress(RequestRefused):          # by NEO 2.2
-            self._run(Question, ReportMigration(finished))
-
     def is_packing(self) -> bool:
-        return bool(self._run(Question, IsPacking()).packing)
+        return bool(self._cluster.ask(IsPacking()).packing)
 
     def _packed_elsewhere(self, after: int) -> int:
         """Return the last transaction above `after` that was imported as packed; 0 if none."""
-        return next((metadata.tid for metadata in self._history.backwards(after)
+        return next((metadata.tid for metadata in self._cluster.history.backwards(after)
                      if metadata.status == METADATA[0] and not is_of_pack(metadata)), 0)
 
     def mark_restore(self, restoring: bool) -> None:
         """Record that a restore begins or has finished."""
-        self._run(Adopt, Facts(), restoring)
+        self._cluster.run(Adopt, Facts(), restoring)
 
     def adopt_settings(self, facts: Facts) -> list[str]:
         """Adopt what does not depend on transactions.  Return what the cluster cannot adopt."""
         dropped = []
         if facts.placeholders:          # no copy may lack this one, so a refusal is an error
-            self._run(Question, MarkPlaceholders())
+            self._cluster.ask(MarkPlaceholders())
         if facts.next_oid:
-            self._run(Adopt, Facts(next_oid=facts.next_oid))
+            self._cluster.run(Adopt, Facts(next_oid=facts.next_oid))
         if not facts.collects:
             try:
-                self._run(KeepGarbage, True)
+                self._cluster.run(KeepGarbage, True)
             except RequestRefused as error:
                 dropped.append('the setting `pack-gc false`: %s' % error)
         return dropped
@@ -73,7 +64,7 @@ class ClusterFacts:
             own = self.read().policies or NO_POLICIES
             policies = policies._replace(blobs=own.blobs, placeholders=own.placeholders)
             if policies != own:
-                self._run(Question, AdoptPolicies(policies))
+                self._cluster.ask(AdoptPolicies(policies))
         except RequestRefused as error:
             return ['the policies of the backup (%s): %s' % (settings_text(policies), error)]
         return []
@@ -82,19 +73,18 @@ class ClusterFacts:
         """Adopt the pack of the source of a complete copy.
         An earlier call has covered the transactions up to `after`.
         """
-        facts = facts.up_to(self._access.run(lambda core: core.sync()))
+        facts = facts.up_to(self._cluster.sync())
         packed = max(facts.packed, self._packed_elsewhere(
-            max(after, facts.packed, self._history.table().packed)))
+            max(after, facts.packed, self._cluster.table().packed)))
         if not packed:
             # Storages record lazily that the last batch was acknowledged.  Until then, a forced
             # start with an older copy would lose that batch.
-            self._run(Adopt, Facts())
+            self._cluster.run(Adopt, Facts())
             return
-        self._run(Adopt, Facts(packed, facts.collected))
-        self._access.run(
-            lambda core: core.order_pack(0))          # this only waits for the storages
+        self._cluster.run(Adopt, Facts(packed, facts.collected))
+        self._cluster.access.run(lambda core: core.order_pack(0))  # only waits for the storages
         if facts.pruned:
             # A cluster that keeps metadata refuses this.  The copy has all the
             # deletions that matter, and its status `p` marks the incomplete states.
             with suppress(RequestRefused):
-                self._run(Question, AdoptFacts(0, 0, 0, None, facts.pruned))
+                self._cluster.ask(AdoptFacts(0, 0, 0, None, facts.pruned))

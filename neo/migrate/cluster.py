@@ -2,14 +2,14 @@
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
+from operator import attrgetter
 from typing import Any, TypeVar
 
 from transaction.interfaces import TransientError
 from ZODB.utils import p64
 
-from ..client.core.primary_requests import Question
 from ..client.exception import NEOStorageError
-from ..client.importing.imports import Imports, imports_of
+from ..client.internals import Internals
 from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
 from ..cluster.table.policies import POLICIES
@@ -43,13 +43,17 @@ class NEOSide(StorageSide):
                  future: bool = False) -> None:
         super().__init__(name, storage)
         if future:                      # transactions may be far ahead of the clock
-            self.imports.future = True
-        self._unavailable = unavailable
+            self.cluster.imports.future = True
+        self.unavailable = unavailable
         self._adopted = 0               # the last transaction when it last adopted a pack
 
     @property
-    def imports(self) -> Imports:
-        return imports_of(self.storage)
+    def cluster(self) -> Internals:
+        return self.storage.internals
+
+    @property
+    def _facts(self) -> ClusterFacts:
+        return ClusterFacts(self.storage)
 
     def survey(self, update: Callable[[int, int], None]) -> None:
         """Count the transactions.  Any cluster id is valid, but the destination may not take
@@ -61,22 +65,22 @@ class NEOSide(StorageSide):
             update(self.size, self.size)
 
     def check_blob_dir(self) -> None:
-        if self.may_not_have_blobs and has_blobs(self.storage):
+        if self.may_not_have_blobs and has_blobs(self.cluster):
             raise MigrationError(NO_BLOB_DIR)
 
     def verify_objects(self, past: Past) -> None:
         for blob in past.blobs.values():
             if blob.sha256 is not None:
-                self._retry(lambda _, open_file: open_file().close(), blob.open)
+                self.retry(blob.open).close()
 
     def facts(self) -> Facts:
-        return self._retry(ClusterFacts.read)
+        return self.retry(self._facts.read)
 
     def branch_points(self) -> int:
-        return len(self.storage._history.table().cuts)
+        return len(self.cluster.table().cuts)
 
     def adopt_settings(self, facts: Facts) -> list[str]:
-        return [*self._retry(ClusterFacts.adopt_settings, facts),
+        return [*self.retry(self._facts.adopt_settings, facts),
                 *(self.adopt_policies(facts.policies) if facts.policies else ())]
 
     def adopt_policies(self, policies: Policies) -> list[str]:
@@ -93,45 +97,44 @@ class NEOSide(StorageSide):
 
     def adopt_pack(self, facts: Facts) -> list[str]:
         last = self.last_tid()
-        self._retry(ClusterFacts.adopt_pack, facts, self._adopted)
+        self.retry(self._facts.adopt_pack, facts, self._adopted)
         self._adopted = last
         return []
 
-    def _retry(self, method: Callable[..., T], *arguments: Any) -> T:
+    def retry(self, method: Callable[..., T], *arguments: Any) -> T:
         while True:
             try:
-                return method(ClusterFacts(self.storage), *arguments)
+                return method(*arguments)
             except TransientError as error:
-                self._unavailable(error)
+                self.unavailable(error)
 
     def ask(self, request: Any) -> Any:
         """Return the primary's answer to a request that can be repeated."""
-        return self._retry(lambda _: self.storage._access.run(
-            lambda core: core.attempt(Question(request))))
+        return self.retry(self.cluster.ask, request)
 
     def report_migration(self, finished: bool) -> None:
-        self._retry(ClusterFacts.report_migration, finished)
+        self.retry(self.cluster.imports.report_migration, finished)
 
     def mark_restore(self, restoring: bool) -> None:
-        self._retry(ClusterFacts.mark_restore, restoring or self.stays_incomplete)
+        self.retry(self._facts.mark_restore, restoring or self.stays_incomplete)
 
     def incomplete(self) -> Incomplete:
-        return self._retry(ClusterFacts.last_and_incomplete)[1]
+        return self.retry(self._facts.last_and_incomplete)[1]
 
     def _hold(self, kind: HoldKind, tid: int) -> None:
         """Hold automatic packs back until the storage is closed."""
-        self._retry(lambda _: self.storage._access.run(lambda core: core.hold_history(kind, tid)))
+        self.retry(self.cluster.access.run, lambda core: core.hold_history(kind, tid))
 
     def tids(self, start: int = 0) -> Iterator[int]:
         # Records are fetched only when a transaction is iterated over.
-        return self._resume(super().tids, int, start)
+        return self.resume(super().tids, start, int)
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
         self._hold(HoldKind.BACKUP, max(0, start - 1))
-        return self._resume(super().transactions, lambda past: past.tid, start)
+        return self.resume(super().transactions, start)
 
-    def _resume(self, read: Callable[[int], Iterable[T]], tid_of: Callable[[T], int],
-                start: int = 0) -> Iterator[T]:
+    def resume(self, read: Callable[[int], Iterable[T]], start: int,
+               tid_of: Callable[[T], int] = attrgetter('tid')) -> Iterator[T]:
         """Yield from `read(start)`, resuming at the next transaction after a transient error."""
         while True:
             try:
@@ -140,11 +143,11 @@ class NEOSide(StorageSide):
                     start = tid_of(found) + 1
                 return
             except TransientError as error:
-                self._unavailable(error)
+                self.unavailable(error)
 
     def _known(self, oid: int, data: bytes | None,
                data_tid: int | None) -> tuple[int, bytes | None, int | None]:
-        if data is None and data_tid and data_tid <= self.storage._history.table().packed:
+        if data is None and data_tid and data_tid <= self.cluster.table().packed:
             return oid, None, None      # the pack has removed the deletion that it points to
         return oid, data, data_tid      # its back-pointers are reliable, not hints
 
@@ -167,6 +170,6 @@ class NEOSide(StorageSide):
                     yield under_way.popleft()
                 return
             except TransientError as error:
-                self._unavailable(error)
+                self.unavailable(error)
                 # All batches after a failed one have failed too.
                 again = list(under_way)

@@ -44,7 +44,7 @@ class Loss:
         try:
             with closing(WorkerStorage(masters(description), description.cluster, read_only=True,
                                        wait_timeout=timeout, **tls)) as storage:
-                history = storage._history
+                history = storage.internals.history
                 for metadata in islice(history.stored_metadata(
                         history.table().packed + 1, self.upto + 1), self._most):
                     self.number, self.last = self.number + 1, metadata.tid

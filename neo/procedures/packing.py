@@ -36,8 +36,8 @@ def pack(options, answers, tls):
         with closing(WorkerStorage(addresses, description.cluster, wait_timeout=options.timeout,
                                    **tls)) as storage:
             seconds = time.time() - options.days * DAY      # the countdown must not move it
-            before, after = map(moment, storage.packer.limits(seconds))
-            loss = storage.packer.loss(seconds, 'use --days %s', ahead)
+            before, after = map(moment, storage.internals.packer.limits(seconds))
+            loss = storage.internals.packer.loss(seconds, 'use --days %s', ahead)
             if loss and not storage.isReadOnly():
                 confirm(options, answers, lambda _: loss)
             garbage = storage.pack(seconds, referencesf, options.gc, options.dry_run)

@@ -8,7 +8,6 @@ from collections.abc import Callable, Generator
 from contextlib import closing, suppress
 from hashlib import sha256
 from random import Random
-from types import SimpleNamespace
 from typing import Any
 
 from ..client.blobs.bucket.names import BLOBS, CONDEMNED, Reference
@@ -16,16 +15,16 @@ from ..client.blobs.bucket.prefix import BucketClient
 from ..client.blobs.record import wrap_reference
 from ..client.core.client import Client
 from ..client.exception import NEOStorageError
-from ..cluster.nodes import events
 from ..cluster.table.sites import SiteRole
 from ..jobs.blob_upkeep import references
 from ..jobs.bucket_deletion import ownership
 from ..jobs.bucket_deletion.worker import Sweeper
 from ..protocol.packets import ForgetBucket, SetBlobStore, SetDeletion, Sweep
-from ..protocol.types import CHUNKS, NOT_SWEPT, ClientKind, Swept
+from ..protocol.types import CHUNKS, NOT_SWEPT, Swept
 from .application import Application
 from .bucket import BUCKET, SimulatedClient, Store
-from .collecting import Calls, Past
+from .collect_every import KILLED, WorkerMachine
+from .collecting import Calls, SimulatedInternals
 from .inventory import Thread, record_of
 from .run import Result
 from .simulation import CLUSTER
@@ -41,7 +40,7 @@ RESUME = SetDeletion(None, False, None)
 class SimulatedSweeper(Sweeper):
 
     def __init__(self, calls: Calls, client: BucketClient, job: Sweep) -> None:
-        super().__init__(calls, Past(calls), None, job, lambda text, count: None)
+        super().__init__(SimulatedInternals(calls), job, lambda text, count: None)
         self._client, self._process = client, calls.application.process
         self._began = self._process.now()
 
@@ -56,30 +55,23 @@ class SimulatedSweeper(Sweeper):
             function(item)
 
 
-class Sweepers:
+class Sweepers(WorkerMachine):
     """The workers of the admin node of one Simulation."""
 
     def __init__(self, sim: Any, site: str, store: Store) -> None:
-        self._sim, self._store, self.name = sim, store, 'W2' + site
+        super().__init__(sim, 'W2' + site, 'blob deletion', NOT_SWEPT._replace(failure=KILLED))
+        self._store = store
         self.results: list[Swept] = []
-        self._job: Any = None
-        self._running: Any = None
-        sim.add_operator(self.name, lambda machine, rnd: Client(
-            rnd, CLUSTER, sim.masters, 0, amounts=sim.amounts, name='blob deletion',
-            client_kind=ClientKind.WORKER), self._died)
         self._admin = sim.world.machines['A1' + site].process
         self._admin.node.sweeper.is_available = True
         self._admin.on_sweeper = lambda job: sim.world.scheduler.after(0, self._replace, job)
 
     def _replace(self, job: Sweep | None) -> None:
-        world, self._job = self._sim.world, None
-        world.kill(self.name)
+        self._job = None
+        self.sim.world.kill(self.name)
         if job is not None:
             self._job = job
-            application = Application(world, world.start(self.name), self._sim.history,
-                                      Random(job.key))
-            self._running = self._work(application, job)
-            application.spawn(self._running)
+            self._start()
 
     def _work(self, application: Application, job: Sweep) -> Generator[Any, Any, None]:
         def run(wait: Wait) -> Swept:
@@ -91,26 +83,11 @@ class Sweepers:
         except NEOStorageError as error:
             result = NOT_SWEPT._replace(failure=str(error))
         self.results.append(result)
-        counts = self._sim.world.counts
+        counts = self.sim.world.counts
         counts['rounds of deletion' + ' that failed' * bool(result.failure)] += 1
         counts['rounds blocked by a pin'] += bool(result.pin)
         counts['objects deleted'] += result.deleted
         self._report(result)
-
-    def _report(self, result: Swept) -> None:
-        job, self._job, admin = self._job, None, self._admin
-        if job is not None:
-            event = events.WorkerReported(job.key, Sweep.Answer(result))
-            admin.call(lambda: admin.node.step(admin.now(), event))
-
-    def _died(self, process: Any) -> None:
-        self.close()
-        self._report(NOT_SWEPT._replace(failure='the worker was killed'))
-
-    def close(self) -> None:
-        running, self._running = self._running, None
-        if running is not None:
-            running.close()
 
 
 class BlobSites(TwoSites):
@@ -170,10 +147,9 @@ class BlobSites(TwoSites):
     # -- the oracle -------------------------------------------------------------------------------
     def referenced(self, site: Site) -> Thread:
         def scan(wait: Wait) -> set[str]:
-            calls = Calls(site.application, wait, lambda wait: None)
+            calls = Calls(site.application, wait)
             calls.ready()
-            return {blob.reference.key for blob in references.scan(
-                SimpleNamespace(_access=calls, _history=Past(calls)))}
+            return {blob.reference.key for blob in references.scan(SimulatedInternals(calls))}
         return in_turns(scan)
 
     def _watch(self, site: Site) -> Thread:

@@ -11,19 +11,20 @@ from typing import Any
 from ..client.core.client import Client
 from ..client.exception import NEOStorageError
 from ..client.packing.collector import ChunkCollector
+from ..client.packing.unattended import Chunks, Sparing, Unattended
 from ..cluster.nodes import events
 from ..cluster.table.collecting import WORKER, nothing_removed
-from ..jobs.collect_every.collectors import Chunks, Sparing, Unattended
 from ..jobs.collect_every.job import Job
 from ..protocol.limits import CollectLimits
 from ..protocol.packets import Collect, CollectProgress
 from ..protocol.types import ClientKind, Collected, HoldKind, Outcome
 from .application import Application
-from .collecting import AtCall, Calls, Collecting, Orders, Past, TreeCollector, Trees
+from .collecting import AtCall, Calls, Collecting, Orders, SimulatedInternals, TreeCollector, Trees
 from .simulation import CLUSTER
 from .turns import Wait, in_turns
 
 NAME = 'W1'
+KILLED = 'the worker was killed'
 SELDOM = 15.0                   # seconds between two packs of clients, on average
 LIMITS = CollectLimits(grace=2, retry=.2, longest_retry=2, chunks=1, idle_chunks=4, all_chunks=10,
                        silence=15, other_pack=1, import_pause=1)
@@ -41,26 +42,63 @@ def choose_workers(sim: Any, seed: object, collecting: Collecting | None) -> Non
         collecting.pause = SELDOM
 
 
-class Workers:
+class WorkerMachine:
+    """Runs one job of an admin node at a time.  `if_killed` is the result of a worker that dies."""
+
+    _work: Callable[..., Generator[Any, Any, None]]
+
+    def __init__(self, sim: Any, name: str, client_name: str, if_killed: Any) -> None:
+        self.sim = sim
+        self.name = name
+        self._if_killed = if_killed
+        self._admin: Any = None         # the Process whose worker runs
+        self._job: Any = None
+        self._running: Any = None       # its generator
+        sim.add_operator(name, lambda machine, rnd: Client(
+            rnd, CLUSTER, sim.masters, 0, amounts=sim.amounts, name=client_name,
+            client_kind=ClientKind.WORKER), self._died)
+
+    def _start(self) -> None:
+        world = self.sim.world
+        application = Application(world, world.start(self.name), self.sim.history,
+                                  Random(self._job.key))
+        self._running = self._work(application, self._job)
+        application.spawn(self._running)
+
+    def _send(self, job: Any, packet: Any) -> None:
+        admin = self._admin
+        admin.call(lambda: admin.node.step(admin.now(), events.WorkerReported(job.key, packet)))
+
+    def _report(self, result: Any) -> None:
+        job, self._job = self._job, None
+        if job is not None:
+            self._send(job, job.Answer(result))
+
+    def _died(self, process: Any) -> None:
+        self.close()
+        self._report(self._if_killed)
+
+    def close(self) -> None:
+        running, self._running = self._running, None
+        if running is not None:
+            running.close()
+
+
+class Workers(WorkerMachine):
     """Lets the admin node of a Simulation start workers, which know only the objects of `trees`.
     `orders` is as in collecting.py.  `at_call` may disturb a worker."""
 
     def __init__(self, sim: Any, trees: Trees, orders: list[int],
                  limits: CollectLimits = LIMITS, name: str = NAME) -> None:
-        self.sim, self.trees, self.orders, self.name = sim, trees, orders, name
+        super().__init__(sim, name, WORKER, nothing_removed(Outcome.FAILED, KILLED))
+        self.trees = trees
+        self.orders = orders
         self.results: list[tuple[Collect, Collected]] = []
         self.at_call: AtCall = lambda wait: None
         self.active = True
-        self._admin: Any = None         # the Process whose worker runs
-        self._job: Any = None
-        self._running: Any = None       # its generator
+        self.job_class = TreeJob
         sim.amounts = sim.amounts._replace(collect=limits)
-        sim.add_operator(self.name, self._client, self._died)
         sim.collectors = self
-
-    def _client(self, machine: Any, rnd: Random) -> Client:
-        return Client(rnd, CLUSTER, self.sim.masters, 0, amounts=self.sim.amounts, name=WORKER,
-                      client_kind=ClientKind.WORKER)
 
     def admin_started(self, process: Any) -> None:
         process.node.worker.is_available = True
@@ -109,15 +147,13 @@ class Workers:
             return
         self._admin, self._job = admin, job
         if not self.active or job.objects and not self.trees.oids:
-            self._report(Collect.Answer(nothing_removed(Outcome.FAILED, 'cannot start')))
+            self._report(nothing_removed(Outcome.FAILED, 'cannot start'))
             return
-        application = Application(world, world.start(self.name), self.sim.history, Random(job.key))
-        self._running = self._work(application, job)
-        application.spawn(self._running)
+        self._start()
 
     def _work(self, application: Application, job: Collect) -> Generator[Any, Any, None]:
         def run(wait: Wait) -> Collected:
-            result = self._make_job(Calls(application, wait, self.at_call), job).carry_out()
+            result = self.job_class(Calls(application, wait, self.at_call), self, job).carry_out()
             if application.client.primary is not None:
                 with suppress(NEOStorageError):         # as `Access.close` does
                     wait(application.client.hold_history(HoldKind.SNAPSHOT, None))
@@ -127,30 +163,12 @@ class Workers:
             self.results.append((job, result))
             counts['automatic collections: %s' % Outcome(result.outcome).name.lower()] += 1
             counts['objects collected automatically'] += result.objects
-            self._report(Collect.Answer(result))
+            self._report(result)
             self._run(self._admin, None)
-
-    def _make_job(self, calls: Calls, job: Collect) -> 'TreeJob':
-        return TreeJob(calls, self, job)
-
-    def _report(self, report: Any) -> None:
-        admin, event = self._admin, events.WorkerReported(self._job.key, report)
-        admin.call(lambda: admin.node.step(admin.now(), event))
 
     def progressed(self, job: Collect, text: str, records: int) -> None:
         if job is self._job:
-            self._report(CollectProgress(job.key, text, records))
-
-    def _died(self, process: Any) -> None:
-        self.close()
-        if self._job is not None:
-            self._report(Collect.Answer(nothing_removed(Outcome.FAILED, 'the worker was killed')))
-            self._job = None
-
-    def close(self) -> None:
-        running, self._running = self._running, None
-        if running is not None:
-            running.close()
+            self._send(job, CollectProgress(job.key, text, records))
 
     def check_deletion(self, oid: int) -> None:
         world = self.sim.world
@@ -160,26 +178,20 @@ class Workers:
                             % (oid, world.now - unlinked))
 
 
-class NoBlobs(Past):
-
-    def has_chunks(self) -> bool:
-        return False
-
-
 class TreeJob(Job):
 
     _order: Any = Orders._order
 
     def __init__(self, calls: Calls, workers: Workers, job: Collect) -> None:
-        super().__init__(calls, NoBlobs(calls), job,
+        super().__init__(SimulatedInternals(calls), job,
                          lambda text, records: workers.progressed(job, text, records))
         self._workers, self._orders = workers, workers.orders
 
-    def _chunk_collector(self, access: Any, history: Any, say: Any) -> Unattended:
-        return Restoring(access, self._workers.trees)
+    def _chunk_collector(self) -> Unattended:
+        return Restoring(self._access, self._workers.trees)
 
-    def _object_collector(self, access: Any, history: Any, say: Any) -> Sparing:
-        collector = SparingTrees(access, self._workers.trees)
+    def _object_collector(self) -> Sparing:
+        collector = SparingTrees(self._access, self._workers.trees)
         collector.workers = self._workers
         return collector
 

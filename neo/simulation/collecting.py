@@ -12,6 +12,7 @@ from ZODB.utils import p64
 
 from ..client.core.client import Client
 from ..client.exception import NEOStorageError, OutcomeUnknown, TransactionFailed
+from ..client.internals import Internals
 from ..client.packing.collector import Collector
 from ..client.packing.deletions import ATTEMPTS
 from ..client.packing.pack import Packer
@@ -191,7 +192,7 @@ def collect(application: Application, trees: Trees, orders: list[int], upto: int
 
 def damage_index(application: Application, wait: Wait) -> None:
     """Overwrite the first block of the reference index with garbage."""
-    core = Calls(application, wait, lambda wait: None).ready().core
+    core = Calls(application, wait).ready().core
     wait(core.attempt(BlockRequest(StoreIndex(0, 1, b'rotten'), 0, min(core.table.readable[0]),
                                    core.past)))
 
@@ -239,6 +240,17 @@ class Past:
 
     def chunks(self, expected: Any, data: bytes, oid: int, tid: int) -> tuple[()]:
         return ()
+
+    def has_chunks(self) -> bool:
+        return False
+
+
+class SimulatedInternals(Internals):
+    """Has only what the jobs of an admin node use."""
+
+    def __init__(self, calls: Calls) -> None:
+        self.access = calls
+        self.history: Any = Past(calls)
 
 
 class Orders(Packer):

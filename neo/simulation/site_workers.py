@@ -1,7 +1,6 @@
 """`collect-every` in the two-site simulation: real workers collect what object 0 no longer lists.
 """
 from random import Random
-from types import SimpleNamespace
 from typing import Any
 
 from msgpack import unpackb
@@ -9,12 +8,11 @@ from ZODB.utils import p64
 
 from ..client.exception import NoObject, NoRevision
 from ..client.packing.collector import ROOT
-from ..jobs.collect_every.collectors import Chunks, Sparing, Unattended
+from ..client.packing.unattended import Chunks, Sparing, Unattended
 from ..jobs.collect_every.job import NoRoot
-from ..protocol.packets import Collect
 from ..protocol.types import CHUNKS, MAX_ID
 from .collect_every import NAME, TreeJob, Workers
-from .collecting import Calls, Trees
+from .collecting import Trees
 from .inventory import SIZE
 
 
@@ -24,19 +22,16 @@ class SiteWorkers(Workers):
         trees = Trees(Random(site))
         trees.oids = [ROOT]
         super().__init__(sim, trees, [], name=NAME + site)
-
-    def _make_job(self, calls: Any, job: Collect) -> TreeJob:
-        calls.delivery = SimpleNamespace(deliver=lambda: None)
-        return InventoryJob(calls, self, job)
+        self.job_class = InventoryJob
 
 
 class InventoryJob(TreeJob):
 
-    def _chunk_collector(self, access: Calls, history: Any, say: Any) -> Unattended:
-        return KeepingChunks(access, history, say)
+    def _chunk_collector(self) -> Unattended:
+        return KeepingChunks(self._access, self._history, self._say)
 
-    def _object_collector(self, access: Calls, history: Any, say: Any) -> Sparing:
-        return Sparing(access, history, _references, say)
+    def _object_collector(self) -> Sparing:
+        return Sparing(self._access, self._history, _references, self._say)
 
     def _check_root(self) -> None:
         try:

@@ -1,27 +1,25 @@
 """Each of the two clusters, as the follower reaches it."""
 from collections.abc import Iterator
+from functools import partial
 from heapq import merge
-from operator import itemgetter
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from ..client.core import primary
 from ..client.core.client import Client
-from ..client.core.operation import Operation
-from ..client.core.primary_requests import Adopt, ReadFacts
+from ..client.core.primary_requests import Adopt, Question, ReadFacts
 from ..client.exception import RequestRefused, TransactionFailed
-from ..client.history.all_copies import by_storage
-from ..client.history.iteration import merged
-from ..client.history.scans import Chunk, RecordsChunk, SerialsChunk, TransactionsChunk
+from ..client.history.iteration import Pages, merged
+from ..client.history.scans import Chunk, SerialsChunk, TransactionsChunk, by_storage
 from ..client.load.failover import Fetcher
 from ..cluster.ids import standby_key
 from ..cluster.nodes.node import Peer
 from ..cluster.table.blob_settings import pin_of
 from ..cluster.table.facts import Facts, packed_so_far
 from ..cluster.table.partition_table import PartitionTable
-from ..protocol.codec import inflated
-from ..protocol.errors import ProtocolError
+from ..copying.pages import Deflated, RecordsWithChunks
 from ..protocol.limits import SITE_TIMEOUT
-from ..protocol.packets import CopyHistory, ListRecords, ListSerials, ListTransactions
+from ..protocol.packets import CopyHistory, ListSerials
 from ..protocol.types import (MAX_ID, MAX_TID, ClusterState, ErrorCode, HoldKind, LastRevision,
                               Pack, StoredMetadata, StoredRecord)
 
@@ -105,32 +103,22 @@ class State(NamedTuple):
         return self.facts.up_to(self.last).whole_from
 
 
-class Request(Operation):
+class Request(Question):
     """A request that is not repeated to a later primary.  Result: `(answer, State)`."""
 
-    __slots__ = 'packet',
+    __slots__ = ()
 
-    def __init__(self, packet: Any) -> None:
-        super().__init__()
-        self.packet = packet
-
-    def resume(self, client: Client) -> None:
-        if client.phase != ClusterState.RUNNING:
-            client.operations.stall(self)
-        else:
-            client.ask(client.primary, self.packet, self)
-
-    def answered(self, client: Client, peer: Peer, answer: Any) -> None:
+    def answered(self, client: Any, peer: Peer, answer: Any) -> None:
         # A table is sent before the answers that follow it.
         self.succeed(client, (answer, State(
             client.cluster_id, client.history or b'', client.table,
             getattr(answer, 'last_tid', 0), client.activity.connections)))
 
-    def refused(self, client: Client, peer: Peer, error: Any) -> None:
+    def refused(self, client: Any, peer: Peer, error: Any) -> None:
         self.fail(client, (TransactionFailed if error.error == ErrorCode.NOT_READY
                            else RequestRefused)(error.message))
 
-    def lost(self, client: Client, peer: Peer) -> None:
+    def lost(self, client: Any, peer: Peer) -> None:
         self.fail(client, TransactionFailed('the primary of cluster %s was lost' % client.cluster))
 
 
@@ -139,85 +127,41 @@ class BriefRequest(Request):
 
     __slots__ = ()
 
-    def resume(self, client: Client) -> None:
+    def resume(self, client: Any) -> None:
         if client.phase != ClusterState.RUNNING:
             self.fail(client, TransactionFailed('cluster %s is not running' % client.cluster))
         else:
             super().resume(client)
 
-    def patience(self, client: Client) -> float:
+    def patience(self, client: Any) -> float:
         return SITE_TIMEOUT
 
 
-class Deflated(Chunk):
-    """A compressed chunk, which may take as long as the link needs."""
-
-    __slots__ = ()
+class RemotePage(Deflated):
+    """A page from the other site, which may take as long as the link needs."""
 
     def counts(self, client: Fetcher) -> bool:
         return bool(self.lacks(client))
 
-    def answered(self, client: Fetcher, peer: Peer, answer: Any) -> None:
-        try:
-            inner = inflated(answer.parts, peer.version)
-            wanted = ListTransactions.Answer if self.packet.metadata else ListRecords.Answer
-            if type(inner) is not wanted:
-                raise ProtocolError('unexpected answer %s' % type(inner).__qualname__)
-        except ProtocolError as error:
-            self.fail(client, RequestRefused('%s: %s' % (peer, error)))
-            raise
-        super().answered(client, peer, inner)
+    def reject(self, client: Fetcher, peer: Peer, error: Exception) -> None:
+        self.fail(client, RequestRefused('%s: %s' % (peer, error)))
 
 
-class DeflatedTransactions(Deflated, TransactionsChunk):
-    __slots__ = ()
+class RemoteTransactions(RemotePage, TransactionsChunk):
+    pass
 
 
-class DeflatedRecords(Deflated, RecordsChunk):
-    __slots__ = ()
-
-
-class FetchSerials(NamedTuple):
-    """The objects that `merged` is to read."""
-    before: int
-    storage: str | None
-
-    @property
-    def stop(self) -> int:
-        return MAX_ID
-
-    @property
-    def order(self) -> Any:
-        return itemgetter(0)
-
-    def chunk(self, partitions: tuple[int, ...], position: Any) -> Chunk:
-        return SerialsChunk(ListSerials(position, self.before, partitions), self.storage)
-
-
-class Fetch(NamedTuple):
-    """The history that `merged` is to read."""
-    metadata: bool
-    stop: int
-    storage: str | None = None  # as in RowsRead
-
-    @property
-    def order(self) -> Any:
-        return itemgetter(0) if self.metadata else itemgetter(1, 0)
-
-    def chunk(self, partitions: tuple[int, ...], position: Any) -> Chunk:
-        kind = DeflatedTransactions if self.metadata else DeflatedRecords
-        start, after_oid = (position, None) if self.metadata else position
-        return kind(CopyHistory(self.metadata, start, after_oid, self.stop, partitions),
-                    self.storage)
+class RemoteRecords(RemotePage, RecordsWithChunks):
+    pass
 
 
 class Coming:
     """A prefetched chunk."""
 
-    def __init__(self, session: Any, fetch: Fetch | FetchSerials, partitions: tuple[int, ...],
+    def __init__(self, session: Any, fetch: Pages, partitions: tuple[int, ...],
                  position: Any) -> None:
         self._session, self.rows, self.position = session, partitions, position
-        self._operation = session.call(session.core.attempt, fetch.chunk(partitions, position))
+        self._operation = session.call(session.core.attempt, fetch.page(partitions, position))
 
     def answer(self) -> Any:
         return self._session.wait(self._operation)
@@ -263,24 +207,26 @@ class Site:
         return found._replace(ttid=0) if found else None
 
     def transactions(self, after: int, last: int) -> Iterator[StoredMetadata]:
-        return self._merged(Fetch(True, last + 1), after + 1)
-
-    def records(self, after: int, last: int) -> Iterator[StoredRecord]:
-        """Return the records as stored, including blob chunks, ordered by tid and oid."""
-        return self.scan(None, None, after + 1, last + 1)
+        def page(partitions: tuple[int, ...], start: int) -> Chunk:
+            return RemoteTransactions(CopyHistory(True, start, None, last + 1, partitions))
+        return self._merged(Pages(page, last + 1, attrgetter('tid')), after + 1)
 
     def scan(self, storage: str | None, partitions: tuple[int, ...] | None, start: int,
              stop: int) -> Iterator[StoredRecord]:
-        """Implement `Scan` of all_copies.py."""
-        return self._merged(Fetch(False, stop, storage), (start, None), partitions)
+        """Return the records as stored, including blob chunks: the `Scan` of all_copies.py."""
+        fetch = Pages(partial(RemoteRecords, storage, stop), stop)
+        return self._merged(fetch, (start, None), partitions)
 
     def serials(self, table: PartitionTable, before: int) -> Iterator[LastRevision]:
         """Return each object's last revision below `before`, by oid, once for each copy."""
-        held = by_storage(table.readable, range(table.partitions))
-        return merge(*[self._merged(FetchSerials(before, storage), 0, partitions)
-                       for storage, partitions in held.items()])
+        def page(storage: str | None, partitions: tuple[int, ...], start: int) -> Chunk:
+            return SerialsChunk(ListSerials(start, before, partitions), storage)
+        scans = []
+        for storage, own in by_storage(table.readable, range(table.partitions)).items():
+            fetch = Pages(partial(page, storage), MAX_ID, attrgetter('oid'))
+            scans.append(self._merged(fetch, 0, own))
+        return merge(*scans)
 
-    def _merged(self, fetch: Fetch | FetchSerials, position: Any,
-                partitions: Any = None) -> Iterator[Any]:
+    def _merged(self, fetch: Pages, position: Any, partitions: Any = None) -> Iterator[Any]:
         groups = [partitions] if partitions else self.session.call(self.session.core.groups)
-        return merged(lambda *what: Coming(self.session, *what), groups, fetch, position)
+        return merged(partial(Coming, self.session), groups, fetch, position)

@@ -26,7 +26,7 @@ from .rescued import MISSING_BLOBS
 class Rescuer(Storage):
     """Also reads the transactions that a standby hides from applications."""
 
-    _client_name = RESCUER
+    client_name = RESCUER
 
 
 def rescue(storage: Storage, after: int, last: int, directory: str) -> str:
@@ -98,7 +98,7 @@ def _blob_digest(storage: Any, record: Any) -> bytes | None:
 
 def _is_gone(storage: Storage, record: Any, error: Exception) -> bool:
     """Waiting brings back neither a bucket's object, nor chunks that an upstream pack removed."""
-    whole = storage._history.table().whole
+    whole = storage.internals.table().whole
     is_hidden = whole is not None and u64(record.tid) > whole
     return is_hidden or isinstance(error, MissingObject)
 

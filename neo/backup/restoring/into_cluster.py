@@ -15,7 +15,6 @@ from ...client.importing.import_batch import BROUGHT_BACK
 from ...cluster.records.digests import MODULUS
 from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.partition_table import PartitionTable
-from ...copying.verifying import digest_of, existing
 from ...migrate.migration import Differ
 from ...migrate.progress import Progress
 from ...protocol.checksum import checksum
@@ -24,6 +23,7 @@ from ...protocol.types import NO_BUCKETS
 from .portions import Mismatch, Portion, Portions, Rules
 from .removals import Removals
 from .restore import BackupSide, ClusterSide, Restore
+from .verifying import digest_of, existing
 
 SEGMENT = 16 * MiB              # bytes that are verified together, and then never again
 SCALE = 4                       # portions in a batch: see limits.IMPORT_FACTOR
@@ -81,7 +81,7 @@ class ClusterRestore(Restore):
         """Return the rules to try in turn.  A restore that began before the destination was
         finalized continues with old checksums.  The `key` of its checkpoint may be lost."""
         old, new = rules._replace(old_checksums=True), rules._replace(old_checksums=False)
-        if not is_finalized(self.destination.storage._history.table()):
+        if not is_finalized(self.destination.cluster.table()):
             return [old]
         return [old, new] if key == self._key_of(old) else [new, old]
 
@@ -96,7 +96,7 @@ class ClusterRestore(Restore):
             self.last = self._last_tid()
             if self.last > source.point:
                 raise self._foreign(self.last)
-            removals = Removals(start.oids - 1, partial(existing, destination.storage, start.tid))
+            removals = Removals(start.oids - 1, partial(existing, destination.cluster, start.tid))
             if start.tid < self.last:
                 self._pass(removals, True)
             self.compared = self._verified.transactions - self.skipped
@@ -154,7 +154,7 @@ class ClusterRestore(Restore):
                   is_suitable: Callable[[PartitionTable], bool]) -> Generator[Portion, None, None]:
         """Import the portions.  Yield each batch as one portion without records, once it is
         committed."""
-        writer: BulkWriter[Portion] = self.destination.imports.writer(self._state.past)
+        writer: BulkWriter[Portion] = self.destination.cluster.imports.writer(self._state.past)
         batch, digest = None, 0
         try:
             for portion in portions:
@@ -206,7 +206,7 @@ class ClusterRestore(Restore):
             asked.popleft().result()
 
     def _check(self, start: Checkpoint, reached: Checkpoint, digest: int) -> None:
-        if digest_of(self.destination.storage, start.tid, reached.tid) != digest % MODULUS:
+        if digest_of(self.destination.cluster, start.tid, reached.tid) != digest % MODULUS:
             raise Mismatch('in the transactions after %#018x, up to %#018x'
                            % (start.tid, reached.tid))
         if self._verified == start:     # else an earlier segment has failed

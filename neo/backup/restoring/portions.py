@@ -86,8 +86,9 @@ class Portions:
         self._source, self._destination, self._rules = source, destination, rules
         self._removals, self._has_them, self._scale = removals, has_them, scale
         self._compress = None if rules.compress is None else compressor(rules.compress)
-        self._table = destination.storage._history.table()
-        self._uploader = destination.imports.uploads()
+        self._cluster = destination.cluster
+        self._table = self._cluster.table()
+        self._uploader = self._cluster.imports.uploads()
         self._uploads: list[Callable[[], Record]] = []
         self._records: list[Record] = []        # of this portion
         self._described: list[tuple[StoredMetadata, Imported]] = []     # of this batch
@@ -253,13 +254,13 @@ class Portions:
                          lambda: blob_record.wrap_reference(pickle, size, task.result()))
             return
         else:
-            oids = list(self._destination.imports.new_chunks(size))
+            oids = list(self._cluster.imports.new_chunks(size))
         yield from _chunks(pickle.tid, oids, BLOB_CHUNK, content)
         yield blob_record.wrap(pickle, size, BLOB_CHUNK, oids)
 
     def _repair(self, reference: Reference, content: Content) -> None:
         """Verify an object that the destination names already, and replace it if necessary."""
-        client = self._destination.storage._blobs.buckets.client(reference.bucket)
+        client = self._cluster.blobs.buckets.client(reference.bucket)
         if not client.is_readable(reference, content.size, completely=True):
             with self._open(content) as file:
                 client.upload(reference, file, measure(file))
@@ -280,7 +281,7 @@ class Portions:
     def _find(self, pickle: Record, content: Content) -> blob_record.Blob:
         """Return where the destination has this blob.  Raises Mismatch."""
         try:
-            blob: blob_record.Blob = self._destination.storage._reads.blob(pickle.oid, pickle.tid)
+            blob: blob_record.Blob = self._cluster.reads.blob(pickle.oid, pickle.tid)
         except POSKeyError:
             raise Mismatch
         if blob.reference and not bucket_of(self._table.policies.blobs, blob.reference.bucket):

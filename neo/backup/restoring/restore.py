@@ -14,7 +14,6 @@ from ...client.exception import NoBlobFile
 from ...client.packing.deletions import is_of_pack
 from ...cluster.table.facts import Facts, beyond
 from ...cluster.table.policies import for_restore
-from ...copying.facts import ClusterFacts
 from ...migrate.cluster import NEOSide
 from ...migrate.filestorage import NewFileSide
 from ...migrate.migration import Differ, Migration
@@ -154,32 +153,31 @@ class ClusterSide(NEOSide):
         # A cluster has already accepted the ids in the backup.
         super().__init__('cluster %s' % source.name, source.storage, unavailable, future=True)
         self._source, self._spool = source, spool
-        self.unavailable = unavailable
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
-        return self._resume(self._read, lambda past: past.tid, start)
+        return self.resume(self._read, start)
 
     def adopt_settings(self, facts: Facts) -> list[str]:
         """Adopt them with a margin: the source may have allocated oids after the last file."""
         return super().adopt_settings(facts._replace(next_oid=beyond(facts.next_oid)))
 
     def adopt_policies(self, policies: Policies) -> list[str]:
-        return self._retry(ClusterFacts.adopt_policies, for_restore(policies))
+        return self.retry(self._facts.adopt_policies, for_restore(policies))
 
     def read_state(self) -> State:
-        return self._retry(lambda _: self._source.read_state())
+        return self.retry(self._source.read_state)
 
     def lacks_file(self, oid: int, tid: int) -> bool:
         """Return whether the cluster has this revision, but not as a blob."""
         try:
-            self._retry(lambda _: self.storage._reads.blob(oid, tid))
+            self.retry(self.cluster.reads.blob, oid, tid)
         except POSKeyError as error:
             return isinstance(error, NoBlobFile)
         return False
 
     def upstream(self) -> Upstream | None:
         """Return the cluster that this one follows, if it is a standby."""
-        table = self.storage._history.table()
+        table = self.cluster.table()
         return table.upstream if table.follows else None
 
     def note_checkpoint(self, numbers: tuple[int, ...] = ()) -> tuple[int, ...]:
@@ -189,7 +187,7 @@ class ClusterSide(NEOSide):
     def prepare_import(self) -> None:
         """Hold packs back, and drop the oids that were taken before the settings were adopted."""
         self._hold(HoldKind.IMPORT, 0)
-        self.imports.forget_oids()
+        self.cluster.imports.forget_oids()
 
     def _read(self, start: int) -> Iterator[Past]:
         found = self._source.transactions(start, self._source.read_state().last + 1)

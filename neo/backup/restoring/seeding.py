@@ -37,7 +37,7 @@ class Seeding(ClusterRestore):
     def restore(self) -> None:
         name = self.destination.name
         upstream = self.destination.upstream()
-        secured = self.destination.storage._listed[0].protection
+        secured = self.destination.cluster.protection
         if secured is not None and not may_send_commands(secured.role):
             # The primary would refuse only the last step, after the whole copy.
             raise BackupError('seeding requires the certificate or secret of an operator, or of an'

@@ -131,13 +131,10 @@ class ClusterHistory(History):
         super().__init__(side.name, with_blobs)
         self._side, self._spool = side, spool
         self._source = Source(name, side.storage)
-        self._began = self._indexed = self._retry(self._source.read_state)
-
-    def _retry(self, call: Callable[[], Any]) -> Any:
-        return self._side._retry(lambda _: call())
+        self._began = self._indexed = self._side.retry(self._source.read_state)
 
     def _state(self) -> Any:
-        state = self._retry(self._source.read_state)
+        state = self._side.retry(self._source.read_state)
         if state.past != self._began.past:
             raise MigrationError('%s was truncated, or its start was forced, during the copy. Run'
                                  ' the same command again' % self.name)
@@ -150,21 +147,20 @@ class ClusterHistory(History):
         """Read only metadata, except for the transactions of an unfinished pack."""
         state = self._indexed = self._state()
         if not after:
-            self._retry(partial(self._source.hold, state.last))
+            self._side.retry(self._source.hold, state.last)
 
         def read(start: int) -> Iterator[tuple[Past, list[int]]]:
-            for metadata in self._side.storage._history.stored_metadata(start, state.last + 1):
+            for metadata in self._side.cluster.history.stored_metadata(start, state.last + 1):
                 tid, oids = metadata.tid, list(without_chunks(metadata.oids))
                 if oids and tid > state.collected and is_of_pack(metadata):
                     for _, entries in self._source.stored_transactions(
                             tid, tid + 1, lambda *_: UNREAD):
                         (_, oids), = _changes(entries, state.collected)
                 yield _past(metadata), oids
-        return self._side._resume(read, lambda found: found[0].tid, after + 1)
+        return self._side.resume(read, after + 1, lambda found: found[0].tid)
 
     def read(self, after: int, last: int, wanted: Wanted) -> Iterator[Past]:
-        return self._side._resume(partial(self._read, last, wanted), lambda past: past.tid,
-                                  after + 1)
+        return self._side.resume(partial(self._read, last, wanted), after + 1)
 
     def _read(self, last: int, wanted: Wanted, start: int) -> Iterator[Past]:
         source, with_blobs, oids, packed = self._source, self.with_blobs, set[int](), 0
@@ -214,5 +210,5 @@ class StateRestore(StateCopy):
 
     def copy_from(self, start: int) -> None:
         if self._compress is None and isinstance(self.destination, NEOSide):
-            self.destination.imports.compress = compressor(self._history.compression)
+            self.destination.cluster.imports.compress = compressor(self._history.compression)
         super().copy_from(start)

@@ -9,8 +9,8 @@ from operator import attrgetter
 
 from ...client.blobs import record as blob_record
 from ...client.exception import BrokenData
+from ...client.internals import Internals
 from ...client.session.access import Session
-from ...client.Storage import Storage
 from ...cluster.nodes.node import Peer
 from ...protocol.checksum import matches
 from ...protocol.limits import BLOB_CHUNK
@@ -30,8 +30,8 @@ Part = tuple[list[StoredRecord], tuple[set[int], Batch | None]]
 class ChunkReader:
     """`is_known(record)` returns whether a blob will probably not be read."""
 
-    def __init__(self, storage: Storage, is_known: Callable[[StoredRecord], bool]) -> None:
-        self._storage, self._is_known = storage, is_known
+    def __init__(self, cluster: Internals, is_known: Callable[[StoredRecord], bool]) -> None:
+        self._cluster, self._is_known = cluster, is_known
         self._pool = ThreadPoolExecutor(AHEAD, 'neobackup chunks')
         self._receiver = ThreadPoolExecutor(1, 'neobackup records')
         # The first chunks of the blobs that `preview` is yielding.
@@ -97,15 +97,16 @@ class ChunkReader:
             yield from self._complete(*coming.popleft(), tid)
 
     def _submit(self, large: Sequence[int], small: Sequence[int], tid: int) -> Batch:
-        return self._pool.submit(_from_readers, self._storage._access.current(), large, small, tid)
+        return self._pool.submit(_from_readers, self._cluster.access.current(), large, small, tid)
 
     def _complete(self, oids: Sequence[int], batch: Batch, tid: int) -> Iterator[bytes]:
-        found, storage = batch.result(), self._storage
+        found = batch.result()
         for is_found, run in groupby(oids, found.__contains__):
             if is_found:
                 yield from map(found.__getitem__, run)
             else:
-                yield from storage._reads.chunks(storage._access.current(), list(run), tid)
+                session = self._cluster.access.current()
+                yield from self._cluster.reads.chunks(session, list(run), tid)
 
 
 def _portion(records: Iterator[StoredRecord]) -> list[StoredRecord]:

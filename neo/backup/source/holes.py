@@ -1,8 +1,8 @@
 """Which points in time cannot be restored from what was read (docs/design/backups.md)."""
 from collections.abc import Iterable
 
-from ...client.history.all_copies import is_loss
 from ...client.packing.deletions import is_packed_elsewhere
+from ...copying.all_copies import is_loss
 from ...protocol.types import StoredMetadata
 from ..store.errors import ACCEPT_LOSS, BackupError, lost_record_advice
 from ..store.file_format import Hole

@@ -6,11 +6,11 @@ from typing import Any
 
 from ...client.core.client import Client
 from ...client.exception import BrokenData
-from ...client.history.all_copies import HistoryReader
 from ...client.history.iteration import Revisions, Transactions
 from ...client.history.scans import Chunk, RecordsChunk, TransactionsChunk
 from ...client.load.failover import Fetcher
 from ...cluster.nodes.node import Peer
+from ...copying.all_copies import HistoryReader
 from ...protocol.packets import Error, ListRecords, ListTransactions
 from ...protocol.types import CHUNKS, NO_PACK, Encoding, ErrorCode, StoredMetadata, StoredRecord
 from ..store.file_format import LOST_RECORD, Loss

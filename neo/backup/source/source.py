@@ -9,13 +9,12 @@ from ZODB.utils import p64
 
 from ...client.blobs import record as blob_record
 from ...client.core.client import Client
-from ...client.core.primary_requests import Question
 from ...client.encoding.records import verify
 from ...client.exception import BrokenData, NoObject, NoRevision
-from ...client.history.all_copies import by_storage, is_dangling, is_loss, is_placeholder
-from ...client.history.iteration import Asked, chunks, merged
+from ...client.history.iteration import Pages, Revisions
 from ...client.history.scans import RowsRead, TransactionsChunk
 from ...client.packing.deletions import is_of_pack
+from ...client.packing.index import every_copy
 from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import without_chunks
@@ -24,8 +23,9 @@ from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.facts import Facts
 from ...cluster.table.sites import SiteRole, is_in_drill, role_of
 from ...cluster.table.timelines import since
-from ...copying.digests import RecordsWithChunks
+from ...copying.all_copies import is_dangling, is_loss, is_placeholder
 from ...copying.facts import ClusterFacts
+from ...copying.pages import RecordsWithChunks
 from ...protocol.checksum import matches
 from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import (DescribeSite, IsPacking, ListTransactions, Load, ObjectHistory,
@@ -86,36 +86,37 @@ class Source:
 
     def __init__(self, name: str, storage: Storage) -> None:
         self.name, self.storage = name, storage
-        self._access, self._history = storage._access, storage._history
-        self.facts, self.buckets = ClusterFacts(storage), storage._blobs.buckets
+        self._cluster = storage.internals
+        self.facts, self.buckets = ClusterFacts(storage), self._cluster.blobs.buckets
         self._held: tuple[int, int] | None = None
 
     def count_commits(self) -> int:
         """Return how many transactions the cluster has committed since this client connected."""
-        self._access.run(lambda core: core.sync())
-        return self._access.core.commits_heard
+        self._cluster.sync()
+        return self._cluster.access.core.commits_heard
 
     @property
     def masters(self) -> tuple[tuple[str, int], ...]:
         """The addresses of the masters that the client knows, also once it is closed."""
-        return tuple(self._access.core.seek.masters)
+        return tuple(self._cluster.access.core.seek.masters)
 
     def read_state(self) -> State:
         """Return the current state.  The primary sends a table before it answers a later sync, so
         the state includes every pack that has removed anything."""
         while True:
-            now, past = time.time(), self._access.ready().core.past
+            now, past = time.time(), self._cluster.access.ready().core.past
             last, incomplete = self.facts.last_and_incomplete()
-            packs = self._access.run(lambda core: core.attempt(Question(IsPacking())))
-            state: State = self._access.call(_state, now, last, packs)
+            packs = self._cluster.ask(IsPacking())
+            state: State = self._cluster.access.call(_state, now, last, packs)
             if state.past == past:
                 return state._replace(incomplete=incomplete)
 
     def drill_upstream(self) -> str:
         """Return the name of the upstream if the cluster is in a drill, or ''."""
-        if self._access.call(lambda core: core.table and role_of(core.table)) is not SiteRole.TRIAL:
+        role = self._cluster.access.call(lambda core: core.table and role_of(core.table))
+        if role is not SiteRole.TRIAL:
             return ''
-        report = self._access.run(lambda core: core.attempt(Question(DescribeSite()))).report
+        report = self._cluster.ask(DescribeSite()).report
         return printable(report.upstream.cluster) if is_in_drill(report) else ''
 
     def hold(self, tid: int, key: int = 0, name: str = '', pin: str = '', new_key: int = 0) -> None:
@@ -123,20 +124,19 @@ class Source:
         of a directory, the backups that it reports keep holding after others have been made.
         With a `new_key` instead, the directory is only listed."""
         if (tid, key) != self._held:
-            self._access.run(lambda core: core.hold_history(
+            self._cluster.access.run(lambda core: core.hold_history(
                 HoldKind.BACKUP, tid, key, FINALIZED, printable(name)[-MAX_NAME:], pin, 0, new_key))
             self._held = tid, key
 
     def report_check(self, directory: str, passed: bool) -> None:
         """Report the result of a check.  A primary older than NEO 2.3 raises RequestRefused."""
-        request = ReportBackupCheck(printable(directory)[-MAX_NAME:], passed)
-        self._access.run(lambda core: core.attempt(Question(request)))
+        self._cluster.ask(ReportBackupCheck(printable(directory)[-MAX_NAME:], passed))
 
     def metadata(self, tid: int) -> StoredMetadata | None:
         """Return the metadata of a transaction, or None: see `State.pruned`.  It is blank if all
         copies are corrupt."""
         try:
-            return self._access.run(lambda core: core.transaction_info(tid))
+            return self._cluster.access.run(lambda core: core.transaction_info(tid))
         except BrokenData:
             return blank(tid)
 
@@ -163,18 +163,18 @@ class Source:
         """Yield the same with stored entries.  Blobs in a bucket are REFERENCED.  Others are read
         ahead of time, unless they may be `known`; `is_likely_known` can narrow that down.
         Transaction `last` is known to exist.  Raises BrokenData for a loss without `consent`."""
-        history, is_likely_known = self._history, is_likely_known or (lambda _: known is not None)
+        is_likely_known = is_likely_known or (lambda _: known is not None)
         consent = consent or Consent()
-        with closing(ChunkReader(self.storage, is_likely_known)) as chunks:
+        with closing(ChunkReader(self._cluster, is_likely_known)) as chunks:
             scan = self._salvage if consent.is_given else self._scan
-            reader = SalvagingReader(self.name, history.table(), scan, start, stop, chunks.preview)
+            reader = SalvagingReader(self.name, self._cluster.table(), scan, start, stop,
+                                     chunks.preview)
             if consent.is_given:
-                described = merged(partial(Asked, self._access), history.groups(),
-                                   SalvagedTransactions(stop), start)
+                described = self._cluster.scan(SalvagedTransactions(stop), start)
                 found = reader.all_transactions(described, last if start <= last else 0,
                                                 partial(self._recover_metadata, consent))
             else:
-                found = reader.transactions(history.stored_metadata(start, stop))
+                found = reader.transactions(self._cluster.history.stored_metadata(start, stop))
             for metadata in found:
                 records = reader.records_of(metadata)
                 yield metadata, self._entries(metadata, records, known, chunks, consent)
@@ -182,11 +182,12 @@ class Source:
 
     def _recover_metadata(self, consent: Consent, tid: int) -> StoredMetadata | None:
         """Return the metadata from any copy, or None if its loss is accepted or a pack's work."""
-        table = self._history.table()
+        table = self._cluster.table()
         partition = table.placement.of_tid(tid)
+        request = ListTransactions(tid, tid + 1, (partition,))
         for storage in table.readable[partition] or (None,):
             with suppress(BrokenData):
-                found, _ = self._access.run(_list_transaction, tid, partition, storage)
+                found, _ = self._cluster.run(TransactionsChunk, request, storage)
                 if found:
                     return found[0]
         if tid > self.read_state().pruned:
@@ -195,18 +196,18 @@ class Source:
 
     def _salvage(self, storage: str | None, partitions: tuple[int, ...] | None, start: int,
                  stop: int) -> Iterator[StoredRecord]:
-        groups = [partitions] if partitions else self._history.groups()
+        fetch = SalvagedRevisions(stop, storage=storage)
         try:
-            yield from merged(partial(Asked, self._access), groups,
-                              SalvagedRevisions(stop, storage=storage), (start, None))
+            yield from self._cluster.scan(fetch, (start, None), partitions)
         except BrokenData as error:
             raise BrokenData('%s. No storage can tell which records are affected, so they cannot be'
                              ' skipped: %s' % (error, FIND_COPY)) from error
 
     def _scan(self, storage: str | None, partitions: tuple[int, ...] | None, start: int,
               stop: int) -> Iterator[StoredRecord]:
+        fetch = Revisions(stop, storage=storage)
         try:
-            yield from self._history.stored_records(storage, partitions, start, stop)
+            yield from self._cluster.scan(fetch, (start, None), partitions)
         except BrokenData as error:
             raise BrokenData('%s: %s' % (error, REPLACE_RECORD)) from error
 
@@ -287,20 +288,19 @@ class Source:
     def _returned_chunks(self, tid: int) -> Iterator[Entry]:
         """Yield the chunks that a pack has brought back, after it had deleted them.  No metadata
         lists them, so only the other copies can show that one has lost a chunk."""
-        readable, found = self._history.table().readable, set[int]()
+        found = set[int]()
         corrupt: dict[int, tuple[bytes, bytes]] = {}
-        for storage, own in by_storage(readable, range(len(readable))).items():
-            for page in chunks(self._access, partial(_with_chunks, storage, tid + 1), [own],
-                               (tid, None)):
-                for oid, _, encoding, expected, data, _ in page:
-                    if oid < CHUNKS or data is None or oid in found:
-                        continue
-                    if matches(data, expected):
-                        found.add(oid)
-                        corrupt.pop(oid, None)
-                        yield STORED, oid, encoding, expected, data, None
-                    else:
-                        corrupt[oid] = expected, data
+        for storage, own in every_copy(self._cluster.history):
+            fetch = Pages(partial(RecordsWithChunks, storage, tid + 1), tid + 1)
+            for oid, _, encoding, expected, data, _ in self._cluster.scan(fetch, (tid, None), own):
+                if oid < CHUNKS or data is None or oid in found:
+                    continue
+                if matches(data, expected):
+                    found.add(oid)
+                    corrupt.pop(oid, None)
+                    yield STORED, oid, encoding, expected, data, None
+                else:
+                    corrupt[oid] = expected, data
         for oid, (expected, data) in corrupt.items():
             verify(oid, tid, expected, data)
 
@@ -338,11 +338,11 @@ class Source:
 
     def _ask_each_copy(self, packet: Any) -> Iterator[Any]:
         """Yield the answers of the copies that have the object of this request."""
-        table = self._history.table()
+        table = self._cluster.table()
         partition = table.placement.of_oid(packet.oid)
         for storage in table.readable[partition]:
             with suppress(NoObject, NoRevision):
-                yield self._access.run(_ask, packet, partition, storage)
+                yield self._cluster.run(RowsRead, packet, (partition,), storage)
 
     def _is_packed(self, oid: int, tid: int) -> bool:
         """Return whether a pack has removed that revision, or is about to."""
@@ -356,19 +356,6 @@ class Source:
         answers = self._ask_each_copy(ObjectHistory(oid, state.whole_from + 1, 1))
         serials = [revision.tid for _, revisions in answers for revision in revisions]
         return max(serials, default=0)
-
-
-def _ask(core: Client, packet: Any, partition: int, storage: str) -> Any:
-    return core.attempt(RowsRead(packet, (partition,), storage))
-
-
-def _list_transaction(core: Client, tid: int, partition: int, storage: str | None) -> Any:
-    return core.attempt(TransactionsChunk(ListTransactions(tid, tid + 1, (partition,)), storage))
-
-
-def _with_chunks(storage: str | None, stop: int, core: Client, partitions: tuple[int, ...],
-                 position: tuple[int, int | None]) -> Any:
-    return core.attempt(RecordsWithChunks(partitions, position, stop, storage))
 
 
 def _state(core: Client, now: float, last: int, packs: IsPacking.Answer) -> State:

@@ -163,7 +163,8 @@ class Comparison:
         explain why a pack has removed the earlier revisions of their objects."""
         number = oldest = 0
         lacks, last = self._lacks[CLUSTER], self._source.read_state().last
-        for metadata in self._source.storage._history.stored_metadata(shared + 1, last + 1):
+        for metadata in self._source.storage.internals.history.stored_metadata(
+                shared + 1, last + 1):
             number, oldest = number + 1, oldest or metadata.tid
             for oid in metadata.oids:
                 if oid in lacks:

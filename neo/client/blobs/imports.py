@@ -89,9 +89,10 @@ def blobs_of(storage, records, lost=copied_without, probes=False):
 
 def _known(storage, record, probes):
     """Return the size and SHA-256 of a blob that a NEO storage has in a bucket; otherwise ()."""
-    blobs = getattr(storage, '_blobs', None)
+    internals = getattr(storage, 'internals', None)
+    blobs = getattr(internals, 'blobs', None)
     if isinstance(blobs, Blobs) and blobs.buckets.are_in_use():
-        blob = storage._reads.blob(u64(record.oid), u64(record.tid))
+        blob = internals.reads.blob(u64(record.oid), u64(record.tid))
         if (reference := blob.reference) is not None:
             if probes and not (blobs.buckets.has(reference) and _is_intact(storage, record)):
                 raise POSKeyError(record.oid)

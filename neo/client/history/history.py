@@ -17,7 +17,7 @@ from ..blobs import record as blob_record
 from ..encoding.ids import bound, oid_to_read
 from ..encoding.records import unpack, verify
 from ..exception import BrokenData, NoObject, SiteChanged
-from .iteration import Asked, Iterator, Objects, Transactions, merged, stored_records
+from .iteration import Asked, Iterator, Objects, Transactions, merged
 from .scans import Regroup
 
 FIRST_PAGE = 20                 # transactions: what Zope shows at once
@@ -75,11 +75,6 @@ class History:
     def stored_metadata(self, start, stop):
         """Iterate over the StoredMetadata with start <= tid < stop."""
         return merged(self._ask, self.groups(), Transactions(stop), start)
-
-    def stored_records(self, storage, partitions, start, stop):
-        """The `Scan` of all_copies.py."""
-        return stored_records(self._ask, [partitions] if partitions else self.groups(), start, stop,
-                              storage)
 
     def table(self):
         """The partition table in force."""

@@ -5,18 +5,20 @@ merged here.  While the application looks at one chunk, the next one is on its w
 only asked for where somebody iterates over a transaction.
 """
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from heapq import merge
 from itertools import count, islice, repeat
 from operator import itemgetter
 from struct import Struct
+from typing import Any, NamedTuple
 
 from ZODB.BaseStorage import DataRecord, TransactionRecord
 
 from ...protocol.limits import ITERATION_MEMORY
 from ...protocol.types import CHUNKS, MAX_ID, Encoding
 from ..exception import ClientReplaced, NEOStorageError
-from .scans import Regroup
+from .scans import PLACE, Regroup
 
 RECORD_OVERHEAD = 100           # bytes that are kept of a record beside its data
 OID = itemgetter(0)
@@ -120,6 +122,16 @@ def chunks(access, fetch, groups, position):
         yield items
 
 
+class Pages(NamedTuple):
+    """How to fetch anything from a core: `page(partitions, position)` returns the read."""
+    page: Callable[[tuple[int, ...], Any], Any]
+    stop: int
+    order: Callable[[Any], Any] = PLACE
+
+    def __call__(self, core: Any, partitions: tuple[int, ...], position: Any) -> Any:
+        return core.attempt(self.page(partitions, position))
+
+
 class Transactions:
     """How to fetch metadata from a core; a position is a tid."""
 
@@ -142,11 +154,6 @@ class Revisions:
 
     def __call__(self, core, rows, position):
         return core.list_records(rows, *position, self.stop, **self._options)
-
-
-def stored_records(ask, groups, start, stop, storage=None):
-    """Iterate over the StoredRecords with start <= tid < stop; `storage` as in RowsRead."""
-    return merged(ask, groups, Revisions(stop, storage=storage), (start, None))
 
 
 class Objects:

@@ -1,5 +1,5 @@
 """Scans read many partitions at once, page by page: the history, all objects, or an undo's."""
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import islice
 from operator import attrgetter, lt
 from typing import Any, NamedTuple
@@ -27,6 +27,16 @@ class Group(tuple[int, ...]):
         group = super().__new__(cls, partitions)
         group.cluster_id = cluster_id
         return group
+
+
+def by_storage(readable: Sequence[Sequence[str]], partitions: Iterable[int]) -> dict[
+        str | None, tuple[int, ...]]:
+    """Return which of these partitions each storage can serve; None: those without a copy."""
+    held: dict[str | None, list[int]] = {}
+    for partition in sorted(partitions):
+        for storage in readable[partition] or (None,):
+            held.setdefault(storage, []).append(partition)
+    return {storage: tuple(own) for storage, own in held.items()}
 
 
 class RowsRead(Read):

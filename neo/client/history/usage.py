@@ -14,27 +14,16 @@ from ...cluster.table.partition_table import PartitionTable
 from ...protocol.limits import TOP_CLASSES
 from ...protocol.types import MAX_ID, as_label
 from ..blobs import record as blob_record
-from ..core.client import Client
 from ..session.access import Access
 from .history import History
-from .iteration import Asked, merged
-from .sums import PLACE, ObjectSums, RevisionSums, Sum
+from .iteration import Asked, Pages, merged
+from .sums import ObjectSums, RevisionSums, Sum
 
 OTHERS = '(others)'             # the name of all classes beyond TOP_CLASSES
 SHOWN_EVERY = 500               # records
 
 # Called with the number of records counted so far, and the tid that a scan of revisions is at.
 Watcher = Callable[[int, int], None]
-
-
-class Scan(NamedTuple):
-    """A `fetch` of iteration.py."""
-    page: Callable[[tuple[int, ...], Any], Any]     # returns the read for partitions and a position
-    stop: int
-    order: Callable[[Sum], Any] = PLACE
-
-    def __call__(self, core: Client, partitions: tuple[int, ...], position: Any) -> Any:
-        return core.attempt(self.page(partitions, position))
 
 
 @dataclass(slots=True)
@@ -83,7 +72,7 @@ class Usage:
         """Count the revisions from tid `start` on.  Those from `since` on count as growth, and the
         `keep` largest of their transactions are kept."""
         stop = self.last_tid + 1
-        scan = Scan(lambda partitions, at: RevisionSums(partitions, at[0], at[1], stop), stop)
+        scan = Pages(lambda partitions, at: RevisionSums(partitions, at[0], at[1], stop), stop)
         for tid, written in groupby(self._scan(scan, (start, None), watch), attrgetter('tid')):
             objects, sizes = 0, dict[str, int]()
             for found in written:
@@ -111,12 +100,12 @@ class Usage:
         return self._history.table()
 
     def _objects(self, before: int, watch: Watcher) -> Iterator[tuple[ClassUsage, int, int]]:
-        scan = Scan(lambda partitions, start: ObjectSums(partitions, start, before), MAX_ID)
+        scan = Pages(lambda partitions, start: ObjectSums(partitions, start, before), MAX_ID)
         for found in self._scan(scan, 0, watch):
             _, usage, size = self._measure(found)
             yield usage, found.records, size
 
-    def _scan(self, scan: Scan, position: Any, watch: Watcher) -> Iterator[Sum]:
+    def _scan(self, scan: Pages, position: Any, watch: Watcher) -> Iterator[Sum]:
         counted = shown = 0
         for found in merged(partial(Asked, self._access), self._history.groups(), scan, position):
             if counted >= shown:

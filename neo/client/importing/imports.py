@@ -127,7 +127,3 @@ class Imports:
     def _wait_once(self, writer: Writer) -> int:
         tid, *_ = writer.wait()[-1]
         return index(tid)
-
-
-def imports_of(storage: Any) -> Imports:
-    return storage._imports

@@ -17,9 +17,8 @@ from ...protocol.limits import INDEX_KEPT, INDEX_LOADED, INDEX_SPAN
 from ...protocol.packets import LoadIndex, StoreIndex, TrimIndex
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
 from ..exception import BrokenData
-from ..history.all_copies import by_storage
 from ..history.iteration import Asked, chunks
-from ..history.scans import Regroup
+from ..history.scans import Regroup, by_storage
 from .blocks import COLLECTED, DELETED, LIVE, Block, Entry, unsealed
 from .fingerprint import STANDARD
 from .reference_index import BlockRequest, ObjectsLoad, SerialsChunk

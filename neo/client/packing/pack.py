@@ -3,8 +3,8 @@ import logging
 import math
 import threading
 import time
-from contextlib import closing, suppress
-from functools import partial
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 
 from ...cluster.durations import period_words
 from ...cluster.formatting import size_text
@@ -113,7 +113,7 @@ class Packer:
         elif not dry_run:
             self._pack_revisions(tid)
         if not dry_run:
-            self._access.call(_forget_past)
+            self._access.call(lambda core: core.cache.forget_past())
             if used is not None:        # else a storage that is cut off would be awaited again
                 self._say_freed(size, used)
         return garbage
@@ -170,15 +170,10 @@ class Packer:
             for found in chunks(self._access, fetch, self._history.groups(), start))
 
     def _collect(self, tid, dry_run, kind, *args):
-        if self._scratch is not None:
-            kind = partial(kind, directory=self._scratch())
-        try:
-            return self._collect_with(kind(self._access, self._history, *args, self._say), tid,
-                                      dry_run)
-        except OSError as error:        # nothing else here has to do with files
-            raise NEOStorageError('the pack has stopped: cannot write a temporary file: %s. Set'
-                                  ' TMPDIR to a directory with enough space'
-                                  % error.strerror) from error
+        directory = self._scratch and self._scratch()
+        with temporary_files():
+            collector = kind(self._access, self._history, *args, self._say, directory)
+            return self._collect_with(collector, tid, dry_run)
 
     def _collect_with(self, collector, tid, dry_run):
         """Nothing is removed before all references were read, and nothing deleted while an undo
@@ -243,5 +238,12 @@ class Packer:
         self._log(logging.INFO, 'pack: ' + message)
 
 
-def _forget_past(core):
-    core.cache.forget_past()
+@contextmanager
+def temporary_files() -> Iterator[None]:
+    """Explain an OSError of a collector, which uses no other files."""
+    try:
+        yield
+    except OSError as error:
+        raise NEOStorageError('the pack has stopped: cannot write a temporary file: %s. Set'
+                              ' TMPDIR to a directory with enough space'
+                              % error.strerror) from error

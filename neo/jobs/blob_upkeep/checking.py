@@ -14,6 +14,7 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import Scope, in_order
 from ...client.exception import (BrokenData, BucketRefused, BucketUnavailable, MissingObject,
                                  NEOStorageError)
+from ...client.Storage import Storage
 from ...protocol.types import Bucket
 from . import references
 
@@ -42,9 +43,10 @@ class BucketCheck:
     """Checks these `buckets`, which may be at other locations than the cluster says.  The lists are
     in a temporary file.  `progress` is called with what is being done, and a number."""
 
-    def __init__(self, storage: Any, buckets: Iterable[Bucket],
+    def __init__(self, storage: Storage, buckets: Iterable[Bucket],
                  progress: Callable[[str, int], None], reads_contents: bool = False) -> None:
         self._storage, self._buckets, self._progress = storage, buckets, progress
+        self._cluster = storage.internals
         self._reads_contents = reads_contents
         self.objects = self.bytes = self.faults = 0
         self.listed: list[Fault] = []
@@ -57,8 +59,8 @@ class BucketCheck:
             with closing(sqlite3.connect('')) as db:
                 db.executescript(SCHEMA)
                 db.executemany('INSERT OR IGNORE INTO needed VALUES (?, ?, ?, ?, ?)', (
-                    (blob.reference.bucket, blob.reference.key, blob.size, blob.oid, blob.tid)
-                    for blob in self._counted('revisions read', references.scan(self._storage))))
+                    (blob.place, blob.reference.key, blob.size, blob.oid, blob.tid)
+                    for blob in self._counted('revisions read', references.scan(self._cluster))))
                 self.others = {id for id, in db.execute('SELECT DISTINCT bucket FROM needed')}
                 for bucket in self._buckets:
                     if bucket.id in self.others:
@@ -75,7 +77,7 @@ class BucketCheck:
 
     def _check(self, db: sqlite3.Connection, bucket: Bucket) -> None:
         try:
-            client = self._storage._blobs.buckets.client_of(bucket)
+            client = self._cluster.blobs.buckets.client_of(bucket)
             db.executemany('INSERT OR REPLACE INTO listed VALUES (?, ?, ?)', (
                 (bucket.id, entry.key, entry.size)
                 for entry in self._counted('objects listed', client.list(BLOBS))))
@@ -125,7 +127,7 @@ class BucketCheck:
 
     def _exists(self, reference: Reference | None, oid: int, tid: int) -> bool:
         return any((blob.reference, blob.oid) == (reference, oid)
-                   for blob in references.between(self._storage, tid, tid + 1))
+                   for blob in references.between(self._cluster, tid, tid + 1))
 
     def _is_current(self, oid: int, tid: int) -> bool:
         with suppress(POSKeyError):

@@ -1,7 +1,8 @@
 """Counting the blobs that are lost with a prefix."""
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from ...client.internals import Internals
 from . import references
 
 NAMED = 100                     # oids
@@ -15,18 +16,18 @@ class Loss(NamedTuple):
     oids: tuple[int, ...] = ()
 
 
-def loss_of(storage: Any, bucket: bytes, progress: Callable[[str, int], None]) -> Loss:
+def loss_of(cluster: Internals, bucket: bytes, progress: Callable[[str, int], None]) -> Loss:
     """Return what the cluster has in the bucket with this id.  The store is not contacted."""
     revisions = blobs = size = 0
     oids: list[int] = []
-    for number, revision in enumerate(references.scan(storage)):
+    for number, revision in enumerate(references.scan(cluster)):
         progress('revisions read', number)
-        revisions += revision.reference.bucket == bucket
+        revisions += revision.place == bucket
     if not revisions:
         return Loss()
-    for number, blob in enumerate(references.current(storage)):
+    for number, blob in enumerate(references.current(cluster)):
         progress('current blobs read', number)
-        if blob.reference.bucket == bucket:
+        if blob.place == bucket:
             blobs, size = blobs + 1, size + blob.size
             if len(oids) < NAMED:
                 oids.append(blob.oid)

@@ -6,16 +6,14 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import chain
 from tempfile import TemporaryDirectory
-from typing import Any, NamedTuple
+from typing import Any
 
 from transaction.interfaces import TransientError
 from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
-from ...client.blobs import record as blob_record
 from ...client.blobs.bucket.buckets import Target, target_of
 from ...client.blobs.bucket.content import measure
 from ...client.blobs.bucket.names import Reference
@@ -24,11 +22,9 @@ from ...client.blobs.bucket.tasks import Scope, Task
 from ...client.blobs.directory import discard
 from ...client.blobs.moved import DESCRIPTION, USER
 from ...client.exception import BrokenData, BucketUnavailable, MissingObject, OutcomeUnknown
-from ...client.history.iteration import Revisions, chunks
-from ...protocol.checksum import matches
+from ...client.Storage import Storage
 from ...protocol.limits import MiB
-from ...protocol.types import Encoding, StoredRecord
-from .references import current_records
+from .references import BlobRevision, between, current
 
 BATCH_BLOBS, BATCH_BYTES = 100, 64 * MiB        # a transaction ends at either
 AT_ONCE = 8                     # blobs in transfer
@@ -37,21 +33,13 @@ PASSES = 3                      # open transactions may still write to the old p
 LISTED = 100                    # unreadable blobs that are named
 
 
-class Misplaced(NamedTuple):
-    """A revision in the bucket `place` (None: in the cluster) that belongs elsewhere."""
-    oid: int
-    tid: int
-    size: int
-    place: bytes | None
-
-
 @dataclass
 class Tally:
     """Numbers and bytes of revisions, by their place."""
     blobs: Counter[bytes | None] = field(default_factory=Counter)
     sizes: Counter[bytes | None] = field(default_factory=Counter)
 
-    def add(self, revisions: Iterable[Misplaced]) -> 'Tally':
+    def add(self, revisions: Iterable[BlobRevision]) -> 'Tally':
         for revision in revisions:
             self.blobs[revision.place] += 1
             self.sizes[revision.place] += revision.size
@@ -65,9 +53,10 @@ class Move:
     """`storage` must have a blob directory of its own.  `rate` is in bytes per second, or 0.
     `progress` is called with the bytes that are done, and their total."""
 
-    def __init__(self, storage: Any, rate: float = 0,
+    def __init__(self, storage: Storage, rate: float = 0,
                  progress: Callable[[int, int], None] = lambda done, total: None) -> None:
         self._storage, self._rate, self._progress = storage, rate, progress
+        self._cluster = storage.internals
         self.moved, self.left = Tally(), Tally()
         self.unreadable: dict[int, str] = {}    # oid -> why
 
@@ -77,10 +66,8 @@ class Move:
 
     def older(self) -> Tally:
         """Return the revisions that belong elsewhere, and are no longer current."""
-        access = self._storage._access
-        scan = Revisions(access.run(lambda core: core.sync()) + 1, background=True, blobs=True)
-        return Tally().add(self._misplaced(chain.from_iterable(
-            chunks(access, scan, self._storage._history.groups(), (0, None))))) - self.left
+        revisions = between(self._cluster, 0, self._cluster.sync() + 1)
+        return Tally().add(filter(self._is_misplaced, revisions)) - self.left
 
     def run(self) -> None:
         """Move the blobs.  `left` then has those that could not be moved."""
@@ -101,23 +88,16 @@ class Move:
             self.count()
 
     # -- finding ----------------------------------------------------------------------------------
-    def _current(self) -> Iterator[Misplaced]:
-        return self._misplaced(current_records(self._storage))
+    def _current(self) -> Iterator[BlobRevision]:
+        return filter(self._is_misplaced, current(self._cluster))
 
-    def _misplaced(self, records: Iterable[StoredRecord]) -> Iterator[Misplaced]:
-        storage = self._storage
-        for oid, tid, encoding, expected, data, _ in records:
-            if encoding == Encoding.BLOB and data is not None:
-                blob = (blob_record.parse(data) if matches(data, expected)
-                        else storage._reads.blob(oid, tid))
-                place = blob.reference and blob.reference.bucket
-                target = target_of(storage._history.table(), blob.size)
-                is_lost = place and storage._blobs.buckets.is_forgotten(place)
-                if place != (target and target.bucket.id) and not is_lost:
-                    yield Misplaced(oid, tid, blob.size, place)
+    def _is_misplaced(self, blob: BlobRevision) -> bool:
+        target = target_of(self._cluster.table(), blob.size)
+        is_lost = blob.place and self._cluster.blobs.buckets.is_forgotten(blob.place)
+        return blob.place != (target and target.bucket.id) and not is_lost
 
     # -- one transaction --------------------------------------------------------------------------
-    def _move(self, batch: list[Misplaced]) -> None:
+    def _move(self, batch: list[BlobRevision]) -> None:
         """Commit the batch.  A repetition skips the blobs that have a newer revision by then."""
         for attempt in range(1, ATTEMPTS + 1):
             try:
@@ -126,25 +106,26 @@ class Move:
             except (TransientError, OutcomeUnknown) as error:
                 if attempt == ATTEMPTS or isinstance(error, BucketUnavailable) and attempt > 1:
                     raise
-            self._storage._access.run(lambda core: core.sync())
+            self._cluster.sync()
 
-    def _commit(self, batch: list[Misplaced]) -> bool:
+    def _commit(self, batch: list[BlobRevision]) -> bool:
         """Return False after a conflict.  No blob is locked until all contents are transferred."""
         storage, transaction = self._storage, TransactionMetaData(USER, DESCRIPTION)
         storage.tpc_begin(transaction)
         try:
-            commit = storage._commits.commit_for(transaction)
+            commit = self._cluster.commits.commit_for(transaction)
             with TemporaryDirectory(dir=storage.temporaryDirectory(),
                                     ignore_cleanup_errors=True) as directory:
                 ready = self._prepared(batch, directory, commit.pin_table)
-                wraps = [storage._blobs.upload(transaction, p64(blob.oid), path)
+                wraps = [self._cluster.blobs.upload(transaction, p64(blob.oid), path)
                          for blob, path in ready]
             # A transfer is long, and one conflict would waste all of it.
-            storage._access.run(lambda core: core.sync())
+            self._cluster.sync()
             stored = []
             for (blob, _), wrap in zip(ready, wraps):
                 if (data := self._pickle(blob)) is not None:
-                    storage._commits.store(transaction, p64(blob.oid), p64(blob.tid), data, wrap)
+                    self._cluster.commits.store(transaction, p64(blob.oid), p64(blob.tid), data,
+                                                wrap)
                     stored.append(blob)
             # Unlike tpc_vote, this does not try to resolve a conflict by loading the pickle.
             if not stored or commit.collect_votes():
@@ -154,15 +135,15 @@ class Move:
         finally:
             storage.tpc_abort(transaction)
         for blob, _ in ready:
-            discard(storage._blobs.place(blob.oid, tid))
+            discard(self._cluster.blobs.place(blob.oid, tid))
         self.moved.add(stored)
         return True
 
-    def _prepared(self, batch: list[Misplaced], directory: str,
-                  table: Callable[[], Any]) -> list[tuple[Misplaced, str]]:
+    def _prepared(self, batch: list[BlobRevision], directory: str,
+                  table: Callable[[], Any]) -> list[tuple[BlobRevision, str]]:
         """Return each blob that can move, with its file in `directory`."""
         scope, waiting, ready = Scope(), deque(batch), []
-        running = deque[tuple[Misplaced, Task[str | None]]]()
+        running = deque[tuple[BlobRevision, Task[str | None]]]()
         try:
             while waiting or running:
                 while waiting and len(running) < AT_ONCE:
@@ -181,7 +162,7 @@ class Move:
             scope.cancel()
         return ready
 
-    def _prepare(self, blob: Misplaced, directory: str, target: Target | None,
+    def _prepare(self, blob: BlobRevision, directory: str, target: Target | None,
                  scope: Scope) -> str | None:
         """Fetch a blob, unless it has changed.  If it goes to a bucket, upload it and read it back:
         a pack will remove the original."""
@@ -193,10 +174,10 @@ class Move:
         except POSKeyError:
             return None
         if target is not None:
-            _upload(self._storage._blobs.buckets.client_of(target.bucket), target, path, scope)
+            _upload(self._cluster.blobs.buckets.client_of(target.bucket), target, path, scope)
         return path
 
-    def _pickle(self, blob: Misplaced) -> bytes | None:
+    def _pickle(self, blob: BlobRevision) -> bytes | None:
         """Return the data of this revision, or None if it is no longer current."""
         with suppress(POSKeyError):
             data, serial = self._storage.load(p64(blob.oid))
@@ -221,7 +202,7 @@ def _upload(client: BucketClient, target: Target, path: str, scope: Scope) -> No
             store()
 
 
-def _batches(blobs: Iterable[Misplaced]) -> Iterator[list[Misplaced]]:
+def _batches(blobs: Iterable[BlobRevision]) -> Iterator[list[BlobRevision]]:
     batch, size = [], 0
     for blob in blobs:
         batch.append(blob)

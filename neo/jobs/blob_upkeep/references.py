@@ -1,23 +1,27 @@
-"""The scan that finds the revisions whose blobs are in a bucket."""
+"""The scans that find the revisions of blobs."""
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
 from itertools import takewhile
 from typing import Any, NamedTuple
 
 from ...client.blobs import record as blob_record
-from ...client.blobs.bucket.names import Reference
 from ...client.core.client import Client
-from ...client.history.all_copies import by_storage
-from ...client.history.iteration import Asked, Objects, Revisions, chunks, merged
+from ...client.history.iteration import Objects, Revisions, chunks
+from ...client.internals import Internals
+from ...client.packing import index
 from ...protocol.checksum import matches
 from ...protocol.types import CHUNKS, Encoding, StoredRecord
 
 
-class InBucket(NamedTuple):
-    reference: Reference
+class BlobRevision(NamedTuple):
+    reference: Any              # a Reference, or None if the bytes are in the cluster
     size: int
     oid: int
     tid: int
+
+    @property
+    def place(self) -> bytes | None:
+        """The id of its bucket."""
+        return self.reference and self.reference.bucket
 
 
 class CurrentBlobs(Objects):
@@ -26,14 +30,13 @@ class CurrentBlobs(Objects):
         return core.list_objects(partitions, position, core.last_tid + 1, True, True)
 
 
-def has_blobs(storage: Any) -> bool:
+def has_blobs(cluster: Internals) -> bool:
     """Return whether any revision is a blob with data, in the cluster or in a bucket."""
-    return bool(storage._history.has_chunks()
-                or storage._blobs.buckets.are_in_use() and any(scan(storage)))
+    return cluster.history.has_chunks() or cluster.blobs.buckets.are_in_use() and any(scan(cluster))
 
 
-def scan(storage: Any, every_copy: bool = False, start: int = 0,
-         on_page: Callable[[], object] = int) -> Iterator[InBucket]:
+def scan(cluster: Internals, every_copy: bool = False, start: int = 0,
+         on_page: Callable[[], object] = int) -> Iterator[BlobRevision]:
     """Yield every revision from tid `start` on that is in a bucket, in no particular order.
 
     The result covers all that was committed before the call, also if a pack meanwhile removes a
@@ -41,54 +44,46 @@ def scan(storage: Any, every_copy: bool = False, start: int = 0,
 
     With `every_copy`, each readable copy is read, so revisions are repeated.  Another copy stands
     in for a storage that is down."""
-    access = storage._access
     while True:
-        stop = access.run(lambda core: core.sync()) + 1
-        yield from between(storage, start, stop, every_copy, on_page)
-        if access.run(lambda core: core.sync()) < stop or access.core.table.packed < start:
+        stop = cluster.sync() + 1
+        for revision in between(cluster, start, stop, every_copy, on_page):
+            if revision.reference is not None:
+                yield revision
+        if cluster.sync() < stop or cluster.table().packed < start:
             return
         start = stop
 
 
-def between(storage: Any, start: int, stop: int, every_copy: bool = False,
-            on_page: Callable[[], object] = int) -> Iterator[InBucket]:
-    """Yield the revisions with start <= tid < stop.  Storages send only their blob records, within
-    their background share."""
-    history = storage._history
-    readable = history.table().readable
-    pages = partial(_pages, storage._access, start, stop)
-    for found in [pages(None, history.groups())] if not every_copy else [
-            pages(id, [storage._access.call(lambda core, own: core.group(own), partitions)])
-            for id, partitions in by_storage(readable, range(len(readable))).items()]:
-        for page in found:
+def between(cluster: Internals, start: int, stop: int, every_copy: bool = False,
+            on_page: Callable[[], object] = int) -> Iterator[BlobRevision]:
+    """Yield the revisions with start <= tid < stop, wherever their bytes are.  Storages send only
+    their blob records, within their background share."""
+    if start >= stop:
+        return
+    if every_copy:
+        sources = {storage: [cluster.access.call(lambda core, own: core.group(own), partitions)]
+                   for storage, partitions in index.every_copy(cluster.history)}
+    else:
+        sources = {None: cluster.history.groups()}
+    for storage, groups in sources.items():
+        fetch = Revisions(stop, background=True, storage=storage, blobs=True)
+        for page in chunks(cluster.access, fetch, groups, (start, None)):
             on_page()
-            yield from _in_buckets(storage, page)
+            yield from _parse(cluster, page)
 
 
-def current_records(storage: Any) -> Iterator[StoredRecord]:
-    """Yield the current record of each blob, wherever its bytes are."""
-    access = storage._access
-    access.run(lambda core: core.sync())
-    records = merged(partial(Asked, access), storage._history.groups(), CurrentBlobs(), 0)
-    return takewhile(lambda record: record.oid < CHUNKS, records)
+def current(cluster: Internals) -> Iterator[BlobRevision]:
+    """Yield the current revision of each blob by oid, wherever its bytes are."""
+    cluster.sync()
+    records = cluster.scan(CurrentBlobs(), 0)
+    return _parse(cluster, takewhile(lambda record: record.oid < CHUNKS, records))
 
 
-def current(storage: Any) -> Iterator[InBucket]:
-    """Yield the current revisions that are in a bucket, by oid."""
-    return _in_buckets(storage, current_records(storage))
-
-
-def _in_buckets(storage: Any, records: Iterable[StoredRecord]) -> Iterator[InBucket]:
-    for record in records:
-        if record.encoding == Encoding.BLOB and record.data is not None:
-            blob = (blob_record.parse(record.data) if matches(record.data, record.checksum)
-                    else storage._reads.blob(record.oid, record.tid))
-            if blob.reference is not None:
-                yield InBucket(blob.reference, blob.size, record.oid, record.tid)
-
-
-def _pages(access: Any, start: int, stop: int, id: str | None,
-           groups: list[tuple[int, ...]]) -> Iterator[list[StoredRecord]]:
-    if start < stop:
-        yield from chunks(access, Revisions(stop, background=True, storage=id, blobs=True), groups,
-                          (start, None))
+def _parse(cluster: Internals, records: Iterable[StoredRecord]) -> Iterator[BlobRevision]:
+    for oid, tid, encoding, expected, data, _ in records:
+        if encoding == Encoding.BLOB and data is not None:
+            if matches(data, expected):
+                blob = blob_record.parse(data)
+            else:
+                blob = cluster.reads.blob(oid, tid)
+            yield BlobRevision(blob.reference, blob.size, oid, tid)

@@ -11,8 +11,8 @@ from ZODB.POSException import POSError
 from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import in_order
-from ...client.core.primary_requests import Question
 from ...client.exception import BucketRefused, RequestRefused
+from ...client.internals import Internals
 from ...cluster.table.blob_settings import bucket_of
 from ...protocol.packets import CommitRound, Sweep
 from ...protocol.types import NOT_SWEPT, Swept, as_reason
@@ -26,17 +26,16 @@ REPORT_EVERY = 1.0              # seconds
 class Sweeper:
     """The Host of a round.  `report(text, count)` receives its progress."""
 
-    def __init__(self, access: Any, history: Any, reads: Any, job: Sweep,
-                 report: Callable[[str, int], None]) -> None:
-        self._access, self._history, self._reads = access, history, reads
+    def __init__(self, cluster: Internals, job: Sweep, report: Callable[[str, int], None]) -> None:
+        self._cluster = cluster
         self._job, self._report = job, report
         self._began = self._reported = time.monotonic()
 
     def carry_out(self) -> Swept:
         """Return the result, also of a failure."""
         try:
-            self.table = self._history.table()
-            core = self._access.core
+            self.table = self._cluster.table()
+            core = self._cluster.access.core
             self.name, self.id, self.timeline = core.cluster, core.cluster_id, core.history
             settings = self.table.policies.blobs
             bucket = bucket_of(settings, self._job.bucket)
@@ -56,16 +55,16 @@ class Sweeper:
 
     def references(self) -> Iterable[Reference]:
         return (found.reference for found in references.scan(
-            self, every_copy=True, on_page=lambda: self.report('reading the revisions')))
+            self._cluster, every_copy=True, on_page=lambda: self.report('reading the revisions')))
 
     def last_tid(self) -> int:
-        return int(self._access.run(lambda core: core.sync()))
+        return self._cluster.sync()
 
     def time(self) -> float:
         return float(self._job.time + time.monotonic() - self._began)
 
     def commit(self, packet: CommitRound) -> None:
-        self._access.run(lambda core: core.attempt(Question(packet)))
+        self._cluster.ask(packet)
 
     def report(self, text: str) -> None:
         if time.monotonic() - self._reported >= REPORT_EVERY:

@@ -5,7 +5,6 @@ from typing import Any
 from ...client.load.failover import Fetcher, Read
 from ...cluster.nodes.node import Peer
 from ...protocol.packets import FetchCandidates, KeepCandidates
-from ...protocol.types import Candidates
 
 
 class Exchange(Read):
@@ -16,14 +15,6 @@ class Exchange(Read):
     def __init__(self, packet: FetchCandidates | KeepCandidates) -> None:
         super().__init__(packet, 0)
         self._served: set[str] = set()
-
-    @classmethod
-    def fetch(cls, key: int) -> 'Exchange':
-        return cls(FetchCandidates(key))
-
-    @classmethod
-    def keep(cls, candidates: Candidates) -> 'Exchange':
-        return cls(KeepCandidates(candidates))
 
     def candidates(self, client: Fetcher) -> Sequence[str]:
         return sorted([id for id in client.table.readers()

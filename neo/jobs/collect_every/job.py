@@ -6,16 +6,17 @@ from typing import Any
 from ZODB.POSException import POSError
 
 from ...client.exception import NoObject, NoRevision
+from ...client.internals import Internals
 from ...client.load.reads import stored
-from ...client.packing.pack import Packer
+from ...client.packing import candidates
+from ...client.packing.pack import Packer, temporary_files
+from ...client.packing.unattended import Chunks, Sparing, Unattended
 from ...client.packing.unreadable import ROOT, UNLINK, UnknownFormat
 from ...client.session.log import LOGGER
 from ...cluster.table.collecting import nothing_removed
-from ...protocol.packets import Collect
+from ...protocol.packets import Collect, FetchCandidates, KeepCandidates
 from ...protocol.types import MAX_ID, Candidates, Collected, Outcome
-from . import candidates
 from .candidate_lists import Exchange
-from .collectors import Chunks, Sparing, Unattended
 from .unreadable_references import Opaque, check_root, references
 
 OPAQUE = ('only the application can read references, so only old revisions are removed. Call'
@@ -33,11 +34,10 @@ class NoRoot(Exception):
 class Job(Packer):
     """`report(text, records)` receives the progress: the last message, and a count."""
 
-    _collector: Unattended
-
-    def __init__(self, access: Any, history: Any, order: Collect,
+    def __init__(self, cluster: Internals, order: Collect,
                  report: Callable[[str, int], None]) -> None:
-        super().__init__(access, history, self._said)
+        super().__init__(cluster.access, cluster.history, self._said)
+        self._cluster = cluster
         self._job, self._report_progress = order, report
         self._text, self._count = '', 0
 
@@ -45,7 +45,7 @@ class Job(Packer):
         """Return the result, also of a failure."""
         try:
             self._access.ready()
-            with self._access.hold(self._history.table().packed) as self._hold:
+            with temporary_files(), self._access.hold(self._history.table().packed) as self._hold:
                 return self._carry_out(self._history.table().packed)
         except NoRoot:
             return nothing_removed(Outcome.IMPOSSIBLE, NO_ROOT)
@@ -66,8 +66,8 @@ class Job(Packer):
         if self._job.objects:
             result = self._collect_objects(tid, result)
         elif self._job.resumes or self._history.has_chunks():
-            garbage = self._collect(tid, False, self._prepared(self._chunk_collector))
-            collector = self._collector
+            collector = self._chunk_collector()
+            garbage = self._collect_unattended(collector, tid)
             if collector.hindrance and (self._history.has_chunks() or not collector.restored_all):
                 return nothing_removed(Outcome.FAILED, collector.hindrance)
             result = result._replace(chunks=garbage.objects)
@@ -77,18 +77,13 @@ class Job(Packer):
         self._check_root()
         job, past = self._job, self._access.core.past
         history = past[0]
-        earlier = self._access.run(lambda core: core.attempt(Exchange.fetch(job.candidates)))
+        earlier = self._cluster.run(Exchange, FetchCandidates(job.candidates))
         if earlier is not None and earlier.history != history:
             earlier = None
-        made = []
-
-        def make(*args: Any) -> Sparing:
-            collector = self._object_collector(*args)
-            collector.ripe = earlier if job.are_ripe and collector.past == past else None
-            made.append(collector)
-            return collector
-        garbage = self._collect(tid, False, self._prepared(make))
-        collector, = made
+        collector = self._object_collector()
+        if job.are_ripe and collector.past == past:
+            collector.ripe = earlier
+        garbage = self._collect_unattended(collector, tid)
         if garbage is None or collector.past != past:
             return nothing_removed(Outcome.FAILED, CHANGED)
         kept, oids = Candidates(job.key, history, tid, b''), collector.remaining()
@@ -97,25 +92,23 @@ class Job(Packer):
             listed = candidates.Cursor(candidates.decode(earlier.oids))
             kept, oids = earlier, (oid for oid in oids if oid in listed)
         data, count = candidates.encode(oids)
-        self._access.run(lambda core: core.attempt(Exchange.keep(kept._replace(oids=data))))
+        self._cluster.run(Exchange, KeepCandidates(kept._replace(oids=data)))
         return result._replace(
             objects=collector.objects, bytes=collector.bytes, spared=collector.spared,
             chunks=collector.chunks, candidates=kept.key if count else 0,
             message=collector.hindrance)
 
-    def _prepared(self, make: Callable[..., Unattended]) -> Callable[..., Unattended]:
-        def prepare(*args: Any) -> Unattended:
-            collector = self._collector = make(*args)
-            collector.hold, collector.on_progress = self._hold, self._counted
-            return collector
-        return prepare
+    def _collect_unattended(self, collector: Unattended, tid: int) -> Any:
+        collector.hold = self._hold
+        collector.on_progress = self._counted
+        return self._collect_with(collector, tid, False)
 
     # -- what the simulation replaces -------------------------------------------------------------
-    def _chunk_collector(self, access: Any, history: Any, say: Any) -> Unattended:
-        return Chunks(access, history, say)
+    def _chunk_collector(self) -> Unattended:
+        return Chunks(self._access, self._history, self._say)
 
-    def _object_collector(self, access: Any, history: Any, say: Any) -> Sparing:
-        return Sparing(access, history, references, say)
+    def _object_collector(self) -> Sparing:
+        return Sparing(self._access, self._history, references, self._say)
 
     def _check_root(self) -> None:
         try:

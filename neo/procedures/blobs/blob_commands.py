@@ -8,7 +8,7 @@ from typing import Any
 from ZODB.POSException import ReadOnlyError, StorageError
 
 from ...client.blobs.bucket.prefix import BucketClient
-from ...client.core.primary_requests import Question
+from ...client.internals import Internals
 from ...client.tool_storages import WorkerStorage
 from ...cluster.formatting import duration, size_text
 from ...cluster.ids import utc
@@ -42,7 +42,7 @@ def settings_of(description: DescribeCluster.Answer) -> BlobSettings:
 
 @contextmanager
 def connected(options: Namespace, description: DescribeCluster.Answer, tls: dict[str, Any],
-              read_only: bool = True) -> Iterator[tuple[Any, Line]]:
+              read_only: bool = True) -> Iterator[tuple[WorkerStorage, Line]]:
     """Yield a Storage, whose blob directory is temporary, and a line for progress."""
     with progress_line() as line, closing(WorkerStorage(
             masters(description), description.cluster, read_only=read_only,
@@ -70,9 +70,9 @@ def loss_data(bucket: Bucket, loss: Loss) -> Data:
             'oids': ['%#x' % oid for oid in loss.oids]}
 
 
-def _losses(storage: Any, settings: BlobSettings, line: Line) -> list[Data]:
+def _losses(storage: WorkerStorage, settings: BlobSettings, line: Line) -> list[Data]:
     """Return the forgotten prefixes that revisions still refer to."""
-    losses = {bucket: loss_of(storage, bucket.id, counter(line))
+    losses = {bucket: loss_of(storage.internals, bucket.id, counter(line))
               for bucket in forgotten_buckets(settings)}
     return [loss_data(bucket, loss) for bucket, loss in losses.items() if loss != Loss()]
 
@@ -142,7 +142,7 @@ def move(options: Namespace, description: DescribeCluster.Answer, tls: dict[str,
     settings_of(description)
     with translated(), connected(options, description, tls, options.dry_run) as (storage, line):
         if not options.dry_run:
-            _check_may_commit(storage)
+            _check_may_commit(storage.internals)
         moving = Move(storage, options.rate * MB, _progress(line))
         try:
             moving.count() if options.dry_run else moving.run()
@@ -150,7 +150,7 @@ def move(options: Namespace, description: DescribeCluster.Answer, tls: dict[str,
             raise (KeyboardInterrupt if isinstance(error, KeyboardInterrupt) else NoAnswer)(
                 '%s. Moved so far: %d. Run the same command to continue' % (
                     str(error).rstrip('.') or 'interrupted', moving.moved.blobs.total())) from error
-        settings = storage._history.table().policies.blobs
+        settings = storage.internals.table().policies.blobs
         found = {'setting': store_text(settings), 'dry_run': options.dry_run,
                  'moved': _places(moving.moved, settings), 'left': _places(moving.left, settings),
                  'older': _places(moving.older(), settings),
@@ -160,13 +160,12 @@ def move(options: Namespace, description: DescribeCluster.Answer, tls: dict[str,
     return found, blobs.move_lines(found), int(bool(found['left']) and not options.dry_run)
 
 
-def _check_may_commit(storage: Any) -> None:
-    table = storage._history.table()
+def _check_may_commit(cluster: Internals) -> None:
+    table = cluster.table()
     if table.read_only:
         raise Nothing(read_only_text(table))
     # Without a bucket nothing moves.
-    if table.policies.blobs.buckets and storage._access.run(
-            lambda core: core.attempt(Question(DescribeSite()))).report.is_importing:
+    if table.policies.blobs.buckets and cluster.ask(DescribeSite()).report.is_importing:
         raise Nothing(IMPORTING + ', and could not continue after a move: finish it first')
 
 

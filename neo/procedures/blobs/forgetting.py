@@ -31,7 +31,7 @@ def forget(options: Namespace, answers: Admins, tls: dict[str, Any]) -> Result:
     bucket = _named(options, settings)
     answers(ForgetBucket(bucket, options.undo, True))       # it may refuse, before the long part
     with connected(options, description, tls) as (storage, line):
-        loss = loss_of(storage, bucket.id, counter(line))
+        loss = loss_of(storage.internals, bucket.id, counter(line))
     found = loss_data(bucket, loss)
     lines = ['the cluster has %s there' % loss_text(found)]
     if not options.undo and bucket not in forgotten_buckets(settings):

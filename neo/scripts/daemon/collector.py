@@ -6,7 +6,6 @@ admin node dies, and so does the worker."""
 import json
 import logging
 import os
-import random
 import sys
 from contextlib import closing, suppress
 from threading import Thread
@@ -14,18 +13,13 @@ from typing import Any
 
 import msgpack
 
-from ...client.core.client import Client
-from ...client.history.history import History
-from ...client.importing.restoring import Restoring
-from ...client.load.reads import Reads
-from ...client.session.threads import ThreadAccess
-from ...client.session.log import Log
+from ...client.tool_storages import WorkerStorage
+from ...cluster.addresses import readable
 from ...cluster.table.collecting import SWEEPER, WORKER
 from ...jobs.bucket_deletion.worker import Sweeper
 from ...jobs.collect_every.job import Job
 from ...protocol.packets import Collect, CollectProgress, Sweep
-from ...protocol.types import ClientKind, as_reason
-from ...runtime.security.protection import protection
+from ...protocol.types import as_reason
 
 NICE = 10                       # not the lowest priority: it holds locks while it deletes
 
@@ -48,19 +42,18 @@ def main() -> None:
     logging.basicConfig(format='%(message)s', level=logging.WARNING)
     frame = msgpack.unpackb(bytes.fromhex(given['job']), use_list=False)
     kind: Any = Sweep if frame[0] == Sweep.code else Collect
-    job, masters = kind.from_frame(frame), [tuple(address) for address in given['masters']]
+    job, masters = kind.from_frame(frame), [readable(address) for address in given['masters']]
 
     def report(text: str, count: int) -> None:
         _send(CollectProgress(job.key, as_reason(text), count))
-    with closing(ThreadAccess(lambda: Client(random.Random(), given['cluster'], masters, 0,
-                                       name=SWEEPER if kind is Sweep else WORKER,
-                                       slow_after=0, client_kind=ClientKind.WORKER),
-                        Log(), protection(**given['files']))) as access:
-        restoring = Restoring(access)
-        reads = Reads(access, restoring)
-        history = History(access, restoring, reads)
-        result = (Sweeper(access, history, reads, job, report) if kind is Sweep else
-                  Job(access, history, job, report)).carry_out()
+
+    class JobStorage(WorkerStorage):
+        client_name = SWEEPER if kind is Sweep else WORKER
+
+    worker = Sweeper if kind is Sweep else Job
+    with closing(JobStorage(masters, given['cluster'], cache_size=0, wait=False, slow_after=0,
+                            **given['files'])) as storage:
+        result = worker(storage.internals, job, report).carry_out()
     _send(kind.Answer(result))
 
 

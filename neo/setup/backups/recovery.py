@@ -21,7 +21,7 @@ IN_USE = 50                     # transactions: far more than the start of an ap
 
 
 class _Reader(WorkerStorage):
-    _client_name = 'backup job'
+    client_name = 'backup job'
 
 
 class Recovery:

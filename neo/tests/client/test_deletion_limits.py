@@ -4,9 +4,9 @@ from contextlib import closing
 
 import pytest
 
+from neo.client.packing import candidates
 from neo.jobs.bucket_deletion.ledger import Ledger
 from neo.jobs.bucket_deletion.lists import RECENT, Entry, Head
-from neo.jobs.collect_every import candidates
 
 
 @pytest.mark.parametrize('gap', [127, 128, 129, 128 * 128])

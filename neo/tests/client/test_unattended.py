@@ -11,8 +11,8 @@ from persistent.mapping import PersistentMapping
 from persistent.wref import WeakRef
 from ZODB.serialize import referencesf
 
+from neo.client.packing import candidates
 from neo.client.packing.fingerprint import fingerprint
-from neo.jobs.collect_every import candidates
 from neo.jobs.collect_every.unreadable_references import Opaque, check_root, references
 from neo.protocol.limits import MAX_CANDIDATES
 

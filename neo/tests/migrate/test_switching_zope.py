@@ -5,7 +5,6 @@ from pathlib import Path
 import ZODB
 from ZODB.FileStorage import FileStorage
 
-from ...copying.facts import ClusterFacts
 from ...setup.install.application import why_not_migrated
 from ..commands import run_command
 from ..daemons import Cluster
@@ -29,7 +28,7 @@ def test_the_cluster_must_have_the_last_transaction(tmp_path: Path) -> None:
         assert 'lacks the last transaction' in why_not_migrated(storage, other)
         commit(FileStorage(path))
         assert 'lacks the last transaction' in why_not_migrated(storage, path)
-        ClusterFacts(storage).report_migration(finished=False)
+        storage.internals.imports.report_migration(finished=False)
         assert 'migration has not finished' in why_not_migrated(storage, 'the <zeoclient>')
         run_command(*migration).check_returncode()
         commit(cluster.client())        # another Zope has started

@@ -66,7 +66,8 @@ class Site:
         """Which revisions there are, the chunks of blobs included."""
         with closing(self.cluster.client()) as storage:
             site = SiteConnection(storage._access.ready())
-            return [record[:4] for record in site.records(0, u64(storage.lastTransaction()))]
+            stop = u64(storage.lastTransaction()) + 1
+            return [record[:4] for record in site.scan(None, None, 1, stop)]
 
     def wait_for(self, other: 'Site') -> None:
         def has_all() -> bool:

@@ -325,7 +325,7 @@ def test_each_transaction_gets_its_own_records(short: Case) -> None:
     reading = Reading(short.host.there, short.there, 0)
     assert [(it.tid, it.oid) for metadata in reading.transactions
             for it in reading.records_of(metadata)] == [
-        (it.tid, it.oid) for it in short.host.there.records(0, short.there.last)]
+        (it.tid, it.oid) for it in short.host.there.scan(None, None, 1, short.there.last + 1)]
 
 
 def test_records_without_their_transaction_are_not_copied(short: Case) -> None:
@@ -337,7 +337,7 @@ def test_records_without_their_transaction_are_not_copied(short: Case) -> None:
 def test_an_undo_points_only_to_data_that_no_pack_removes(short: Case) -> None:
     tids, site = short.tids, short.host.there
     metadata = next(site.transactions(tids[5], tids[6]))._replace(oids=(999,))
-    stored = next(site.records(tids[5], tids[6]))._replace(oid=999)
+    stored = next(site.scan(None, None, tids[5] + 1, tids[6] + 1))._replace(oid=999)
 
     def copied(ordered_at: int = tids[6], **fields: Any) -> Any:
         undo = stored._replace(**fields)

@@ -10,6 +10,7 @@ from neo.copying.facts import ClusterFacts
 from neo.master.serving.history.standby_waits import STALLED
 from neo.protocol.packets import SetPolicy, Takeover
 from neo.protocol.types import HoldKind
+from neo.simulation.collecting import SimulatedInternals
 from neo.simulation.inventory import Thread, record_of
 from neo.simulation.two_sites import START, STOP
 from neo.standby.follower import Follower
@@ -172,7 +173,8 @@ def test_copies_of_the_standby_know_a_collection_before_it_has_run_there(
     if reader == 'standby':
         facts = Follower(pair.host, line, line)._upstream_state().facts
     else:
-        facts = ClusterFacts(SimpleNamespace(_access=line, _history=None)).read()
+        access = SimpleNamespace(run=lambda function: line.run(function, line.core))
+        facts = ClusterFacts(SimpleNamespace(internals=SimulatedInternals(access))).read()
     assert facts.whole_from == deleted
 
 

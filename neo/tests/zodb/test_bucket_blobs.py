@@ -96,7 +96,7 @@ def finish(storage: Any, transaction: Any) -> bytes:
 
 
 def reference_of(storage: Any, oid: bytes, tid: bytes) -> Reference:
-    found, = [it for it in references.scan(storage, start=u64(tid)) if it.oid == u64(oid)]
+    found, = [it for it in references.scan(storage.internals, start=u64(tid)) if it.oid == u64(oid)]
     return found.reference
 
 
@@ -109,7 +109,7 @@ def test_large_blobs_go_to_the_bucket_once(cluster: Cluster, store: FaultyStore)
     assert (store.count('PUT'), store.count('GET', '/blobs/')) == (1, 2)        # one for the reuse
     assert writer.statistics()['bucket'].items() >= {'bytes_uploaded': 101, 'reused': 1}.items()
     for every_copy in False, True:
-        found = [it for it in references.scan(reader, every_copy)
+        found = [it for it in references.scan(reader.internals, every_copy)
                  if it.reference.digest == sha256(data).digest()]
         assert [it.size for it in found] == [len(data)] * 3 * (1 + every_copy)
 
@@ -306,7 +306,8 @@ def test_an_import_opens_only_what_the_bucket_lacks(cluster: Cluster, store: Fau
         other = use_bucket(cluster, above=ABOVE)        # no transaction is open yet
         hold.release()
         assert importing.result() == [first, first + 1]
-    assert {it.reference.bucket for it in references.scan(storage, start=first)} == {other.id}
+    later = references.scan(storage.internals, start=first)
+    assert {it.reference.bucket for it in later} == {other.id}
     assert read(storage, (p64(9999), p64(first + 1))) == contents[1]
 
     commit(storage, known=known)
@@ -380,9 +381,10 @@ def test_undo_history_and_pack(cluster: Cluster, store: FaultyStore) -> None:
         undone = blob._p_oid, storage.lastTransaction()
         with db.transaction() as connection:
             db.undo(db.undoLog()[0]['id'], connection.transaction_manager.get())
-        assert len(storage.history(blob._p_oid, 9)) == 3 == len(list(references.scan(storage)))
+        assert len(storage.history(blob._p_oid, 9)) == 3
+        assert 3 == len(list(references.scan(storage.internals)))
         db.pack()
-        found, = references.scan(storage)
+        found, = references.scan(storage.internals)
         assert found.reference.digest == sha256(before).digest() and store.count('PUT') == 3
         with pytest.raises(POSKeyError):
             read(source.client(), undone)

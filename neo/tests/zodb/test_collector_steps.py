@@ -15,11 +15,11 @@ from ZODB.utils import p64, u64, z64
 
 from neo.client.core.primary_requests import PackRequest
 from neo.client.exception import BrokenData, NEOStorageError, TransactionFailed
+from neo.client.packing import candidates
 from neo.client.packing.collector import SHOWN
 from neo.client.packing.deletions import Change, deletion, return_of
 from neo.client.packing.pack import Packer
-from neo.jobs.collect_every import candidates
-from neo.jobs.collect_every.collectors import Sparing, Unattended
+from neo.client.packing.unattended import Sparing, Unattended
 from neo.jobs.collect_every.job import OPAQUE, Job
 from neo.protocol.packets import Collect
 from neo.protocol.types import CHUNKS, Candidates, Encoding
@@ -320,7 +320,7 @@ def test_the_lowest_chunk_is_neither_spared_nor_counted_as_an_object(scene: Scen
 
 
 def work(storage: Any, reports: list[str]) -> Any:
-    return Job(storage._access, storage._history, Collect(1, True, False, 0, False),
+    return Job(storage.internals, Collect(1, True, False, 0, False),
                lambda text, count: reports.append(text)).carry_out()
 
 

@@ -37,16 +37,13 @@ def test_a_takeover_saves_packed_history_and_a_blob_without_chunks(tmp_path: Pat
         clusters = [threads.Cluster(name, list(it.client()._access.core.seek.masters), {})
                     for name, it in (('lyon', lyon), ('paris', paris))]
         host = threads.ThreadHost(clusters[0], clusters[1], 'test', str(tmp_path), print)
-        here, there = [Site(host._session(cluster)) for cluster in clusters]
-        for site in here, there:
-            stack.callback(site.session.threads.close)
+        here, there = [Site(stack.enter_context(host._session(cluster))) for cluster in clusters]
         follower = Follower(host, here.session, there.session)
         put(db, first=b'shown')
         assert neoctl('standby', '-y')[1] == 0
         follower.run(lambda: here.ask(Sync())[1].last == u64(db.lastTransaction()))
-        there.session.run(
-            there.session.core.hold_history, HoldKind.STANDBY, None,
-            standby_key(here.session.core.cluster_id))
+        there.session.run(there.session.core.hold_history, HoldKind.STANDBY, None,
+                          standby_key(here.session.core.cluster_id))
 
         put(db, second=b'replaced')
         put(db, second=b'hidden')

@@ -10,7 +10,7 @@ from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 from ZODB.utils import u64
 
-from ...jobs.collect_every.collectors import Chunks, Sparing
+from ...client.packing.unattended import Chunks, Sparing
 from ...jobs.collect_every.unreadable_references import references
 from ..daemons import Cluster
 from ..process.copies import stop, wait_complete

@@ -17,11 +17,11 @@ from ZODB.serialize import referencesf
 from ZODB.utils import u64, z64
 
 from neo.client.exception import BrokenData
+from neo.client.packing import candidates
 from neo.client.packing.deletions import Change, deletion
-from neo.jobs.collect_every import candidates
 from neo.jobs.collect_every.candidate_lists import Exchange
 from neo.jobs.collect_every.job import Job
-from neo.protocol.packets import Collect
+from neo.protocol.packets import Collect, FetchCandidates, KeepCandidates
 from neo.protocol.types import Collected, Outcome
 
 from ..advice import advised
@@ -71,7 +71,7 @@ class Site:
     def run(self, ripe: bool = True, objects: bool = True,
             report: Callable[[str, int], None] = lambda text, records: None) -> Collected:
         job = Collect(next(self._keys), objects, False, self.candidates, ripe)
-        result = Job(self.worker._access, self.worker._history, job, report).carry_out()
+        result = Job(self.worker.internals, job, report).carry_out()
         if objects and result.outcome == Outcome.DONE:
             self.candidates = result.candidates
         return result
@@ -283,10 +283,10 @@ def test_a_spared_unreadable_object_is_linked_during_the_run(
         single.interrupt(child._p_oid)
     else:                               # the list had room only for the child
         assert single.counts() == (0, 2)
-        run = single.worker._access.run
-        listed = run(lambda core: core.attempt(Exchange.fetch(single.candidates)))
+        run = single.worker.internals.run
+        listed = run(Exchange, FetchCandidates(single.candidates))
         oids, _ = candidates.encode([u64(child._p_oid)])
-        run(lambda core: core.attempt(Exchange.keep(listed._replace(oids=oids))))
+        run(Exchange, KeepCandidates(listed._replace(oids=oids)))
 
     def link(text: str, records: int) -> None:
         if 'are unreferenced' in text:

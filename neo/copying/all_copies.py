@@ -3,18 +3,18 @@
 A record that one storage has lost looks like a record that a pack has removed.  Only the other
 copies can show the difference (docs/design/backups.md, "Lost records").
 """
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from heapq import merge
 from itertools import chain, groupby
 
-from ...cluster.ids import without_chunks
-from ...cluster.table.partition_table import PartitionTable
-from ...protocol.checksum import matches
-from ...protocol.types import CHUNKS, REMOVED_BY_PACK, Encoding, StoredMetadata, StoredRecord
-from ..blobs.record import chunks_of
-from ..exception import BrokenData
-from .scans import PLACE
+from ..client.blobs.record import chunks_of
+from ..client.exception import BrokenData
+from ..client.history.scans import PLACE, by_storage
+from ..cluster.ids import without_chunks
+from ..cluster.table.partition_table import PartitionTable
+from ..protocol.checksum import matches
+from ..protocol.types import CHUNKS, REMOVED_BY_PACK, Encoding, StoredMetadata, StoredRecord
 
 # Called with (storage, partitions, start, stop).  Without a storage, any copy is read.
 Scan = Callable[[str | None, tuple[int, ...] | None, int, int], Iterator[StoredRecord]]
@@ -136,16 +136,6 @@ class HistoryReader:
                 if other != best and (is_dangling(best) or not matches(best.data, best.checksum)):
                     best = other
             yield best
-
-
-def by_storage(readable: Sequence[Sequence[str]], partitions: Iterable[int]) -> dict[
-        str | None, tuple[int, ...]]:
-    """Return which of these partitions each storage can serve; None: those without a copy."""
-    held: dict[str | None, list[int]] = {}
-    for partition in sorted(partitions):
-        for storage in readable[partition] or (None,):
-            held.setdefault(storage, []).append(partition)
-    return {storage: tuple(own) for storage, own in held.items()}
 
 
 def is_dangling(record: StoredRecord) -> bool:

@@ -3,12 +3,12 @@ from collections.abc import Callable, Iterator
 from itertools import groupby
 from typing import Any
 
-from ...client.core.holds import Snapshot
-from ...client.packing.collector import ChunkCollector, Collector
-from ...client.packing.index import every_copy
-from ...client.packing.reference_index import BlobsChunk
 from ...protocol.types import CHUNKS, MAX_ID, Candidates
+from ..core.holds import Snapshot
 from . import candidates
+from .collector import ChunkCollector, Collector
+from .index import every_copy
+from .reference_index import BlobsChunk
 
 GROUP = 10                      # Marks returns oids in order, but for these low bits
 
