@@ -8,10 +8,10 @@ from ZODB.POSException import POSError
 
 from ..client.exception import BucketUnavailable, ClusterRefused, NEOStorageError
 from ..cluster.table.incomplete import incomplete_text, is_partial
-from ..migrate.cluster import report_backup
-from ..migrate.migration import Interrupted
-from ..migrate.progress import Progress
-from ..migrate.sides import reason
+from ..copying.cluster import report_backup
+from ..copying.migration import Interrupted
+from ..copying.progress import Progress
+from ..copying.sides import reason
 from .chores import ChoreFailed, Chores
 from .medium.coordination import LeaseLost
 from .medium.interface import FULL_DISK

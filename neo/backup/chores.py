@@ -5,7 +5,7 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 
 from ..client.exception import BrokenData, BucketRefused, NEOStorageError
-from ..migrate.sides import reason
+from ..copying.sides import reason
 from .medium.interface import FULL_DISK
 from .retention.clock import ClockGuard
 from .retention.consolidation import consolidate

@@ -1,1 +1,1 @@
-"""What backups, standbys and neomigrate need of a client."""
+"""Copying a history: the layer that backups, standbys and migrations share."""

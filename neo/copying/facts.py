@@ -3,7 +3,7 @@ from contextlib import suppress
 
 from ..client.core.primary_requests import Adopt, KeepGarbage, ReadFacts
 from ..client.exception import RequestRefused
-from ..client.packing.deletions import METADATA, is_of_pack
+from ..client.packing.deletions import is_packed_elsewhere
 from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
 from ..cluster.table.incomplete import incomplete_in
@@ -37,7 +37,7 @@ class ClusterFacts:
     def _packed_elsewhere(self, after: int) -> int:
         """Return the last transaction above `after` that was imported as packed; 0 if none."""
         return next((metadata.tid for metadata in self._cluster.history.backwards(after)
-                     if metadata.status == METADATA[0] and not is_of_pack(metadata)), 0)
+                     if is_packed_elsewhere(metadata)), 0)
 
     def mark_restore(self, restoring: bool) -> None:
         """Record that a restore begins or has finished."""

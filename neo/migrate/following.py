@@ -13,10 +13,10 @@ from itertools import takewhile
 from ZODB.POSException import POSError
 
 from ..cluster.ids import tid_text
-from .comparison import difference, is_rest_of
-from .migration import Differ, Interrupted, Migration, reading
-from .progress import Progress
-from .sides import MigrationError, Past
+from ..copying.comparison import difference, is_rest_of
+from ..copying.migration import Differ, Interrupted, Migration, reading
+from ..copying.progress import Progress
+from ..copying.sides import MigrationError, Past
 
 PAUSE = 0.25            # seconds between two polls of an idle source
 QUIET = 1.0             # seconds for which the source must be idle at the end

@@ -1,8 +1,7 @@
-"""The sources of a copy without history.  Those of NEO are in
+"""A ZODB storage as the source of a copy without history.  Clusters and backups are in
 neo/backup/restoring/without_history.py."""
 import os
 import time
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, BinaryIO
@@ -12,44 +11,11 @@ from ZODB.utils import p64
 
 from ..client.blobs.imports import ForeignBlob
 from ..cluster.table.facts import Facts
+from ..copying.filestorage import FileSide, NoFiles
+from ..copying.migration import check_ids
+from ..copying.sides import NO_BLOB_DIR, Highest, MigrationError, Past
+from ..copying.without_history import History, Wanted
 from ..protocol.types import MAX_OID, MAX_TID
-from .filestorage import FileSide, NoFiles
-from .migration import check_ids
-from .sides import NO_BLOB_DIR, Highest, MigrationError, Past
-
-# Returns the objects whose latest revision is in the transaction with this tid.
-Wanted = Callable[[int], set[int]]
-
-
-class History(ABC):
-    """A history that is read twice: for its oids, then for the latest revisions.  Unless
-    `with_blobs`, blobs are empty, and none is read."""
-
-    def __init__(self, name: str, with_blobs: bool) -> None:
-        self.name, self.with_blobs = name, with_blobs
-
-    @abstractmethod
-    def facts(self) -> Facts:
-        """Return the facts of the source."""
-
-    @abstractmethod
-    def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
-        """Yield each transaction above this tid that is committed by now, with its oids.  Only the
-        metadata of the Past counts."""
-
-    @abstractmethod
-    def read(self, after: int, last: int, wanted: Wanted) -> Iterator[Past]:
-        """Yield the transactions of this range, each with the wanted revisions that it still has;
-        it may omit those without any."""
-
-    def is_overtaken(self, after: int, last: int, lacks: bool) -> bool:
-        """Return whether a pack may have removed a part of the state at `last` while this range was
-        read.  `lacks` says whether a wanted revision was not found."""
-        return False
-
-    def was_packed(self) -> bool:
-        """Return whether a pack may have caused an error since `changes` was last called."""
-        return False
 
 
 class EmptyFiles:

@@ -14,9 +14,9 @@ from ..client.Storage import Storage
 from ..client.tool_storages import WorkerStorage
 from ..cluster.ids import tid_at, time_of, utc
 from ..cluster.monitoring import summary
+from ..copying.progress import Line
 from ..ctl import top
 from ..ctl.top import Data
-from ..migrate.progress import Line
 from ..protocol.packets import DescribeCluster, DescribeConflicts
 from ..protocol.types import MAX_TIME
 from ..runtime.ask import NoAnswer

@@ -7,8 +7,8 @@ from math import inf
 from typing import Any, TextIO
 
 from ..cluster.formatting import printable
+from ..copying import progress
 from ..ctl.awaited import Awaited, Abandoned
-from ..migrate import progress
 from ..protocol.limits import SITE_FRESH
 from ..protocol.packets import DescribeCluster
 from ..runtime.ask import TIMEOUT, NoAnswer, NotReady

@@ -36,10 +36,10 @@ from ..cluster.addresses import parse_list, readable
 from ..cluster.durations import period_words
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
+from ..copying.migration import Interrupted
+from ..copying.progress import MB, Progress
+from ..copying.sides import MigrationError, reason
 from ..disk import precreate_as_owner
-from ..migrate.migration import Interrupted
-from ..migrate.progress import MB, Progress
-from ..migrate.sides import MigrationError, reason
 from ..procedures.confirmation import Declined, guard
 from ..runtime.system import journal
 from .arguments import keep_private

@@ -27,16 +27,16 @@ from ..configuration.client_options import (add_client_options, check_config, co
 from ..configuration.option_sources import CREDENTIALS
 from ..configuration.option_values import boolean, path
 from ..configuration.options import Parser, UsageError
+from ..copying.filestorage import FileSide, NewFileSide
+from ..copying.migration import Differ, Interrupted, Migration, survey
+from ..copying.progress import Progress
+from ..copying.sides import MigrationError, StorageSide, reason, shown
+from ..copying.without_history import StateCopy, check_has_history
 from ..ctl.effects import HARMLESS, declare
 from ..disk import precreate_as_owner
-from ..migrate.filestorage import FileSide, NewFileSide
 from ..migrate.following import Following
 from ..migrate.histories import SideHistory
-from ..migrate.migration import Differ, Interrupted, Migration, survey
-from ..migrate.progress import Progress
-from ..migrate.sides import (MigrationError, StorageSide, check_masters, is_cluster, is_uri, reason,
-                             shown)
-from ..migrate.without_history import StateCopy, check_has_history
+from ..migrate.locations import check_masters, is_cluster, is_uri
 from .arguments import hide, keep_private
 
 INTERRUPTED = 130       # exit status, as of a program that SIGINT has ended
@@ -147,7 +147,7 @@ def parse(arguments):
 def open_cluster(masters, options, unavailable, read_only):
     from ..client.Storage import Storage
     from ..client.tool_storages import BackupStorage
-    from ..migrate.cluster import NEOSide
+    from ..copying.cluster import NEOSide
     # An import writes in place of the application.
     open_storage = BackupStorage if read_only else Storage
     storage = open_storage(master_nodes=masters, name=options.cluster, read_only=read_only,
@@ -273,7 +273,7 @@ def migrate(options, progress, stop):
             destination.report_migration(finished=True)
         is_incomplete = is_incomplete or warn_if_incomplete(source, options)
         if isinstance(destination, NewFileSide) and not is_incomplete:
-            from ..migrate.cluster import report_backup
+            from ..copying.cluster import report_backup
             warning = report_backup(source.storage, migration.last, time.monotonic() - began)
             if warning:
                 print('neomigrate: %s' % printable(warning), file=sys.stderr)

@@ -30,11 +30,11 @@ from ..cluster.ids import tid_text
 from ..cluster.table.blob_settings import copy_notice
 from ..cluster.table.incomplete import ACCEPT
 from ..cluster.table.policies import PLACEHOLDERS
+from ..copying.migration import Interrupted
+from ..copying.progress import Progress
+from ..copying.sides import reason
+from ..copying.without_history import check_has_history
 from ..disk import make_directories
-from ..migrate.migration import Interrupted
-from ..migrate.progress import Progress
-from ..migrate.sides import reason
-from ..migrate.without_history import check_has_history
 from ..procedures.confirmation import guard
 from ..protocol.types import MAX_TID
 from .backup_options import with_point

@@ -4,7 +4,6 @@ import shutil
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
-from hashlib import file_digest
 from itertools import zip_longest
 from typing import Any
 
@@ -16,10 +15,10 @@ from ..client.blobs.imports import ForeignBlob
 from ..client.exception import BrokenData, MissingObject, NEOStorageError
 from ..client.Storage import Storage
 from ..cluster.table.sites import RESCUER
+from ..copying.filestorage import NewFileSide
 from ..copying.filestorage_limits import LONGEST
+from ..copying.sides import MigrationError, Past
 from ..disk import fsync_path, makedirs_as_owner, open_as_owner
-from ..migrate.filestorage import NewFileSide
-from ..migrate.sides import MigrationError, Past
 from .rescued import MISSING_BLOBS
 
 
@@ -81,26 +80,7 @@ def _contents(storage: Any, after: int, last: int) -> Iterator[Any]:
         yield transaction.tid
         for record in transaction:
             if record.data:
-                yield record.oid, record.data, _blob_digest(storage, record)
-
-
-def _blob_digest(storage: Any, record: Any) -> bytes | None:
-    try:
-        with storage.openCommittedBlobFile(record.oid, record.tid) as file:
-            return file_digest(file, 'sha256').digest()
-    except POSKeyError:
-        return None
-    except (MissingObject, BrokenData) as error:
-        if not _is_gone(storage, record, error):
-            raise
-        return None
-
-
-def _is_gone(storage: Storage, record: Any, error: Exception) -> bool:
-    """Waiting brings back neither a bucket's object, nor chunks that an upstream pack removed."""
-    whole = storage.internals.table().whole
-    is_hidden = whole is not None and u64(record.tid) > whole
-    return is_hidden or isinstance(error, MissingObject)
+                yield record.oid, record.data, _blob_of(storage, record)
 
 
 def _save_long_metadata(past: Past, directory: str) -> None:
@@ -112,8 +92,9 @@ def _save_long_metadata(past: Past, directory: str) -> None:
                 file.write(value)
 
 
-def _blob_of(storage: Storage, record: Any, directory: str) -> ForeignBlob | None:
-    """Ask the cluster whether the record is a blob: an admin node loads no pickle."""
+def _blob_of(storage: Storage, record: Any, directory: str = '') -> ForeignBlob | None:
+    """Ask the storage whether the record is a blob: an admin node loads no pickle.  A blob that is
+    gone is listed in `directory`."""
     if not record.data:
         return None
     try:
@@ -121,8 +102,12 @@ def _blob_of(storage: Storage, record: Any, directory: str) -> ForeignBlob | Non
     except POSKeyError:
         return None
     except (MissingObject, BrokenData) as error:
-        if not _is_gone(storage, record, error):
+        # Waiting brings back neither a bucket's object, nor chunks that an upstream pack removed.
+        whole = storage.internals.table().whole
+        is_hidden = whole is not None and u64(record.tid) > whole
+        if not (is_hidden or isinstance(error, MissingObject)):
             raise
-        with open(os.path.join(directory, MISSING_BLOBS), 'a', opener=open_as_owner) as file:
-            print('%#x %#018x %s' % (u64(record.oid), u64(record.tid), error), file=file)
+        if directory:
+            with open(os.path.join(directory, MISSING_BLOBS), 'a', opener=open_as_owner) as file:
+                print('%#x %#018x %s' % (u64(record.oid), u64(record.tid), error), file=file)
         return None

@@ -25,7 +25,7 @@ from neo.backup.source.source import Source, State
 from neo.backup.store.directory import Directory
 from neo.client.Storage import Storage
 from neo.cluster.ids import tid_at, time_of
-from neo.migrate.progress import Progress
+from neo.copying.progress import Progress
 
 from .backup import Figures, run
 from .peers import NEO, ROOT

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import NamedTuple
 
-from ...migrate.sides import MigrationError
+from ...copying.sides import MigrationError
 
 
 class LeaseLost(MigrationError):

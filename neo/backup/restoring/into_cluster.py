@@ -15,11 +15,12 @@ from ...client.importing.import_batch import BROUGHT_BACK
 from ...cluster.records.digests import MODULUS
 from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.partition_table import PartitionTable
-from ...migrate.migration import Differ
-from ...migrate.progress import Progress
+from ...copying.migration import Differ
+from ...copying.progress import Progress
 from ...protocol.checksum import checksum
 from ...protocol.limits import MiB
 from ...protocol.types import NO_BUCKETS
+from ..store.workers import ahead
 from .portions import Mismatch, Portion, Portions, Rules
 from .removals import Removals
 from .restore import BackupSide, ClusterSide, Restore
@@ -101,6 +102,7 @@ class ClusterRestore(Restore):
                 self._pass(removals, True)
             self.compared = self._verified.transactions - self.skipped
             self._prepare()
+            destination.prepare_import()
             try:
                 self._pass(removals, False)
             except Mismatch as error:
@@ -120,13 +122,6 @@ class ClusterRestore(Restore):
             raise NEOStorageError(BROUGHT_BACK)
         return state.last
 
-    def _prepare(self) -> None:
-        self._mark(True)                # the comparison has shown that this is the right cluster
-        if self._adopts:
-            self.destination.adopt_settings(self._facts)
-            self._adopts = False
-        self.destination.prepare_import()
-
     def _pass(self, removals: Removals, compares: bool) -> None:
         """Verify the transactions that the destination has, or import and verify the others."""
         source, after = self.source, self._verified.tid
@@ -137,7 +132,7 @@ class ClusterRestore(Restore):
         scale = SCALE if self._state.is_finalized and self._segment >= SEGMENT else 1
         with _thread('read') as reader, _thread('verify') as verifier, closing(Portions(
                 source, self.destination, self._rules, removals, compares, scale)) as portions:
-            read = self._watched(_ahead(reader, portions.read(after, last)))
+            read = self._watched(ahead(reader, portions.read(after, last), AHEAD))
             self._verify(verifier, read if compares else self._imported(read, portions.is_suitable),
                          last if compares else 0)
         self.progress.end(source.bytes_up_to(last), self._verified.transactions)
@@ -225,10 +220,3 @@ def _thread(name: str) -> Iterator[ThreadPoolExecutor]:
         raise
     finally:
         executor.shutdown(waits, cancel_futures=True)
-
-
-def _ahead(reader: ThreadPoolExecutor, portions: Iterator[Portion]) -> Iterator[Portion]:
-    coming = deque([reader.submit(next, portions, None) for _ in range(AHEAD)])
-    while (portion := coming.popleft().result()) is not None:
-        coming.append(reader.submit(next, portions, None))
-        yield portion

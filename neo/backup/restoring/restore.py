@@ -14,10 +14,10 @@ from ...client.exception import NoBlobFile
 from ...client.packing.deletions import is_of_pack
 from ...cluster.table.facts import Facts, beyond
 from ...cluster.table.policies import for_restore
-from ...migrate.cluster import NEOSide
-from ...migrate.filestorage import NewFileSide
-from ...migrate.migration import Differ, Migration
-from ...migrate.sides import Past, Side, extension_of
+from ...copying.cluster import NEOSide
+from ...copying.filestorage import NewFileSide
+from ...copying.migration import Differ, Migration
+from ...copying.sides import Past, Side, extension_of
 from ...protocol.limits import MiB
 from ...protocol.packets import NoteRestore
 from ...protocol.types import MAX_TID, HoldKind, Policies, StoredMetadata, Upstream
@@ -242,11 +242,7 @@ class Restore(Migration):
         Interrupted."""
         self.carry_facts()
         self.run()
-        self.check()
-        if self.destination.last_tid() != self.last:
-            raise Differ('another client has committed to %s during the restore'
-                         % self.destination.name)
-        self.finish()
+        self._check_and_finish('restore')
         self._mark(False)
 
     def comparable(self, ours: Past, theirs: Past) -> Any:
@@ -255,13 +251,12 @@ class Restore(Migration):
             theirs = theirs._replace(status=ours.status)
         return super().comparable(ours, theirs)
 
-    def _copy(self, transactions: Iterator[Past]) -> None:
-        self._mark(True)                # the comparison has shown that this is the right cluster
-        super()._copy(transactions)
+    def _prepare(self) -> None:
+        self._mark(True)
+        super()._prepare()
 
     def _mark(self, restoring: bool) -> None:
-        if isinstance(self.destination, ClusterSide):
-            self.destination.mark_restore(restoring)
+        self.destination.mark_restore(restoring)
 
     def _differ(self, ours: Past | None, theirs: Past) -> Differ:
         return self._foreign(theirs.tid)

@@ -9,8 +9,8 @@ from ...cluster.durations import period_words
 from ...cluster.ids import time_of
 from ...cluster.nodes.roles import may_send_commands
 from ...cluster.table.blob_settings import live_buckets, pin_of
+from ...copying.progress import Progress
 from ...jobs.bucket_deletion import pins
-from ...migrate.progress import Progress
 from ...protocol.limits import SITE_FRESH, SITE_POLL
 from ...protocol.packets import DescribeSite, FinishSeeding
 from ...protocol.types import NO_POLICIES, Upstream

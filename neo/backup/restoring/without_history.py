@@ -1,5 +1,5 @@
 """A backup or a running cluster as the source of a copy without history
-(neo/migrate/without_history.py)."""
+(neo/copying/without_history.py)."""
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
@@ -9,11 +9,10 @@ from ...client.exception import BrokenData, MissingObject
 from ...client.packing.deletions import is_of_pack
 from ...cluster.ids import without_chunks
 from ...cluster.table.facts import Facts
-from ...migrate.cluster import NEOSide
-from ...migrate.histories import History, Wanted
-from ...migrate.progress import Progress
-from ...migrate.sides import MigrationError, Past
-from ...migrate.without_history import StateCopy
+from ...copying.cluster import NEOSide
+from ...copying.progress import Progress
+from ...copying.sides import MigrationError, Past
+from ...copying.without_history import History, StateCopy, Wanted
 from ...protocol.types import CHUNKS, Encoding, StoredMetadata, StoredRecord
 from ..source.source import Source
 from ..store.branches import Branch

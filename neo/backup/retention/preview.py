@@ -3,7 +3,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 
 from ...cluster.ids import tid_text, utc
-from ...migrate.progress import MB
+from ...copying.progress import MB
 from ..source.source import State
 from ..store.branches import Branch
 from ..store.directory import Directory

@@ -16,6 +16,7 @@ from ...protocol.checksum import matches
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.packets import ReadSnapshot
 from ...protocol.types import Encoding, StoredRecord
+from ..store.workers import ahead
 
 BATCH = 8                       # full chunks that one thread reads at once
 AHEAD = 2                       # batches
@@ -54,9 +55,8 @@ class ChunkReader:
 
     def _parts(self, records: Iterator[StoredRecord]) -> Iterator[Part]:
         """Yield the same records in parts.  Another thread receives them."""
-        coming = deque([self._receiver.submit(_portion, records) for _ in range(AHEAD)])
-        while portion := coming.popleft().result():
-            coming.append(self._receiver.submit(_portion, records))
+        portions = iter(lambda: _portion(records), [])
+        for portion in ahead(self._receiver, portions, AHEAD):
             if BLOB not in map(attrgetter('encoding'), portion):
                 yield portion, (set(), None)
                 continue

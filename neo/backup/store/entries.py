@@ -45,7 +45,7 @@ from typing import IO, Any, BinaryIO
 from ...client.blobs.imports import ForeignBlob
 from ...client.encoding.compression import decompress
 from ...cluster.ids import without_chunks
-from ...migrate.sides import Past
+from ...copying.sides import Past
 from ...protocol.checksum import checksum
 from ...protocol.limits import MiB
 from ...protocol.types import CHUNKS, Encoding

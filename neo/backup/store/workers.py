@@ -1,7 +1,7 @@
 """Threads for work that releases the GIL: hashing, compression, encryption and file I/O."""
 import os
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
 
@@ -33,3 +33,11 @@ class Workers:
 
     def close(self) -> None:
         self._pool.shutdown(cancel_futures=True)
+
+
+def ahead(thread: ThreadPoolExecutor, items: Iterator[T], count: int) -> Iterator[T]:
+    """Yield the items, which an executor with one thread reads `count` ahead."""
+    coming = deque([thread.submit(next, items, None) for _ in range(count)])
+    while (item := coming.popleft().result()) is not None:
+        coming.append(thread.submit(next, items, None))
+        yield item

@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from contextlib import closing, suppress
 from functools import partial
 
-from ...migrate.progress import Progress
+from ...copying.progress import Progress
 from ...protocol.limits import MiB
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from ...client.encoding.compression import decompress
 from ...cluster.formatting import count, duration
 from ...cluster.ids import tid_text, time_of
-from ...migrate.progress import Progress
+from ...copying.progress import Progress
 from ...protocol.checksum import checksum
 from ...protocol.types import CHUNKS
 from ..source.pauses import Pace

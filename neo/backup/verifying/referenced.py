@@ -12,8 +12,8 @@ from ...client.exception import (BrokenData, BucketForgotten, BucketRefused, Buc
                                  MissingObject)
 from ...cluster.formatting import count
 from ...cluster.table.blob_settings import forgotten_buckets, location_of, url_of
+from ...copying.progress import MB, Progress
 from ...jobs.bucket_deletion import ownership, pins
-from ...migrate.progress import MB, Progress
 from ...protocol.types import NO_BUCKETS, BlobSettings, Bucket
 from ..source.downloads import read_object
 from ..source.source import State

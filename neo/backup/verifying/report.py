@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from ...cluster.formatting import duration
 from ...cluster.ids import tid_text, utc
 from ...cluster.table.facts import Facts
-from ...migrate.progress import MB
 from ...cluster.table.policies import POLICIES
+from ...copying.progress import MB
 from ...protocol.types import NO_POLICIES
 from ..store.branches import Branch
 from ..store.directory import Directory

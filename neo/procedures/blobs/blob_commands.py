@@ -18,12 +18,12 @@ from ...cluster.table.blob_settings import (bucket_of, forgotten_buckets, is_for
                                             live_buckets, pin_of, store_text, url_of)
 from ...cluster.table.partition_table import read_only_text
 from ...cluster.table.sites import IMPORTING
+from ...copying.progress import MB, Line
 from ...ctl import blobs
 from ...jobs.blob_upkeep.checking import BucketCheck
 from ...jobs.blob_upkeep.losses import Loss, loss_of
 from ...jobs.blob_upkeep.moving import Move, Tally
 from ...jobs.bucket_deletion import ownership, pins
-from ...migrate.progress import MB, Line
 from ...protocol.packets import DescribeCluster, DescribeSite
 from ...protocol.types import BlobSettings, Bucket, Policies
 from ...runtime.ask import NoAnswer

@@ -28,8 +28,8 @@ from ...cluster.monitoring.summary import Nothing
 from ...cluster.table.blob_settings import bucket_of, location_of, url_of
 from ...configuration import options as node_options
 from ...configuration.conf_syntax import UsageError
+from ...copying.sides import MigrationError, reason
 from ...jobs.bucket_deletion import ownership
-from ...migrate.sides import MigrationError, reason
 from ...procedures.admin_connection import Admins, admin_addresses, admin_protection
 from ...protocol.packets import DescribeHolds
 from ...protocol.types import NO_POLICIES, BlobSettings

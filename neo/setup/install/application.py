@@ -16,8 +16,8 @@ from ...cluster.ids import tid_text
 from ...cluster.table.incomplete import incomplete_text, is_partial
 from ...configuration.conf_syntax import UsageError, one_line
 from ...copying.facts import ClusterFacts
-from ...migrate.filestorage import FileSide
-from ...migrate.sides import MigrationError
+from ...copying.filestorage import FileSide
+from ...copying.sides import MigrationError
 from ...runtime.security.tls import CertificateError
 from ..bundles.bundle import Bundle
 from ..bundles.config_files import tls_paths

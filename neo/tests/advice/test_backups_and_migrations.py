@@ -11,7 +11,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.utils import p64
 
 from neo.cluster.ids import tid_at
-from neo.migrate.cluster import NEOSide
+from neo.copying.cluster import NEOSide
 
 from ..backup.sites import Site, address, contents, fails, references, succeeds
 from ..backup.test_losses import PICKLE, lose
@@ -214,7 +214,7 @@ def into(cluster: Cluster, source: Path) -> tuple[Any, ...]:
 def test_a_copy_that_cannot_be_continued(site: Site, other: Cluster, source: Path) -> None:
     migrate(*into(other, source), '--no-history')
     said = migrate(*into(other, source), status=1)
-    ctl(other, *advised(said, 'emptied by `neoctl truncate 0x0`', 'migrate/without_history.py'))
+    ctl(other, *advised(said, 'emptied by `neoctl truncate 0x0`', 'copying/without_history.py'))
     migrate(*into(other, source))
     assert len(other.client().history(p64(1), 5)) == 2
 

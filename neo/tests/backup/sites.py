@@ -26,7 +26,7 @@ from neo.backup.source.source import Source, State
 from neo.backup.store.directory import Directory
 from neo.client.commit.undo import id_of
 from neo.cluster.ids import tid_at
-from neo.migrate.progress import Progress
+from neo.copying.progress import Progress
 from neo.protocol.packets import Truncate
 from neo.scripts import neobackup
 

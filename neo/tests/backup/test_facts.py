@@ -16,8 +16,8 @@ from neo.client.commit.undo import tid_of
 from neo.cluster.ids import time_of
 from neo.cluster.monitoring import health
 from neo.cluster.table.facts import Facts
-from neo.migrate.migration import Interrupted
-from neo.migrate.progress import Progress
+from neo.copying.migration import Interrupted
+from neo.copying.progress import Progress
 from neo.protocol.limits import OID_MARGIN
 from neo.protocol.packets import SetPackGc
 

@@ -25,7 +25,7 @@ from neo.backup.retention.expiry import expire, state_of_backup
 from neo.backup.source.source import Source
 from neo.backup.store.directory import Directory
 from neo.client.blobs.bucket.prefix import BucketClient
-from neo.migrate.progress import Progress
+from neo.copying.progress import Progress
 
 from ..bucket_faults import Exchange, FaultyStore, error
 from ..buckets import new_prefix

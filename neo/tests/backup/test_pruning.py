@@ -14,10 +14,10 @@ from neo.backup.source.source import Source
 from neo.backup.store.entries import TRANSACTION
 from neo.client.commit.undo import id_of
 from neo.client.history.scans import SerialsChunk
-from neo.migrate.cluster import NEOSide
-from neo.migrate.filestorage import NewFileSide
+from neo.copying.cluster import NEOSide
+from neo.copying.filestorage import NewFileSide
+from neo.copying.migration import Interrupted, Migration
 from neo.migrate.following import Following
-from neo.migrate.migration import Interrupted, Migration
 from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Truncate
 from neo.protocol.types import CHUNKS, MAX_TID
 

@@ -17,7 +17,7 @@ from neo.backup.store.errors import Damaged
 from neo.backup.verifying.inventory import Inventory
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.cluster.table.blob_settings import url_of
-from neo.migrate.progress import Progress
+from neo.copying.progress import Progress
 
 from ..bucket_faults import FaultyStore, error
 from ..buckets import new_prefix, use_bucket

@@ -14,10 +14,10 @@ from neo.backup.restoring.without_history import ClusterHistory
 from neo.client.packing.deletions import Change, deletion
 from neo.cluster.monitoring import health
 from neo.cluster.table.policies import PLACEHOLDERS
-from neo.migrate.cluster import NEOSide
-from neo.migrate.filestorage import NewFileSide
-from neo.migrate.progress import Progress
-from neo.migrate.without_history import StateCopy
+from neo.copying.cluster import NEOSide
+from neo.copying.filestorage import NewFileSide
+from neo.copying.progress import Progress
+from neo.copying.without_history import StateCopy
 from neo.protocol.types import HoldKind
 
 from ..commands import run_command

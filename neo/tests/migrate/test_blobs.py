@@ -9,9 +9,9 @@ import pytest
 import ZODB
 from ZODB.FileStorage import FileStorage
 
-from ...migrate.filestorage import FileSide, NewFileSide
-from ...migrate.migration import Differ, Migration, survey
-from ...migrate.sides import MigrationError, StorageSide
+from ...copying.filestorage import FileSide, NewFileSide
+from ...copying.migration import Differ, Migration, survey
+from ...copying.sides import MigrationError, StorageSide
 from ..full_disk import SmallDisk
 from . import databases
 from .copies import migrate, records, silence

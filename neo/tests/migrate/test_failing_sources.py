@@ -10,9 +10,9 @@ from ZODB.FileStorage import FileStorage
 from ZODB.MappingStorage import MappingStorage
 from ZODB.utils import z64
 
-from ...migrate.cluster import NEOSide
-from ...migrate.migration import Migration, survey
-from ...migrate.sides import Batch, MigrationError, StorageSide
+from ...copying.cluster import NEOSide
+from ...copying.migration import Migration, survey
+from ...copying.sides import Batch, MigrationError, StorageSide
 from . import databases
 from .copies import silence
 

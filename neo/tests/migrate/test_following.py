@@ -20,11 +20,11 @@ from ZODB.MappingStorage import MappingStorage
 from ZODB.serialize import referencesf
 from ZODB.utils import load_current, z64
 
-from ...migrate.cluster import NEOSide
-from ...migrate.filestorage import FileSide, NewFileSide
+from ...copying.cluster import NEOSide
+from ...copying.filestorage import FileSide, NewFileSide
+from ...copying.migration import Differ, Interrupted, Migration
+from ...copying.sides import Batch, MigrationError, Past, StorageSide
 from ...migrate.following import Following
-from ...migrate.migration import Differ, Interrupted, Migration
-from ...migrate.sides import Batch, MigrationError, Past, StorageSide
 from ..daemons import Cluster, wait_for
 from .copies import silence
 from .databases import with_storage

@@ -4,8 +4,8 @@ import pty
 import termios
 
 from ...client.importing.imports import batches
-from ...migrate.progress import Progress
-from ...migrate.sides import Past
+from ...copying.progress import Progress
+from ...copying.sides import Past
 
 
 def pasts(*sizes):

@@ -5,9 +5,9 @@ import pytest
 from ZODB.MappingStorage import MappingStorage
 
 from ...cluster.ids import tid_at
-from ...migrate.filestorage import FileSide, NewFileSide
-from ...migrate.migration import survey
-from ...migrate.sides import MigrationError, StorageSide, reason
+from ...copying.filestorage import FileSide, NewFileSide
+from ...copying.migration import survey
+from ...copying.sides import MigrationError, StorageSide, reason
 from ...protocol.limits import MAX_OBJECT
 from ...protocol.types import MAX_OID, MOST_OIDS_AHEAD
 from ...scripts import neomigrate

@@ -21,13 +21,13 @@ from ZODB.POSException import UndoError
 from ZODB.serialize import referencesf
 from ZODB.utils import u64, z64
 
-from ...migrate.filestorage import FileSide, NewFileSide
+from ...copying.filestorage import FileSide, NewFileSide
+from ...copying.marks import has_placeholders, marked, point_of
+from ...copying.migration import Differ, Interrupted
+from ...copying.progress import Progress
+from ...copying.sides import MigrationError
+from ...copying.without_history import StateCopy, check_has_history
 from ...migrate.histories import SideHistory
-from ...migrate.marks import has_placeholders, marked, point_of
-from ...migrate.migration import Differ, Interrupted
-from ...migrate.progress import Progress
-from ...migrate.sides import MigrationError
-from ...migrate.without_history import StateCopy, check_has_history
 from ..servers.mariadb import in_memory
 from . import databases
 from .copies import records

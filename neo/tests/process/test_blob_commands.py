@@ -19,9 +19,9 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.s3 import ATTEMPTS
 from ...client.blobs.record import wrap_reference
 from ...cluster.table.blob_settings import url_of
+from ...copying.cluster import NEOSide
 from ...jobs.blob_upkeep.moving import Move
 from ...jobs.bucket_deletion import ownership
-from ...migrate.cluster import NEOSide
 from ...procedures.blobs.probing import probe
 from ...procedures.confirmation import is_terminal
 from ...protocol.limits import BLOB_CHUNK

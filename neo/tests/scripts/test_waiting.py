@@ -1,7 +1,7 @@
 """The line that neoctl shows while it waits."""
 import io
 
-from ...migrate.progress import IN_LOG
+from ...copying.progress import IN_LOG
 from ...procedures.waiting import Line
 
 

@@ -1,4 +1,5 @@
 """Copying one state without its history: --no-history (docs/design/backups.md, "One state")."""
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from itertools import chain
@@ -8,9 +9,7 @@ from ZODB.utils import u64
 
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
-from .cluster import NEOSide
 from .comparison import difference
-from .histories import History
 from .latest import Latest
 from .marks import has_placeholders, marked, point_of
 from .migration import Differ, Interrupted, Migration, reading
@@ -19,6 +18,39 @@ from .sides import PACKED, Past, Side, extension_of
 
 RESTARTS = 5                    # after errors that a pack of the source has caused
 START_AGAIN = 'Use a new file, or a cluster that is new or was emptied by `neoctl truncate 0x0`'
+# Returns the objects whose latest revision is in the transaction with this tid.
+Wanted = Callable[[int], set[int]]
+
+
+class History(ABC):
+    """A history that is read twice: for its oids, then for the latest revisions.  Unless
+    `with_blobs`, blobs are empty, and none is read."""
+
+    def __init__(self, name: str, with_blobs: bool) -> None:
+        self.name, self.with_blobs = name, with_blobs
+
+    @abstractmethod
+    def facts(self) -> Facts:
+        """Return the facts of the source."""
+
+    @abstractmethod
+    def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
+        """Yield each transaction above this tid that is committed by now, with its oids.  Only the
+        metadata of the Past counts."""
+
+    @abstractmethod
+    def read(self, after: int, last: int, wanted: Wanted) -> Iterator[Past]:
+        """Yield the transactions of this range, each with the wanted revisions that it still has;
+        it may omit those without any."""
+
+    def is_overtaken(self, after: int, last: int, lacks: bool) -> bool:
+        """Return whether a pack may have removed a part of the state at `last` while this range was
+        read.  `lacks` says whether a wanted revision was not found."""
+        return False
+
+    def was_packed(self) -> bool:
+        """Return whether a pack may have caused an error since `changes` was last called."""
+        return False
 
 
 def first_transaction(destination: Any) -> tuple[int, bytes]:
@@ -45,12 +77,13 @@ def check_has_history(source: Any, destination: Any,
 
 
 class StateSide(Side):
-    """The latest revisions of a history, as packed transactions.  `update(position)` is called for
-    each transaction that is read."""
+    """The latest revisions of a history, as packed transactions.  `update(position, count)` is
+    called for each transaction that is read."""
 
     size: Any
 
-    def __init__(self, history: History, latest: Latest, update: Callable[[int], None]) -> None:
+    def __init__(self, history: History, latest: Latest,
+                 update: Callable[[int, int], None]) -> None:
         super().__init__(history.name)
         self.history, self.latest, self._update = history, latest, update
         self.placeholders = not history.with_blobs
@@ -78,7 +111,7 @@ class StateSide(Side):
             if past.status == PACKED:
                 self.packed = past.tid
             self.size += 1
-            self._update(self.size)
+            self._update(self.size, self.size)
         self._last = self._last._replace(status=PACKED, revisions=[], blobs={})
         self._unseen, self.highest = self.latest.complete()
         facts = self.history.facts()
@@ -97,7 +130,7 @@ class StateSide(Side):
 
     def _wanted(self, tid: int) -> set[int]:
         self.position += 1
-        self._update(self.position)
+        self._update(self.position, self.position)
         return self.latest.oids_of(tid)
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
@@ -134,29 +167,20 @@ class StateCopy(Migration):
 
     def __init__(self, history: History, spool: str, destination: Any, progress: Progress,
                  stop: Callable[[], bool], to_check: bool = True) -> None:
-        super().__init__(StateSide(history, Latest(spool), self._show), destination, progress,
+        super().__init__(StateSide(history, Latest(spool), self._update), destination, progress,
                          stop, to_check=to_check)
-
-    def _show(self, position: int) -> None:
-        self.progress.update(position, position)
-        if self.stop():
-            raise Interrupted
 
     def restore(self, verify: bool = False) -> None:
         """Compare what the destination has, copy the rest, and read it back; or else `verify` it
         against the source.  Raises Interrupted."""
         with self.source.latest:
             self._repeat(self._copy_state)
-            if self.to_check:
-                self.check()
-            if self.destination.last_tid() != self.last:
-                raise Differ('another client has committed to %s during the copy'
-                             % self.destination.name)
-            self.finish()
+            self._check_and_finish('copy')
             if verify:
                 self._repeat(self._resume)
                 self.checked = True
-        self._mark(False)
+        if self.source.point:
+            self.destination.mark_restore(False)
 
     def _repeat(self, step: Callable[[], None]) -> None:
         for restarts in range(RESTARTS + 1):
@@ -180,7 +204,7 @@ class StateCopy(Migration):
         if not source.point:
             return
         self.carry_facts()
-        self._mark(True)
+        self.destination.mark_restore(True)
         self.copy_from(self.last and self.last + 1)
         # Whatever a pack removes, the later transactions complete the copy.
         while source.is_overtaken():
@@ -189,11 +213,6 @@ class StateCopy(Migration):
             if source.history.facts().pruned > self.last:       # the index may lack deletions
                 self._resume()
             self.copy_from(self.last + 1)
-
-    def _mark(self, restoring: bool) -> None:
-        """Have monitoring warn of the copy while it has only a part of the state."""
-        if isinstance(self.destination, NEOSide) and self.source.point:
-            self.destination.mark_restore(restoring)
 
     def _index(self, after: int) -> bool:
         self.progress.start('reading', 0, None, False)

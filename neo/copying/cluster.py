@@ -13,9 +13,9 @@ from ..client.internals import Internals
 from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
 from ..cluster.table.policies import POLICIES
-from ..copying.facts import ClusterFacts
 from ..jobs.blob_upkeep.references import has_blobs
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Incomplete, Policies
+from .facts import ClusterFacts
 from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
 
 T = TypeVar('T')

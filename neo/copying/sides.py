@@ -1,4 +1,4 @@
-"""The sides of a migration: what each kind of storage is read and written like.
+"""The sides of a copy: what each kind of storage is read and written like.
 
 What is read of any is a `Past`: whole transactions, in tid order.  What is written is taken as it
 is: tids, status and pointers to the data of earlier revisions included.  Here are the storages that
@@ -19,13 +19,12 @@ from ZODB.utils import p64, u64
 
 from ..client.blobs.detection import blob_files_of, is_blob, may_hide_blobs
 from ..client.blobs.imports import blobs_of
-from ..cluster.addresses import parse_list
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
-from ..copying.filestorage_limits import fitted, is_file, may_be_file
 from ..disk import makedirs_as_owner, mkstemp_as_owner
 from ..protocol.limits import MAX_OBJECT, MiB
+from .filestorage_limits import fitted, is_file, may_be_file
 from .marks import has_placeholders
 from .missing_blobs import MissingFiles
 
@@ -37,36 +36,12 @@ Past = namedtuple('Past', 'tid status user description extension revisions blobs
 
 NO_BLOB_DIR = 'the source has blobs: specify the blob directory with --blob-dir'
 _PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):[^\s/]*@')
-_LIKE_MASTERS = re.compile(r'[^/]+:\d+')
 PACKED = 'p'            # the status of a transaction
 PICKLES = 3             # the protocol of extensions in ZODB
 
 
 class MigrationError(Exception):
     """Says in one line why it can't go on."""
-
-
-def is_uri(side):
-    return side.startswith('zconfig:') or '://' in side
-
-
-def is_cluster(side):
-    """A list of HOST:PORT that is not the name of a file."""
-    if is_uri(side) or os.path.exists(side):
-        return False
-    try:
-        return bool(parse_list(side))
-    except ValueError:
-        return False
-
-
-def check_masters(side):
-    """MigrationError if it is written like HOST:PORT, and there is no such address, nor a file."""
-    if _LIKE_MASTERS.fullmatch(side) and not os.path.exists(side):
-        try:
-            parse_list(side)
-        except ValueError as error:
-            raise MigrationError(str(error))
 
 
 def reason(error):
@@ -240,6 +215,9 @@ class StorageSide(Side):
             dropped.append('the setting `pack-gc false`: add it to the configuration of this'
                            ' storage before the next pack')
         return dropped
+
+    def mark_restore(self, restoring):
+        """Record that the copy is incomplete, or complete again.  Only a cluster can."""
 
     def adopt_pack(self, facts):
         """Adopt the pack of the source, once the copy is complete.  Return what it cannot keep."""

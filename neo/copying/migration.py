@@ -132,6 +132,15 @@ class Migration:
             self.dropped.append('the branch points of %s: where it was truncated, or its start was'
                                 ' forced' % source.name)
 
+    def _check_and_finish(self, job):
+        """Finish a copy to which no other client may have added anything."""
+        if self.to_check:
+            self.check()
+        if self.destination.last_tid() != self.last:
+            raise Differ('another client has committed to %s during the %s'
+                         % (self.destination.name, job))
+        self.finish()
+
     def begin(self):
         """From what the destination has now."""
         self.last = self.destination.last_tid()
@@ -183,9 +192,7 @@ class Migration:
                     raise Differ('%s differs from what was copied, in transactions %#018x to'
                                  ' %#018x' % (self.destination.name, *copied[:2]))
                 number += copied.count
-                self.progress.update(number, number)
-                if self.stop():
-                    raise Interrupted
+                self._update(number, number)
             self.progress.end(number, number)
             self._batches.clear()
         self.checked = True
@@ -286,10 +293,14 @@ class Migration:
                     return side
         return None
 
-    def _copy(self, transactions):
-        if self._adopts:        # not before the comparison has shown that it is the right one
+    def _prepare(self):
+        """Call this before writing, once the comparison has shown that the destination is right."""
+        if self._adopts:
             self.destination.adopt_settings(self._facts)
             self._adopts = False
+
+    def _copy(self, transactions):
+        self._prepare()
         self._start('copying')
         self._cut_short = None
         # Without some of the batches if the user does not want to wait for them, or if the source
