@@ -16,7 +16,8 @@ from ..cluster.table.policies import POLICIES
 from ..jobs.blob_upkeep.references import has_blobs
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Incomplete, Policies
 from .facts import ClusterFacts
-from .sides import NO_BLOB_DIR, Batch, MigrationError, Past, StorageSide, reason
+from .records import Past, Revision
+from .sides import NO_BLOB_DIR, Batch, MigrationError, StorageSide, reason
 
 T = TypeVar('T')
 
@@ -145,11 +146,10 @@ class NEOSide(StorageSide):
             except TransientError as error:
                 self.unavailable(error)
 
-    def _known(self, oid: int, data: bytes | None,
-               data_tid: int | None) -> tuple[int, bytes | None, int | None]:
+    def _known(self, oid: int, data: bytes | None, data_tid: int | None) -> Revision:
         if data is None and data_tid and data_tid <= self.cluster.table().packed:
-            return oid, None, None      # the pack has removed the deletion that it points to
-        return oid, data, data_tid      # its back-pointers are reliable, not hints
+            data_tid = None             # the pack has removed the deletion that it points to
+        return Revision(oid, data, data_tid)    # its back-pointers are reliable, not hints
 
     def write(self, batches: Iterable[Batch]) -> Iterator[Batch]:
         """Import the batches.  They must not raise TransientError, which would be blamed on the

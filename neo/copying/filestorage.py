@@ -12,6 +12,7 @@ from ZODB.utils import p64, u64
 from ..disk import makedirs_as_owner, open_as_owner, precreate_as_owner
 from .marks import has_placeholders
 from .missing_blobs import Mentions, MissingFiles
+from .records import Revision
 from .sides import NO_BLOB_DIR, Highest, MigrationError, Side, StorageSide, not_in_order
 
 _OID = struct.Struct('>Q26xQ')          # of the header of a record: its oid, the length of its data
@@ -123,7 +124,7 @@ class FileSide(Side):
 
     def _kept(self, oid, data, data_tid):
         """The data that an undo goes back to may be those that only the file has."""
-        return oid, data, None if (data_tid, oid) in self.superseded else data_tid
+        return Revision(oid, data, None if (data_tid, oid) in self.superseded else data_tid)
 
     def _read(self, start=0):
         """Transactions from this tid on; `position` is where each ends."""

@@ -9,7 +9,7 @@ from ..cluster.ids import moment, tid_at, tid_text
 from ..cluster.table.facts import Facts
 from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
-from .comparison import difference, digest, lacks_what_was_packed, without_pointers
+from .records import difference, digest, lacks_what_was_packed, without_pointers
 from .sides import Batch, MigrationError, reason
 
 # How many transactions `--quick` compares.

@@ -10,7 +10,6 @@ import shutil
 from collections import namedtuple
 from errno import ENOSPC
 from itertools import takewhile
-from pickle import dumps
 
 from ZODB.Connection import TransactionMetaData
 from ZODB.interfaces import IBlobStorageRestoreable, IStorageRestoreable
@@ -27,17 +26,13 @@ from ..protocol.limits import MAX_OBJECT, MiB
 from .filestorage_limits import fitted, is_file, may_be_file
 from .marks import has_placeholders
 from .missing_blobs import MissingFiles
+from .records import PACKED, Revision, extension_of, past_of
 
 # Transactions that are written together, where the source is after them, and their checksum.
 Batch = namedtuple('Batch', 'transactions position digest', defaults=(None,))
-# A committed transaction.  `revisions` is [(oid, data or None, tid of the data or None)], by oid;
-# the user, the description and the extension are raw bytes; `blobs` is {oid: ForeignBlob}.
-Past = namedtuple('Past', 'tid status user description extension revisions blobs', defaults=({},))
 
 NO_BLOB_DIR = 'the source has blobs: specify the blob directory with --blob-dir'
 _PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):[^\s/]*@')
-PACKED = 'p'            # the status of a transaction
-PICKLES = 3             # the protocol of extensions in ZODB
 
 
 class MigrationError(Exception):
@@ -54,14 +49,6 @@ def reason(error):
 def shown(text):
     """… with URIs in it, whose passwords are for nobody's eyes."""
     return _PASSWORD.sub(r'\1@', text)
-
-
-def extension_of(transaction):
-    """Its raw bytes; not all storages of ZODB keep them as they came."""
-    try:
-        return transaction.extension_bytes
-    except AttributeError:
-        return dumps(transaction.extension, PICKLES) if transaction.extension else b''
 
 
 class Highest:
@@ -135,14 +122,12 @@ class Side:
                     self.name, tid, u64(record.tid)))
             self.check_recognizable(record)
             oid = u64(record.oid)
-            if oid in revisions and revisions[oid][0] != record.data:
+            if oid in revisions and revisions[oid].data != record.data:
                 self.superseded.add((tid, oid))
-            revisions[oid] = record.data, record.data_txn and u64(record.data_txn)
+            revisions[oid] = Revision(oid, record.data, record.data_txn and u64(record.data_txn))
         blobs = [record for record in records if is_blob(record, self.blob_lookup)]
-        return Past(tid, transaction.status, transaction.user, transaction.description,
-                    extension_of(transaction),
-                    [(oid, *revision) for oid, revision in revisions.items()],
-                    blobs_of(self.files, blobs, self._lost_blob, self.may_lack_objects))
+        return past_of(transaction, list(revisions.values()),
+                       blobs_of(self.files, blobs, self._lost_blob, self.may_lack_objects))
 
     def verify_objects(self, past):
         """Read the blobs of this transaction that a comparison knows only by their names."""
@@ -255,7 +240,10 @@ class StorageSide(Side):
         for transaction in self._iterate(start):
             past = self.read(transaction, transaction)
             self.position += 1
-            yield past._replace(revisions=[self._known(*r) for r in past.revisions])
+            for index, revision in enumerate(past.revisions):
+                if revision.data_tid is not None:
+                    past.revisions[index] = self._known(*revision)
+            yield past
 
     def _iterate(self, start):
         # It is a read of the whole past: nothing starts before the first one.
@@ -271,7 +259,7 @@ class StorageSide(Side):
         """Where other storages say that data come from is a hint: it may have been packed away."""
         if data_tid is not None and data is not None and not self._has(oid, data_tid, data):
             data_tid = None
-        return oid, data, data_tid
+        return Revision(oid, data, data_tid)
 
     def _has(self, oid, tid, data):
         try:

@@ -5,16 +5,15 @@ from contextlib import closing
 from itertools import chain
 from typing import Any
 
-from ZODB.utils import u64
 
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
-from .comparison import difference
 from .latest import Latest
 from .marks import has_placeholders, marked, point_of
 from .migration import Differ, Interrupted, Migration, reading
 from .progress import Progress
-from .sides import PACKED, Past, Side, extension_of
+from .records import PACKED, Past, Revision, difference, past_of
+from .sides import Side
 
 RESTARTS = 5                    # after errors that a pack of the source has caused
 START_AGAIN = 'Use a new file, or a cluster that is new or was emptied by `neoctl truncate 0x0`'
@@ -56,8 +55,9 @@ class History(ABC):
 def first_transaction(destination: Any) -> tuple[int, bytes]:
     """Return the tid and the extension of the first transaction, or 0 and nothing."""
     with closing(destination._iterate(0)) as transactions:
-        return next(((u64(transaction.tid), extension_of(transaction))
-                     for transaction in transactions), (0, b''))
+        for past in map(past_of, transactions):
+            return past.tid, past.extension
+    return 0, b''
 
 
 def check_has_history(source: Any, destination: Any,
@@ -90,7 +90,7 @@ class StateSide(Side):
         self.point = self._after = 0    # the range that is indexed
         self.highest = -1               # oid in that range
         self.packed = 0                 # the tid up to which the history is known to be packed
-        self._last = Past(0, PACKED, b'', b'', b'', [])
+        self._last = Past(0, PACKED, b'', b'', b'')
         self._unseen = 0                # indexed revisions that `revisions` has not found yet
 
     def facts(self) -> Facts:
@@ -124,7 +124,7 @@ class StateSide(Side):
         """Yield the transactions of this range that have a part of the state."""
         for past in self.history.read(after, last, self._wanted):
             self._unseen -= len(past.revisions)
-            revisions = [(oid, data, None) for oid, data, _ in past.revisions if data is not None]
+            revisions = [Revision(oid, data) for oid, data, _ in past.revisions if data is not None]
             if revisions:
                 yield past._replace(status=PACKED, revisions=revisions)
 
@@ -148,13 +148,13 @@ class StateSide(Side):
     def _with_deletions(self, transactions: Iterator[Past]) -> Iterator[Past]:
         last = self._last
         for past in transactions:
-            self.latest.renew(oid for oid, _, _ in past.revisions)
+            self.latest.renew(past.oids())
             if past.tid < self.point:
                 yield past
             else:
                 last = past
-        yield last._replace(revisions=[
-            *last.revisions, *[(oid, None, None) for oid in self.latest.take_outdated()]])
+        deletions = list(map(Revision, self.latest.take_outdated()))
+        yield last._replace(revisions=last.revisions + deletions)
 
     def is_overtaken(self) -> bool:
         return self.history.is_overtaken(self._after, self.point, bool(self._unseen))
@@ -264,7 +264,7 @@ class StateCopy(Migration):
                 ours = next(state)
             # What is indexed up to here, and was not found, is deleted in the source.
             latest.forget(latest.oids_of(theirs.tid) - oids, previous, theirs.tid)
-            latest.renew(oid for oid, _, _ in theirs.revisions)
+            latest.renew(theirs.oids())
             for oid, data, _ in theirs.revisions:
                 highest = max(highest, oid)
                 if oid in oids:
@@ -285,11 +285,8 @@ class StateCopy(Migration):
 
     def _compare_revisions(self, ours: Past, theirs: Past) -> set[int]:
         """Raise Differ unless the destination has these revisions, and return their oids."""
-        oids = {oid for oid, _, _ in ours.revisions}
-        how = difference(ours, theirs._replace(
-            revisions=[revision for revision in theirs.revisions if revision[0] in oids],
-            blobs={oid: blob for oid, blob in theirs.blobs.items() if oid in oids},
-            extension=ours.extension))
+        oids = ours.oids()
+        how = difference(ours, theirs.only(oids)._replace(extension=ours.extension))
         if how:
             raise self._refusal('holds another state: in transaction %#018x, %s' % (ours.tid, how))
         self.destination.verify_objects(theirs)

@@ -13,10 +13,10 @@ from itertools import takewhile
 from ZODB.POSException import POSError
 
 from ..cluster.ids import tid_text
-from ..copying.comparison import difference, is_rest_of
 from ..copying.migration import Differ, Interrupted, Migration, reading
 from ..copying.progress import Progress
-from ..copying.sides import MigrationError, Past
+from ..copying.records import Past, difference, is_rest_of
+from ..copying.sides import MigrationError
 
 PAUSE = 0.25            # seconds between two polls of an idle source
 QUIET = 1.0             # seconds for which the source must be idle at the end
@@ -164,10 +164,10 @@ class Following:
         `common`.  Unlike a restore from a backup, a pack never leaves an object at an older
         revision."""
         changed = {oid for past in self._destination.transactions(common + 1)
-                   for oid, *_ in past.revisions}
+                   for oid in past.oids()}
         older: set[int] = set()
         for past in self._migration.read():
-            oids = changed.intersection([oid for oid, *_ in past.revisions])
+            oids = changed & past.oids()
             (older.update if past.tid <= common else older.difference_update)(oids)
             if self._migration.stop():
                 raise Interrupted

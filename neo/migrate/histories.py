@@ -13,7 +13,8 @@ from ..client.blobs.imports import ForeignBlob
 from ..cluster.table.facts import Facts
 from ..copying.filestorage import FileSide, NoFiles
 from ..copying.migration import check_ids
-from ..copying.sides import NO_BLOB_DIR, Highest, MigrationError, Past
+from ..copying.records import Past
+from ..copying.sides import NO_BLOB_DIR, Highest, MigrationError
 from ..copying.without_history import History, Wanted
 from ..protocol.types import MAX_OID, MAX_TID
 
@@ -58,12 +59,11 @@ class SideHistory(History):
         for past in self._side.transactions(after and after + 1):
             if past.tid > last:
                 return
-            oids = wanted(past.tid)
-            blobs = {oid: self._blob(oid, past.tid) if self.with_blobs else empty
-                     for oid, empty in past.blobs.items() if oid in oids}
-            yield past._replace(
-                revisions=[revision for revision in past.revisions if revision[0] in oids],
-                blobs={oid: blob for oid, blob in blobs.items() if blob is not None})
+            past = past.only(wanted(past.tid))
+            if self.with_blobs:
+                blobs = {oid: blob for oid in past.blobs if (blob := self._blob(oid, past.tid))}
+                past = past._replace(blobs=blobs)
+            yield past
 
     def _blob(self, oid: int, tid: int) -> ForeignBlob | None:
         if not hasattr(self._files, 'openCommittedBlobFile'):

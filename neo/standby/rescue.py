@@ -17,7 +17,8 @@ from ..client.Storage import Storage
 from ..cluster.table.sites import RESCUER
 from ..copying.filestorage import NewFileSide
 from ..copying.filestorage_limits import LONGEST
-from ..copying.sides import MigrationError, Past
+from ..copying.records import Past, past_of
+from ..copying.sides import MigrationError
 from ..disk import fsync_path, makedirs_as_owner, open_as_owner
 from .rescued import MISSING_BLOBS
 
@@ -53,8 +54,7 @@ def _write(storage: Storage, after: int, last: int, directory: str) -> None:
     with closing(NewFileSide(os.path.join(directory, 'Data.fs'),
                              os.path.join(directory, 'blobs'))) as file:
         for transaction in storage.iterator(p64(after + 1), p64(last)):
-            past = Past(u64(transaction.tid), transaction.status, transaction.user,
-                        transaction.description, transaction.extension_bytes, ())
+            past = past_of(transaction)
             _save_long_metadata(past, directory)
             file.restore(file.fit(past), (
                 (u64(record.oid), record.data, None, _blob_of(storage, record, directory))

@@ -2,9 +2,8 @@
 import os
 import sqlite3
 import sys
-import tempfile
 from bisect import bisect_right
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import cache
@@ -14,17 +13,17 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import POSKeyError, ReadConflictError
 from ZODB.utils import p64, u64, z64
 
+from ...client.encoding.compression import decompress
 from ...client.exception import BrokenData
 from ...client.packing.references import of_record
 from ...cluster.ids import tid_text
 from ...cluster.records.references import class_name
 from ...cluster.table.timelines import since
-from ...protocol.types import Encoding
+from ...protocol.types import CHUNKS, Encoding
 from ..source.source import Source
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import (
-    BLOB, CHUNK, METADATA, RECORD, REMOVED, STORED, TRANSACTION, Entry, logical)
+from ..store.entries import CHUNK, REMOVED, STORED, Entry, by_transaction, selected, transactions
 from ..store.errors import BackupError
 from .blob_search import BlobSearch
 
@@ -85,24 +84,25 @@ class ObjectRestore:
 
     def _find_lost_blobs(self) -> None:
         """Search for the wanted files.  Earlier losses have left plain records in the cluster."""
-        for entry in self._blobs.available(self._wanted_entries()):
+        for entry in self._wanted_entries():
             kind, oid = entry[:2]
             if kind == STORED and self.wanted[oid].class_name == BLOB_CLASS:
                 self._blobs.lost.setdefault((self.wanted[oid].tid, oid), ALREADY_LOST)
 
     def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None, int]]:
         """Yield the rows of the index.  No tid means deleted; no references means unreadable."""
-        tid = count = 0
-        for entry in self._directory.entries(self._branch.chain, self._point, False):
-            if entry[0] == TRANSACTION:
-                tid, count = entry[1], count + 1
-                self._update(count)
-            elif entry[0] == REMOVED or entry[0] == RECORD and entry[2] is None:
-                yield entry[1], None, '', None, tid
-            elif entry[0] != CHUNK:
-                yield (entry[1], tid, class_name(Encoding.PLAIN, entry[2]), _references(entry[2]),
-                       tid)
-        self._last = tid
+        entries = self._directory.stored_entries(self._branch.chain, self._point)
+        for count, (metadata, own) in enumerate(by_transaction(entries), 1):
+            tid = self._last = metadata.tid
+            self._update(count)
+            for kind, oid, *record in own:
+                if kind == CHUNK or oid >= CHUNKS:
+                    continue
+                if kind == REMOVED or record[2] is None:
+                    yield oid, None, '', None, tid
+                else:
+                    data = decompress(record[0], record[2])
+                    yield oid, tid, class_name(Encoding.PLAIN, data), _references(data), tid
 
     def _check_cluster(self, index: sqlite3.Connection) -> None:
         """Check that the cluster is the backup's database, in which oids mean the same objects.
@@ -212,7 +212,9 @@ class ObjectRestore:
         storage = self._storage
         transaction = TransactionMetaData(USER, 'restore object %#x as of %s' % (
             next(iter(self.wanted)), tid_text(self._point)))
-        records = list(self._records())         # before anything is locked
+        # Read everything before anything is locked.
+        found = list(transactions(self._wanted_entries(), self._spool,
+                                  self._directory.contents.read_blob))
         for oid in self._referenced:
             _, exists = self._present(oid)
             if not exists:
@@ -221,49 +223,28 @@ class ObjectRestore:
                    for oid, wanted in self.wanted.items()}
         storage.tpc_begin(transaction)
         try:
-            for oid, data, path in records:
-                serial = serials[oid]
-                if path is None:
-                    storage.store(p64(oid), serial, data, '', transaction)
-                else:
-                    storage.storeBlob(p64(oid), serial, data, path, '', transaction)
+            for past, _ in found:
+                for oid, data, _ in past.revisions:
+                    record = p64(oid), serials[oid], bytes(data)
+                    if oid in past.blobs:
+                        storage.storeBlob(*record, past.blobs[oid].path, '', transaction)
+                    else:
+                        storage.store(*record, '', transaction)
             storage.tpc_vote(transaction)
             return int(u64(storage.tpc_finish(transaction)))
         finally:
             storage.tpc_abort(transaction)
 
-    def _records(self) -> Iterator[tuple[int, bytes, str | None]]:
-        """Yield `(oid, data, blob path)`.  A blob file is complete once the next item is
-        yielded."""
-        path = None
-        for entry in logical(self._blobs.available(self._wanted_entries()),
-                             self._directory.contents.read_blob):
-            if entry[0] == CHUNK:
-                assert path is not None
-                with open(path, 'ab') as file:
-                    file.write(entry[1])
-                continue
-            if entry[0] == TRANSACTION:
-                continue
-            path = None
-            if entry[0] == BLOB:
-                handle, path = tempfile.mkstemp(dir=self._spool)
-                os.close(handle)
-            yield entry[1], entry[2], path
-
     def _wanted_entries(self) -> Iterator[Entry]:
         """Yield the stored entries of the wanted revisions, so that no other blob is read."""
-        tids = sorted({wanted.tid for wanted in self.wanted.values()})
+        oids = defaultdict(set)         # by tid
+        for oid, wanted in self.wanted.items():
+            oids[wanted.tid].add(oid)
+        tids = sorted(oids)
         chain = [(file, last) for file, last in self._branch.chain
                  if bisect_right(tids, file.name.after) < bisect_right(tids, last)]
-        tid, is_wanted = 0, False
-        for entry in self._directory.stored_entries(chain, tids[-1]):
-            if entry[0] == METADATA:
-                tid, is_wanted = entry[1], True
-            elif entry[0] != CHUNK:
-                is_wanted = entry[1] in self.wanted and self.wanted[entry[1]].tid == tid
-            if is_wanted:
-                yield entry
+        entries = self._directory.stored_entries(chain, tids[-1])
+        return self._blobs.available(selected(entries, lambda tid: oids.get(tid, set())))
 
 
 def _references(data: bytes) -> bytes | None:

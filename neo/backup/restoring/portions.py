@@ -19,12 +19,12 @@ from ...cluster.ids import without_chunks
 from ...cluster.records import digests
 from ...cluster.table.blob_settings import bucket_of
 from ...cluster.table.partition_table import PartitionTable
+from ...copying.records import PACKED
 from ...protocol.checksum import NO_DATA, checksum, for_neo_2_2, record_checksum
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ...protocol.types import (CHUNKS, MAX_OID, REMOVED_BY_PACK, Encoding, Imported, Record,
                                StoredMetadata)
-from ..source.holes import PACKED
-from ..store.entries import CHUNK, IN_MEMORY, REMOVED, STORED, STORED_BLOB, Entry
+from ..store.entries import CHUNK, IN_MEMORY, REMOVED, STORED, STORED_BLOB, Entry, writing_in
 from ..store.errors import BackupError
 from .removals import Removals
 from .restore import BackupSide, ClusterSide
@@ -308,12 +308,9 @@ class Spool:
 
     def add(self, data: bytes) -> None:
         self._hash.update(data)
-        try:
+        with writing_in(self._directory):
             self._size += self._file.write(data)
             self._file.flush()
-        except OSError as error:
-            error.filename = self._directory    # a full disk does not say which one it is
-            raise
 
     def content(self) -> Content:
         return Content(self._size, self._hash.digest(), self._read)

@@ -3,7 +3,7 @@ import os
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property, partial
-from itertools import accumulate, chain, groupby, islice, pairwise
+from itertools import accumulate, pairwise
 from typing import Any
 
 from ZODB.POSException import POSKeyError
@@ -17,16 +17,14 @@ from ...cluster.table.policies import for_restore
 from ...copying.cluster import NEOSide
 from ...copying.filestorage import NewFileSide
 from ...copying.migration import Differ, Migration
-from ...copying.sides import Past, Side, extension_of
-from ...protocol.limits import MiB
+from ...copying.records import PACKED, Past, Revision, past_of
+from ...copying.sides import Side
 from ...protocol.packets import NoteRestore
 from ...protocol.types import MAX_TID, HoldKind, Policies, StoredMetadata, Upstream
-from ..source.holes import PACKED
 from ..source.source import Source, State
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import (BLOB, CHUNK, METADATA, RECORD, STORED_BLOB, TRANSACTION, Entry,
-                             logical, transactions)
+from ..store.entries import STORED_BLOB, Assembly, Entry, by_transaction, transactions
 from ..store.file_format import Summary
 from .blob_search import blobs_of
 from .removals import Removals
@@ -80,18 +78,17 @@ class BackupSide(Side):
             in_files[entry[1]] = ForeignBlob(open_file, size, digest)
             return ()
 
-        entries = logical(self._available(self._directory.stored_entries(self._chain, self.point)),
-                          read)
-        for past, removed in transactions(entries, self.spool, keeps_blobs=True):
+        entries = self._available(self._directory.stored_entries(self._chain, self.point))
+        for past, removed in transactions(entries, self.spool, read):
             blobs = {oid: in_files.pop(oid, spooled) for oid, spooled in past.blobs.items()}
             in_files.clear()
             # References to a lost object must not lead to a new one that gets its oid.
             removed += [it for it in self.lost_records.get(past.tid, ()) if it > removals.highest]
-            revisions = [(oid, None, None) for oid in removals.deletions(removed, removals.highest)]
+            revisions = list(map(Revision, removals.deletions(removed, removals.highest)))
             for oid, data, data_tid in past.revisions:
                 if data_tid is not None and self.is_packed(data_tid):
                     data_tid = None
-                revisions.append((oid, data, data_tid))
+                revisions.append(Revision(oid, data, data_tid))
                 removals.see(oid, data is not None)
             self.position += 1
             # An undo would go back to what may be missing.
@@ -106,7 +103,7 @@ class BackupSide(Side):
         for (file, end), (start, stop) in zip(self._chain, pairwise(self._offsets)):
             if min(end, last) > max(after, file.name.after):
                 entries = self._available(self._directory.stored_entries([(file, end)], last))
-                for number, (metadata, own) in enumerate(_by_transaction(entries), 1):
+                for number, (metadata, own) in enumerate(by_transaction(entries), 1):
                     if metadata.tid > after:
                         yield metadata, own
                         self.read_bytes = start + (stop - start) * number // file.transactions
@@ -130,19 +127,6 @@ class BackupSide(Side):
     def is_packed(self, tid: int) -> bool:
         at = bisect_right(self._starts, tid)
         return bool(at) and tid <= self._stops[at - 1]
-
-
-def _by_transaction(entries: Iterator[Entry]) -> Iterator[tuple[StoredMetadata, Iterator[Entry]]]:
-    metadata = None
-
-    def current(entry: Entry) -> Any:
-        nonlocal metadata
-        if entry[0] == METADATA:
-            metadata = entry
-        return metadata
-
-    for found, own in groupby(entries, current):
-        yield StoredMetadata(*found[1:]), islice(own, 1, None)
 
 
 class ClusterSide(NEOSide):
@@ -190,10 +174,11 @@ class ClusterSide(NEOSide):
         self.cluster.imports.forget_oids()
 
     def _read(self, start: int) -> Iterator[Past]:
-        found = self._source.transactions(start, self._source.read_state().last + 1)
-        for past, _ in transactions(chain.from_iterable(entries for _, entries in found),
-                                    self._spool):
-            yield past
+        source = self._source
+        for metadata, entries in source.stored_transactions(start, source.read_state().last + 1):
+            read = partial(source.read_entry, metadata.tid)
+            for past, _ in transactions(entries, self._spool, read, keeps_blobs=False):
+                yield past
 
 
 class FileSide(NewFileSide):
@@ -204,8 +189,17 @@ class FileSide(NewFileSide):
         self._spool = spool
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
-        for past, _ in transactions(self._entries(start), self._spool):
-            yield past
+        for transaction in self._iterate(start):
+            assembly = Assembly(self._spool)
+            blobs = {}
+            for record in transaction:
+                oid = u64(record.oid)
+                assembly.add(oid, record.data, record.data_txn and u64(record.data_txn))
+                path = self._has_files and self.storage.fshelper.getBlobFilename(
+                    record.oid, record.tid)
+                if path and os.path.exists(path):
+                    blobs[oid] = ForeignBlob(partial(open, path, 'rb'))
+            yield past_of(transaction, assembly.revisions(), blobs)
 
     def lacks_file(self, oid: int, tid: int) -> bool:
         """Return whether the FileStorage has this revision, but no blob file for it."""
@@ -215,22 +209,6 @@ class FileSide(NewFileSide):
             return bool(self.storage.loadSerial(p64(oid), p64(tid)))
         except POSKeyError:
             return False
-
-    def _entries(self, start: int) -> Iterator[Entry]:
-        for transaction in self._iterate(start):
-            yield (TRANSACTION, u64(transaction.tid), transaction.status, transaction.user,
-                   transaction.description, extension_of(transaction), ())
-            for record in transaction:
-                found = u64(record.oid), record.data, record.data_txn and u64(record.data_txn)
-                path = self._has_files and self.storage.fshelper.getBlobFilename(
-                    record.oid, record.tid)
-                if path and os.path.exists(path):
-                    yield BLOB, *found
-                    with open(path, 'rb') as file:
-                        while chunk := file.read(MiB):
-                            yield CHUNK, chunk
-                else:
-                    yield RECORD, *found
 
 
 class Restore(Migration):
@@ -308,6 +286,5 @@ def _bounded(branch: Branch) -> Iterator[tuple[Summary, int, int]]:
 
 def _last_collection(directory: Directory, file: Summary, last: int) -> int:
     """Return the tid of the last transaction of a pack in this file, up to `last`; 0 if none."""
-    return max((entry[1] for entry in directory.entries([(file, last)], last, False)
-                if entry[0] == TRANSACTION and is_of_pack(StoredMetadata(entry[1], 0, *entry[2:]))),
-               default=0)
+    found = by_transaction(directory.stored_entries([(file, last)], last))
+    return max((metadata.tid for metadata, _ in found if is_of_pack(metadata)), default=0)

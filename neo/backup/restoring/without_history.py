@@ -11,13 +11,15 @@ from ...cluster.ids import without_chunks
 from ...cluster.table.facts import Facts
 from ...copying.cluster import NEOSide
 from ...copying.progress import Progress
-from ...copying.sides import MigrationError, Past
+from ...copying.records import Past
+from ...copying.sides import MigrationError
 from ...copying.without_history import History, StateCopy, Wanted
-from ...protocol.types import CHUNKS, Encoding, StoredMetadata, StoredRecord
+from ...protocol.types import CHUNKS, Encoding, StoredRecord
 from ..source.source import Source
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import CHUNK, METADATA, REFERENCED, STORED, Entry, logical, transactions
+from ..store.entries import (CHUNK, REFERENCED, STORED, Entry, by_transaction, past_with, selected,
+                             transactions)
 from ..store.errors import lost_record_advice
 from .restore import facts_at
 
@@ -28,40 +30,14 @@ UNREAD = b''                    # in place of the digest of a blob whose chunks 
 def _changes(entries: Iterable[Entry], collected: int) -> Iterator[tuple[Past, list[int]]]:
     """Yield the transactions of these stored entries with their oids.  Garbage that was deleted
     after `collected` stays: its pack may yet find that it is referenced again."""
-    past, oids = None, list[int]()
-    for entry in entries:
-        if entry[0] == METADATA:
-            if past is not None:
-                yield past, oids
-            past, oids = _past(StoredMetadata(*entry[1:])), []
-        elif entry[0] != CHUNK and entry[1] < CHUNKS:
-            assert past is not None
-            if past.tid <= collected or entry[0] != STORED or entry[2] != Encoding.COLLECTED:
-                oids.append(entry[1])
-    if past is not None:
-        yield past, oids
-
-
-def _past(metadata: StoredMetadata) -> Past:
-    return Past(metadata.tid, *metadata[2:6], [])
-
-
-def _selected(entries: Iterable[Entry], wanted: Wanted, with_blobs: bool) -> Iterator[Entry]:
-    """Yield the wanted ones of these stored entries, without transactions that have none."""
-    oids, keeps_chunks = set[int](), False
-    for entry in entries:
-        if entry[0] == METADATA:
-            oids = wanted(entry[1])
-            if oids:
-                yield entry
-        elif entry[0] == CHUNK:
-            if keeps_chunks:
-                yield entry
-        elif entry[1] in oids:
-            keeps_chunks = with_blobs
-            yield entry
-        else:
-            keeps_chunks = False
+    for metadata, own in by_transaction(entries):
+        oids = []
+        for entry in own:
+            if entry[0] != CHUNK and entry[1] < CHUNKS:
+                is_garbage = entry[0] == STORED and entry[2] == Encoding.COLLECTED
+                if metadata.tid <= collected or not is_garbage:
+                    oids.append(entry[1])
+        yield past_with(metadata), oids
 
 
 def _nothing(entry: Entry) -> Iterable[bytes]:
@@ -114,12 +90,12 @@ class BackupHistory(History):
         return next((past for past, _ in self.changes(tid - 1)), None)
 
     def read(self, after: int, last: int, wanted: Wanted) -> Iterator[Past]:
-        entries = _selected(self._entries(after, last),
-                            lambda tid: wanted(tid) if tid > after else set(), self.with_blobs)
+        entries = selected(self._entries(after, last),
+                           lambda tid: wanted(tid) if tid > after else set(), self.with_blobs)
         if self.with_blobs:
             entries = self._available(entries)
         read = self._directory.contents.read_blob if self.with_blobs else _nothing
-        for past, _ in transactions(logical(entries, read), self._spool, keeps_blobs=True):
+        for past, _ in transactions(entries, self._spool, read):
             yield past
 
 
@@ -155,7 +131,7 @@ class ClusterHistory(History):
                     for _, entries in self._source.stored_transactions(
                             tid, tid + 1, lambda *_: UNREAD):
                         (_, oids), = _changes(entries, state.collected)
-                yield _past(metadata), oids
+                yield past_with(metadata), oids
         return self._side.resume(read, after + 1, lambda found: found[0].tid)
 
     def read(self, after: int, last: int, wanted: Wanted) -> Iterator[Past]:
@@ -172,8 +148,8 @@ class ClusterHistory(History):
             if not metadata.ttid:       # records whose metadata is missing, so they are not indexed
                 oids = set(metadata.oids)
             read = partial(self._read_blob, tid) if with_blobs else _nothing
-            selected = _selected(entries, {tid: oids}.__getitem__, with_blobs)
-            for past, removed in transactions(logical(selected, read), self._spool, True):
+            entries = selected(entries, {tid: oids}.__getitem__, with_blobs)
+            for past, removed in transactions(entries, self._spool, read):
                 if removed and tid > packed and tid > (packed := self._state().packed):
                     raise MigrationError(
                         '%s is missing object %#x of transaction %#018x, which no pack has removed:'
@@ -183,7 +159,7 @@ class ClusterHistory(History):
 
     def _read_blob(self, tid: int, entry: Entry) -> Iterator[bytes]:
         try:
-            yield from self._source.read_blob(entry[1], tid)
+            yield from self._source.read_entry(tid, entry)
         except (MissingObject, BrokenData):
             if not self._side.may_lack_objects or entry[0] != REFERENCED:
                 raise

@@ -3,12 +3,11 @@ from collections.abc import Iterable
 
 from ...client.packing.deletions import is_packed_elsewhere
 from ...copying.all_copies import is_loss
+from ...copying.records import PACKED
 from ...protocol.types import StoredMetadata
 from ..store.errors import ACCEPT_LOSS, BackupError, lost_record_advice
 from ..store.file_format import Hole
 from .source import State
-
-PACKED = 'p'                    # the status of a transaction
 
 
 class Holes:

@@ -34,7 +34,7 @@ from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind, Incomple
                                StoredMetadata, StoredRecord)
 from ...protocol.versions import FINALIZED
 from ..store.entries import (CHUNK, LOST, METADATA, NO_DIGEST, REFERENCED, REMOVED, STORED,
-                             STORED_BLOB, Entry, logical)
+                             STORED_BLOB, Entry)
 from ..store.errors import FIND_COPY, REPLACE_RECORD
 from ..store.file_format import LOST_BLOB, LOST_CHUNKS, LOST_METADATA, LOST_RECORD, Loss
 from .chunks import ChunkReader
@@ -140,14 +140,7 @@ class Source:
         except BrokenData:
             return blank(tid)
 
-    def transactions(self, start: int, stop: int) -> Iterator[
-            tuple[StoredMetadata, Iterator[Entry]]]:
-        """Yield the transactions with start <= tid < stop, with their logical entries.  Consume
-        the entries of each one before asking for the next."""
-        for metadata, entries in self.stored_transactions(start, stop):
-            yield metadata, logical(entries, partial(self._read_object, metadata.tid))
-
-    def _read_object(self, tid: int, entry: Entry) -> Iterator[bytes]:
+    def read_entry(self, tid: int, entry: Entry) -> Iterator[bytes]:
         return self.read_blob(entry[1], tid)
 
     def read_blob(self, oid: int, tid: int) -> Iterator[bytes]:
@@ -160,7 +153,8 @@ class Source:
                             is_likely_known: Callable[[StoredRecord], bool] | None = None,
                             consent: Consent | None = None, last: int = 0
                             ) -> Iterator[tuple[StoredMetadata, Iterator[Entry]]]:
-        """Yield the same with stored entries.  Blobs in a bucket are REFERENCED.  Others are read
+        """Yield the transactions with start <= tid < stop, with their entries.  Consume those of
+        each one before asking for the next.  Blobs in a bucket are REFERENCED.  Others are read
         ahead of time, unless they may be `known`; `is_likely_known` can narrow that down.
         Transaction `last` is known to exist.  Raises BrokenData for a loss without `consent`."""
         is_likely_known = is_likely_known or (lambda _: known is not None)

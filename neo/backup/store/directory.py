@@ -14,7 +14,7 @@ from ..medium.read_ahead import ReadAhead
 from .branches import Branch, branches_of
 from .catalog import Catalog, Stamp
 from .contents import Contents
-from .entries import STARTS, Entry, logical, stored
+from .entries import METADATA, Entry, stored
 from .errors import BackupError, Damaged
 from .file_format import (DISCARDED, FORMAT, FORMAT_OF_2_2, Extent, IndexedBlob, Name, Summary,
                           Writer, blobs_in, entries_in, read_entries, read_frames, read_index,
@@ -335,25 +335,17 @@ class Directory:
         self.intact.pop(name, None)
         self.damaged[name], self._branches = error, None
 
-    def entries(self, chain: Iterable[tuple[Summary, int]], point: int,
-                with_contents: bool = True) -> Iterator[Entry]:
-        """Yield the logical entries of a branch's chain up to a point in time.  Unless
-        `with_contents`, blobs may lack their bytes.  Raises Damaged."""
-        return logical(self._entries(chain, point),
-                       self.contents.read_blob if with_contents else lambda _: ())
-
     def stored_entries(self, chain: Iterable[tuple[Summary, int]], point: int) -> Iterator[Entry]:
-        """Yield the same as stored entries.  This reads no content file."""
-        return stored(self._entries(chain, point))
-
-    def _entries(self, chain: Iterable[tuple[Summary, int]], point: int) -> Iterator[Entry]:
+        """Yield the entries of a branch's chain up to a point in time.  This reads no content
+        file.  Raises Damaged."""
         for file, last in chain:
             if file.name.after >= point:
                 return
             last = min(last, point)
             self.expect_contents(file.name)
-            for entry in entries_in(file.name, self._ahead.read(file.name, self.size([file.name]))):
-                if entry[0] in STARTS and entry[1] > last:
+            data = self._ahead.read(file.name, self.size([file.name]))
+            for entry in stored(entries_in(file.name, data)):
+                if entry[0] == METADATA and entry[1] > last:
                     break
                 yield entry
 

@@ -1,16 +1,7 @@
-"""A history as a stream of small entries, which is what files have, and as whole transactions.
+"""The entries of which backup files consist, and their conversion to whole transactions.
 
-*Logical* entries are what applications see.  `Directory.entries` and `Source.transactions` yield
-them, and format 1 consists of them:
-
-    TRANSACTION, tid, status, user, description, extension, oids    those that follow belong to it
-    RECORD, oid, data, tid of the data      data None: a deletion
-    BLOB, oid, data, tid of the data        its bytes follow …
-    CHUNK, bytes                            … in any number of these
-    REMOVED, oid                            a pack has removed that record: what came of it is void
-
-*Stored* entries are what the cluster stores.  `Directory.stored_entries` and
-`Source.stored_transactions` yield them, and later formats consist of them:
+Entries hold what the cluster stores.  `Directory.stored_entries` and `Source.stored_transactions`
+yield them:
 
     METADATA, tid, ttid, status, user, description, extension, oids     a StoredMetadata
     STORED, oid, encoding, checksum, data, tid of the data
@@ -24,7 +15,14 @@ them, and format 1 consists of them:
     LOST, and the same fields
         a blob whose object was missing or corrupt.  Nothing pins it, but it may have been repaired.
         If its chunks were, it has NO_DIGEST, and what came of it before is void.
-    CHUNK and REMOVED, as above
+    CHUNK, bytes
+    REMOVED, oid                            a pack has removed that record: what came of it is void
+
+Format 1 has these instead, which `stored` converts:
+
+    TRANSACTION, tid, status, user, description, extension, oids
+    RECORD, oid, data, tid of the data
+    BLOB, oid, data, tid of the data
 
 What comes from format 1 is not exact: the ttid is None, every encoding is PLAIN, and a blob has
 only its pickle as `data`, and no size.
@@ -37,18 +35,17 @@ import os
 import tempfile
 import weakref
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from hashlib import sha256
-from itertools import chain
+from itertools import groupby, islice
 from typing import IO, Any, BinaryIO
 
 from ...client.blobs.imports import ForeignBlob
 from ...client.encoding.compression import decompress
-from ...cluster.ids import without_chunks
-from ...copying.sides import Past
+from ...copying.records import Past, Revision
 from ...protocol.checksum import checksum
 from ...protocol.limits import MiB
-from ...protocol.types import CHUNKS, Encoding
+from ...protocol.types import CHUNKS, Encoding, StoredMetadata
 
 TRANSACTION, RECORD, BLOB, CHUNK, REMOVED = range(5)
 METADATA, STORED, STORED_BLOB, REFERENCED, LOST = range(5, 10)
@@ -59,26 +56,37 @@ IN_MEMORY = 4 * MiB             # bytes of the records of a transaction; more wa
 PAGE = 4096                     # oids
 
 
-def logical(entries: Iterable[Entry],
-            read: Callable[[Entry], Iterable[bytes]]) -> Iterator[Entry]:
-    """Yield entries of either kind as logical ones.  `read(entry)` returns the bytes of a blob that
-    has a digest."""
+def by_transaction(entries: Iterable[Entry]) -> Iterator[tuple[StoredMetadata, Iterator[Entry]]]:
+    """Yield each transaction with the entries that follow its METADATA."""
+    metadata = None
+
+    def current(entry: Entry) -> Any:
+        nonlocal metadata
+        if entry[0] == METADATA:
+            metadata = entry
+        return metadata
+
+    for found, own in groupby(entries, current):
+        yield StoredMetadata(*found[1:]), islice(own, 1, None)
+
+
+def selected(entries: Iterable[Entry], wanted: Callable[[int], set[int]],
+             with_blobs: bool = True) -> Iterator[Entry]:
+    """Yield the entries of the objects `wanted(tid)`, without transactions that have none."""
+    oids, keeps_chunks = set[int](), False
     for entry in entries:
-        kind = entry[0]
-        if kind == STORED:
-            _, oid, encoding, _, data, data_tid = entry
-            if oid < CHUNKS:
-                yield RECORD, oid, data and decompress(encoding, data), data_tid
-        elif kind == METADATA:
-            yield TRANSACTION, entry[1], *entry[3:7], without_chunks(entry[7])
-        elif kind in (STORED_BLOB, REFERENCED, LOST):
-            _, oid, encoding, _, data, data_tid, _, digest = entry
-            yield BLOB, oid, decompress(encoding, data), data_tid
-            if digest is not None:
-                for chunk in read(entry):
-                    yield CHUNK, chunk
-        else:
+        if entry[0] == METADATA:
+            oids = wanted(entry[1])
+            if oids:
+                yield entry
+        elif entry[0] == CHUNK:
+            if keeps_chunks:
+                yield entry
+        elif entry[1] in oids:
+            keeps_chunks = with_blobs
             yield entry
+        else:
+            keeps_chunks = False
 
 
 def stored(entries: Iterable[Entry]) -> Iterator[Entry]:
@@ -136,22 +144,22 @@ class StreamedBlob(ForeignBlob):
 
     def __init__(self, spool: str | None) -> None:
         self.size, self._hash = 0, sha256()
-        self._path = None
+        self.path = None
         if spool is not None:
-            file, self._path = tempfile.mkstemp(dir=spool)
+            file, self.path = tempfile.mkstemp(dir=spool)
             os.close(file)
-            weakref.finalize(self, _remove, self._path)
+            weakref.finalize(self, _remove, self.path)
 
     def add(self, chunk: bytes) -> None:
         self.size += len(chunk)
         self._hash.update(chunk)
-        if self._path is not None:
-            with open(self._path, 'ab') as file:
+        if self.path is not None:
+            with writing_in(os.path.dirname(self.path)), open(self.path, 'ab') as file:
                 file.write(chunk)
 
     def open(self) -> BinaryIO:
-        assert self._path is not None
-        return open(self._path, 'rb')
+        assert self.path is not None
+        return open(self.path, 'rb')
 
     def digest(self) -> bytes:
         return self._hash.digest()[:16]
@@ -162,69 +170,75 @@ def _remove(path: str) -> None:
         os.remove(path)
 
 
+@contextmanager
+def writing_in(spool: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        error.filename = spool          # a full disk does not say which one it is
+        raise
+
+
+def past_with(metadata: StoredMetadata, *contents: Any) -> Past:
+    """Return the transaction with this metadata, and any revisions and blobs."""
+    return Past(metadata.tid, *metadata[2:6], *contents)
+
+
 class Assembly:
+    """The records of one transaction, of which those beyond IN_MEMORY wait in a file in `spool`."""
 
-    _blob: StreamedBlob                 # the last one
-
-    def __init__(self, begun: Entry, spool: str, keeps_blobs: bool) -> None:
-        self._begun, self._spool, self._keeps_blobs = begun, spool, keeps_blobs
-        self._records: dict[int, Entry] = {}
-        self._blobs: dict[int, StreamedBlob] = {}
+    def __init__(self, spool: str) -> None:
+        self._spool = spool
+        self.records: dict[int, Revision] = {}
         self._size = 0
         self._file: IO[bytes] | None = None
-        self.removed: list[int] = []
 
-    def add(self, entry: Entry) -> None:
-        kind = entry[0]
-        if kind == CHUNK:
-            self._blob.add(entry[1])
-        elif kind == REMOVED:
-            self._records.pop(entry[1], None)
-            self._blobs.pop(entry[1], None)
-            self.removed.append(entry[1])
-        else:
-            _, oid, data, data_tid = entry
-            self._size += len(data or b'')
-            self._records[oid] = oid, self._spooled(data) if (
-                data and self._size > IN_MEMORY) else data, data_tid
-            if kind == BLOB:
-                self._blob = self._blobs[oid] = StreamedBlob(
-                    self._spool if self._keeps_blobs else None)
+    def add(self, oid: int, data: Any, data_tid: int | None) -> None:
+        self._size += len(data or b'')
+        if data and self._size > IN_MEMORY:
+            with writing_in(self._spool):
+                self._file = self._file or tempfile.TemporaryFile(dir=self._spool)
+                start = self._file.tell()
+                data = slice(start, start + self._file.write(data))
+        self.records[oid] = Revision(oid, data, data_tid)
 
-    def _spooled(self, data: bytes) -> slice:
+    def revisions(self, order: Iterable[int] = ()) -> list[Revision]:
+        """Return the records, first those with these oids.  Spooled data becomes memoryviews."""
+        records = self.records
+        found = [records.pop(oid) for oid in order if oid in records]
+        found += records.values()
         if self._file is None:
-            self._file = tempfile.TemporaryFile(dir=self._spool)
-        start = self._file.tell()
-        return slice(start, start + self._file.write(data))
-
-    def past(self) -> Past:
-        """Return the transaction.  Spooled data is returned as memoryviews."""
-        _, tid, status, user, description, extension, oids = self._begun
-        records = self._records
-        found = [*[records.pop(oid) for oid in oids if oid in records], *records.values()]
-        if self._file is not None:
-            with self._file as file:
-                file.flush()
-                view = memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
-            found = [(oid, view[data] if type(data) is slice else data, data_tid)
-                     for oid, data, data_tid in found]
-        return Past(tid, status, user, description, extension, found, self._blobs)
+            return found
+        with writing_in(self._spool), self._file as file:
+            file.flush()
+            view = memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+        return [Revision(oid, view[data] if type(data) is slice else data, data_tid)
+                for oid, data, data_tid in found]
 
 
-def transactions(entries: Iterable[Entry], spool: str, keeps_blobs: bool = False) -> Iterator[
-        tuple[Past, list[int]]]:
-    """Yield each transaction with the oids of the records that a pack has removed.  Large data is
-    kept in the directory `spool`.  Without `keeps_blobs`, blobs can only be compared."""
-    assembly = None
-    for entry in chain(entries, [(TRANSACTION,)]):
-        try:
-            if entry[0] != TRANSACTION:
-                assert assembly is not None
-                assembly.add(entry)
-                continue
-            if assembly is not None:
-                yield assembly.past(), assembly.removed
-        except OSError as error:
-            error.filename = spool      # a full disk does not say which one it is
-            raise
-        assembly = Assembly(entry, spool, keeps_blobs)
+def transactions(entries: Iterable[Entry], spool: str, read: Callable[[Entry], Iterable[bytes]],
+                 keeps_blobs: bool = True) -> Iterator[tuple[Past, list[int]]]:
+    """Yield each transaction with the oids of the records that a pack has removed.  `read(entry)`
+    returns the bytes of a blob that has a digest.  Large data is kept in the directory `spool`.
+    Without `keeps_blobs`, blobs can only be compared."""
+    for metadata, own in by_transaction(entries):
+        assembly = Assembly(spool)
+        blobs: dict[int, StreamedBlob] = {}
+        removed = []
+        for entry in own:
+            kind, oid = entry[:2]
+            if kind >= STORED and oid < CHUNKS:
+                encoding, _, data, data_tid = entry[2:6]
+                assembly.add(oid, data and decompress(encoding, data), data_tid)
+            if kind >= STORED_BLOB:
+                blob = blobs[oid] = StreamedBlob(spool if keeps_blobs else None)
+                if entry[7] is not None:
+                    for chunk in read(entry):
+                        blob.add(chunk)
+            elif kind == CHUNK:
+                blob.add(entry[1])
+            elif kind == REMOVED:
+                assembly.records.pop(oid, None)
+                blobs.pop(oid, None)
+                removed.append(oid)
+        yield past_with(metadata, assembly.revisions(metadata.oids), blobs), removed

@@ -7,11 +7,12 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import islice
 
 from ...cluster.table.timelines import since
+from ...protocol.types import CHUNKS
 from ..source.source import State
 from ..store import flags
 from ..store.branches import Branch
 from ..store.directory import Directory
-from ..store.entries import BLOB, RECORD, REMOVED, TRANSACTION, Oids
+from ..store.entries import CHUNK, METADATA, REMOVED, STORED, Oids
 from ..store.errors import Damaged, LostObjects
 
 NAMED = 10                      # oids in a message
@@ -67,9 +68,9 @@ def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State,
     older = _stored(directory, old, point, skipped)
     tid = old_tid = 0
     had: dict[int, bool] = {}
-    for entry in directory.entries(new.chain, point, False):
+    for entry in directory.stored_entries(new.chain, point):
         yield
-        if entry[0] == TRANSACTION:
+        if entry[0] == METADATA:
             before, tid = tid, entry[1]
             while old_tid < tid and (before < new.absent or tid in lost_records):
                 if before < old_tid <= new.absent:      # `new` has left it out
@@ -79,7 +80,7 @@ def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State,
             for oid in lost_records.get(tid, ()):
                 if old_tid == tid and had.get(oid):     # otherwise the previous revision counts
                     lost.set(oid, True)
-        elif entry[0] in (RECORD, BLOB):
+        elif entry[0] >= STORED:
             lost.set(entry[1], False)
         elif entry[0] == REMOVED:
             while old_tid < tid:
@@ -106,13 +107,13 @@ def _stored(directory: Directory, branch: Branch, point: int,
     for link in branch.chain:
         tid, oids = 0, dict[int, bool]()
         try:
-            for entry in directory.entries([link], point, False):
+            for entry in directory.stored_entries([link], point):
                 yield None
-                if entry[0] == TRANSACTION:
+                if entry[0] == METADATA:
                     yield tid, oids
                     tid, oids = entry[1], {}
-                elif entry[0] in (RECORD, BLOB, REMOVED):
-                    oids[entry[1]] = entry[0] != REMOVED and entry[2] is not None
+                elif entry[0] != CHUNK and entry[1] < CHUNKS:
+                    oids[entry[1]] = entry[0] != REMOVED and entry[4] is not None
             yield tid, oids
         except Damaged as error:
             skipped(max(tid, link[0].name.after + 1), error)

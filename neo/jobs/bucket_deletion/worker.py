@@ -35,7 +35,7 @@ class Sweeper:
         """Return the result, also of a failure."""
         try:
             self.table = self._cluster.table()
-            core = self._cluster.access.core
+            core: Any = self._cluster.access.core
             self.name, self.id, self.timeline = core.cluster, core.cluster_id, core.history
             settings = self.table.policies.blobs
             bucket = bucket_of(settings, self._job.bucket)

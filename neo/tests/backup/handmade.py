@@ -1,12 +1,44 @@
 """Backup files that are written without a cluster.  Tids are small numbers."""
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
 from neo.backup.store.contents import Contents
 from neo.backup.store.directory import Directory
-from neo.backup.store.entries import TRANSACTION, Entry, logical
+from neo.backup.store.entries import (BLOB, CHUNK, LOST, METADATA, RECORD, REFERENCED, STORED,
+                                      STORED_BLOB, TRANSACTION, Entry)
 from neo.backup.store.file_format import START, Name, Summary, Writer
+from neo.client.encoding.compression import decompress
+from neo.cluster.ids import without_chunks
+from neo.protocol.types import CHUNKS
+
+
+def logical(entries: Iterable[Entry],
+            read: Callable[[Entry], Iterable[bytes]]) -> Iterator[Entry]:
+    """Yield entries as format 1 would have them.  `read(entry)` returns the bytes of a blob that
+    has a digest."""
+    for entry in entries:
+        kind = entry[0]
+        if kind == STORED:
+            _, oid, encoding, _, data, data_tid = entry
+            if oid < CHUNKS:
+                yield RECORD, oid, data and decompress(encoding, data), data_tid
+        elif kind == METADATA:
+            yield TRANSACTION, entry[1], *entry[3:7], without_chunks(entry[7])
+        elif kind in (STORED_BLOB, REFERENCED, LOST):
+            _, oid, encoding, _, data, data_tid, _, digest = entry
+            yield BLOB, oid, decompress(encoding, data), data_tid
+            if digest is not None:
+                for chunk in read(entry):
+                    yield CHUNK, chunk
+        else:
+            yield entry
+
+
+def entries_of(folder: Directory, chain: Any, point: int,
+               with_contents: bool = True) -> Iterator[Entry]:
+    return logical(folder.stored_entries(chain, point),
+                   folder.contents.read_blob if with_contents else lambda _: ())
 
 
 class Format1Writer(Writer):

@@ -24,7 +24,7 @@ from neo.cluster.table.facts import Facts
 from neo.protocol.limits import MiB
 
 from ..full_disk import SmallDisk
-from .handmade import add, begun, corrupt, on_disk, path_of, summary
+from .handmade import add, begun, corrupt, entries_of, on_disk, path_of, summary
 from .media import on_both_media
 from .sites import KEEP, Site, address, fails, succeeds
 from .test_expiry import in_format_1, to_format_1
@@ -40,7 +40,7 @@ def records(path: Path, point: int) -> list[tuple[int, int]]:
     """Return the tid and the oid of each record that has data."""
     found = []
     with Directory(str(path)).reading() as folder:
-        for entry in folder.entries(folder.branches[-1].chain, point, False):
+        for entry in entries_of(folder, folder.branches[-1].chain, point, False):
             if entry[0] == TRANSACTION:
                 tid = entry[1]
             elif entry[0] < 3 and entry[2] is not None:
@@ -209,7 +209,7 @@ def run(folder: Directory, day: int, by_tids: int | None = None, removes: bool =
 def objects(folder: Directory, number: int = -1, point: int = 0) -> dict[int, bytes]:
     branch, found = folder.branches[number], {}
     assert point or not branch.problem
-    for entry in folder.entries(branch.chain, point or branch.last):
+    for entry in entries_of(folder, branch.chain, point or branch.last):
         if entry[0] != TRANSACTION:
             found[entry[1]] = None if entry[0] == REMOVED else entry[2]
     return {oid: data for oid, data in found.items() if data is not None}
@@ -272,7 +272,7 @@ def test_a_deleted_object_returns_in_no_mix_of_files(folder: Directory, tmp_path
             list(remove_merged(folder, time.time() + LONG_GRACE + 1))
     folder.record_extent()
     shutil.copytree(folder.path, tmp_path, dirs_exist_ok=True)
-    assert begun(tid(2)) not in folder.entries(folder.branches[0].chain, tid(9))
+    assert begun(tid(2)) not in entries_of(folder, folder.branches[0].chain, tid(9))
     for path in sorted(tmp_path.glob('*.neobackup')):
         path.rename(tmp_path / 'lost')
         with Directory(str(tmp_path)).reading() as mirror:
@@ -291,7 +291,7 @@ def test_a_later_rewrite_does_not_make_up_for_a_missing_one(folder: Directory,
         while run(folder, day + 10, removes=False):
             shutil.copytree(folder.path, tmp_path, dirs_exist_ok=True)
             list(remove_merged(folder, time.time() + LONG_GRACE + 1))
-    assert begun(tid(3)) not in folder.entries(folder.branches[0].chain, tid(9))
+    assert begun(tid(3)) not in entries_of(folder, folder.branches[0].chain, tid(9))
     for path in tmp_path.glob('*-%016x-*.r*' % second.after):
         path.unlink()
     with Directory(str(tmp_path)).reading() as mirror:

@@ -22,7 +22,7 @@ from neo.protocol.limits import BLOB_CHUNK, MiB
 from neo.protocol.types import CHUNKS, Encoding, StoredRecord
 
 from ..full_disk import SmallDisk
-from .handmade import add, summary
+from .handmade import add, entries_of, summary
 from .sites import Site, address, fails, succeeds
 from .test_folder import flip
 
@@ -69,7 +69,7 @@ def test_any_size_is_stored_once_and_any_damage_is_noticed(folder: Directory,
             entry for oid, data in enumerate(2 * blobs) for entry in blob(oid, data)]])
     assert len(files_in(folder.path)) == len(blobs)
     assert not list(Path(folder.path).rglob(UNFINISHED + '*'))
-    entries = folder.entries(folder.branches[0].chain, 2)
+    entries = entries_of(folder, folder.branches[0].chain, 2)
     assert b''.join([it[1] for it in entries if it[0] == CHUNK]) == b''.join(4 * blobs)
     for data in blobs[1:]:
         digest = sha256(data).digest()

@@ -10,7 +10,7 @@ from neo.backup.store.entries import RECORD
 from neo.backup.store.errors import BackupError, Damaged
 from neo.backup.store.file_format import Extent
 
-from .handmade import add, begun, corrupt, on_disk, path_of, summary
+from .handmade import add, begun, corrupt, entries_of, on_disk, path_of, summary
 from .sites import Site, fails
 
 
@@ -72,8 +72,8 @@ def test_entries_end_at_the_moment(folder: Directory) -> None:
     add(folder, summary(0, 2), entries)
     corrupt(folder, add(folder, summary(2, 3)))         # an earlier moment does not need it
     chain = folder.branches[0].chain
-    assert list(folder.entries(chain, 1)) == entries[:2]
-    assert list(folder.entries(chain, 2)) == entries
+    assert list(entries_of(folder, chain, 1)) == entries[:2]
+    assert list(entries_of(folder, chain, 2)) == entries
 
 
 def test_the_extent_is_that_of_a_complete_and_intact_branch(folder: Directory) -> None:

@@ -19,7 +19,7 @@ from neo.cluster.table.facts import Facts
 from neo.protocol.limits import MiB
 from neo.protocol.types import CHUNKS, Encoding, Record
 
-from .handmade import add, begun, summary
+from .handmade import add, begun, entries_of, summary
 from .test_consolidation import DAY, FORK, night, run, state_on, tid
 from .test_sweep import replace_a_full_backup
 
@@ -82,7 +82,7 @@ def test_the_last_pruned_transaction_stays_even_if_it_is_empty(folder: Directory
     night(folder, 2, {}, packed=2)
     assert expire(folder) == [
         'the points before %s have expired: rewrote 2 files' % tid_text(tid(2))]
-    assert list(folder.entries(folder.branches[0].chain, tid(2))) == [begun(tid(2))]
+    assert list(entries_of(folder, folder.branches[0].chain, tid(2))) == [begun(tid(2))]
 
 
 @pytest.mark.parametrize('count, left', [(SOME - 1, SOME - 1), (SOME, 1)])

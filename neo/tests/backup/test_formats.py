@@ -20,7 +20,7 @@ from ..daemons import Cluster, wait_for
 from ..former import NEO_2_1
 from ..zodb import old_programs
 from .damage import KEY, OnDisk
-from .handmade import Format1Writer, add, summary
+from .handmade import Format1Writer, add, entries_of, summary
 from .sites import Site, address, contents, succeeds
 from .test_contents import begun, blob
 
@@ -148,9 +148,9 @@ def test_a_merged_file_has_the_latest_format(folder: Directory, newer: int) -> N
             folder.add(writer, summary(tid - 1, tid))
     if newer:
         add(folder, summary(tid, tid + 1, format=newer), [begun(tid + 1), *blob(1, b'new')])
-    before = list(folder.entries(folder.branches[0].chain, merging.MANY))
+    before = list(entries_of(folder, folder.branches[0].chain, merging.MANY))
     assert [entry[0] for entry in before] == [TRANSACTION, BLOB, CHUNK] * merging.MANY
     list(merging.merge(folder))
     (merged, _), = folder.branches[0].chain
     assert merged.format == (newer or 2)
-    assert list(folder.entries(folder.branches[0].chain, merging.MANY)) == before
+    assert list(entries_of(folder, folder.branches[0].chain, merging.MANY)) == before

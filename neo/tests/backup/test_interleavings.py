@@ -30,6 +30,7 @@ from neo.copying.progress import Progress
 from ..bucket_faults import Exchange, FaultyStore, error
 from ..buckets import new_prefix
 from ..daemons import DEADLINE, Cluster
+from .handmade import entries_of
 from .sites import STRIDE, Site
 
 KEEP = 1e-6                     # seconds
@@ -158,7 +159,7 @@ def read_all(directory: Directory) -> None:
     assert not directory.damaged
     for branch in directory.branches:
         assert not branch.problem
-        list(directory.entries(branch.chain, branch.last))
+        list(entries_of(directory, branch.chain, branch.last))
 
 
 class World:

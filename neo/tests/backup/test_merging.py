@@ -12,7 +12,7 @@ from neo.backup.store.entries import CHUNK
 from neo.backup.store.errors import Damaged
 from neo.backup.store.file_format import Extent, Name
 
-from .handmade import add, begun, corrupt, on_disk, path_of, summary
+from .handmade import add, begun, corrupt, entries_of, on_disk, path_of, summary
 
 
 def append(folder: Directory, count: int, large: bool = False, level: int = 0) -> None:
@@ -26,7 +26,7 @@ def append(folder: Directory, count: int, large: bool = False, level: int = 0) -
 def merged(folder: Directory) -> list[tuple[int, int, int]]:
     """Merge, and return `(after, last, level)` of the new files.  The entries stay the same."""
     def entries() -> list[object]:
-        return list(folder.entries(folder.branches[0].chain, 1000))
+        return list(entries_of(folder, folder.branches[0].chain, 1000))
     before, names = entries(), on_disk(folder)
     list(merge(folder))
     assert entries() == before and names <= on_disk(folder)

@@ -25,6 +25,7 @@ from ..advice import advised
 from ..daemons import Cluster
 from ..migrate.copies import silence
 from ..migrate.test_neomigrate import neomigrate
+from .handmade import entries_of
 from .media import on_both_media
 from .sites import Site, address, contents, fails, succeeds
 from .test_facts import as_of_2_1, facts_of
@@ -40,7 +41,7 @@ def backed_up(site: Site) -> list[int]:
     """Return the transactions of the newest branch."""
     with site.open().reading() as folder:
         branch = folder.branches[-1]
-        return [entry[1] for entry in folder.entries(branch.chain, branch.last)
+        return [entry[1] for entry in entries_of(folder, branch.chain, branch.last)
                 if entry[0] == TRANSACTION]
 
 

@@ -30,7 +30,7 @@ from ..buckets import new_prefix, running, server, use_bucket
 from ..forkserver import ROOT
 from ..full_disk import SmallDisk
 from ..servers.minio import MinIO
-from .handmade import add, summary
+from .handmade import add, entries_of, summary
 from .sites import Site, address, succeeds
 from .test_contents import begun, blob
 
@@ -73,7 +73,8 @@ def numbered(count: int) -> list[bytes]:
 
 def blobs_in(folder: Directory) -> list[bytes]:
     branch, = folder.branches
-    return [entry[1] for entry in folder.entries(branch.chain, branch.last) if entry[0] == CHUNK]
+    return [entry[1] for entry in entries_of(folder, branch.chain, branch.last)
+            if entry[0] == CHUNK]
 
 
 @pytest.mark.parametrize('choice', [pytest.param('--include-blobs', marks=pytest.mark.long),
@@ -248,7 +249,7 @@ def test_damage_that_is_read_ahead_shows_only_where_it_is_needed(medium: BucketM
     medium.put(folder.contents.path(sha256(b'3').hexdigest()), b'x')
     entries: list[Any] = []
     with Directory(medium).reading() as folder, pytest.raises(Damaged):
-        entries += folder.entries(folder.branches[0].chain, 1)
+        entries += entries_of(folder, folder.branches[0].chain, 1)
     assert [entry[1] for entry in entries if entry[0] == CHUNK] == numbered(3)
 
 

@@ -26,7 +26,7 @@ from neo.protocol.types import CHUNKS, MAX_TID, Encoding
 
 from ..buckets import use_bucket
 from ..daemons import Cluster
-from .handmade import Format1Writer
+from .handmade import Format1Writer, entries_of
 from .media import on_both_media
 from .sites import Site, address, contents, fails, succeeds
 
@@ -42,7 +42,7 @@ def stored(cluster: Cluster) -> tuple[list[Any], list[Any]]:
     with closing(cluster.client()) as storage:
         history = storage._history
         pages = chunks(storage._access, lambda core, partitions, position: core.attempt(
-            RecordsWithChunks(partitions, position, MAX_TID)), history.groups(), (0, None))
+            RecordsWithChunks(None, MAX_TID, partitions, position)), history.groups(), (0, None))
         return ([it._replace(ttid=0) for it in history.stored_metadata(0, MAX_TID)],
                 sorted([record for page in pages for record in page]))
 
@@ -80,7 +80,7 @@ def begin_in_format_1(site: Site) -> None:
     with site.open().writing() as folder:
         (file, last), = folder.branches[0].chain
         with closing(Format1Writer(folder.contents)) as writer:
-            for entry in folder.entries([(file, last)], last):
+            for entry in entries_of(folder, [(file, last)], last):
                 writer.add(entry)
             folder.add(writer, file)
 

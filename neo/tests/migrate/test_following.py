@@ -23,7 +23,8 @@ from ZODB.utils import load_current, z64
 from ...copying.cluster import NEOSide
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Differ, Interrupted, Migration
-from ...copying.sides import Batch, MigrationError, Past, StorageSide
+from ...copying.records import Past
+from ...copying.sides import Batch, MigrationError, StorageSide
 from ...migrate.following import Following
 from ..daemons import Cluster, wait_for
 from .copies import silence

@@ -15,11 +15,11 @@ from ZODB.tests.hexstorage import HexStorage
 from ZODB.TimeStamp import TimeStamp
 from ZODB.utils import z64
 
-from ...copying.comparison import digest
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Differ, Interrupted, Migration
 from ...copying.progress import Progress
-from ...copying.sides import Batch, MigrationError, Past, Side, StorageSide
+from ...copying.records import Past, digest
+from ...copying.sides import Batch, MigrationError, Side, StorageSide
 from . import databases
 from .copies import migrate, records, silence
 

@@ -5,7 +5,7 @@ import termios
 
 from ...client.importing.imports import batches
 from ...copying.progress import Progress
-from ...copying.sides import Past
+from ...copying.records import Past
 
 
 def pasts(*sizes):

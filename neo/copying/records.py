@@ -1,15 +1,60 @@
-"""Comparing transactions: directly, or by checksum to avoid holding many in memory."""
+"""The transactions that the sides of a copy exchange.  They are compared directly, or by checksum
+to avoid holding many in memory."""
 import struct
 from collections.abc import Iterable
 from hashlib import sha256
 from itertools import zip_longest
 from operator import itemgetter
-from typing import Any
+from pickle import dumps
+from typing import Any, NamedTuple
 
-from .sides import Past
+from ZODB.utils import u64
 
+PACKED = 'p'                            # the status of a transaction
+PICKLES = 3                             # the protocol of extensions in ZODB
 _REVISION = struct.Struct('>QqQ')
 NO_DATA, NO_TID = -1, (1 << 64) - 1     # no length, and no tid
+
+
+class Revision(NamedTuple):
+    """A record as applications see it."""
+    oid: int
+    data: Any = None                    # bytes or a memoryview; None for a deletion
+    data_tid: int | None = None         # an earlier revision with the same data
+
+
+class Past(NamedTuple):
+    """A committed transaction, as `Storage.import_transactions` takes it."""
+    tid: int
+    status: str
+    user: bytes
+    description: bytes
+    extension: bytes
+    revisions: list[Revision] = []
+    blobs: dict[int, Any] = {}          # a ForeignBlob by oid
+
+    def oids(self) -> set[int]:
+        return {revision.oid for revision in self.revisions}
+
+    def only(self, oids: set[int]) -> 'Past':
+        """Return the transaction without any other object."""
+        return self._replace(
+            revisions=[revision for revision in self.revisions if revision.oid in oids],
+            blobs={oid: blob for oid, blob in self.blobs.items() if oid in oids})
+
+
+def past_of(transaction: Any, *contents: Any) -> Past:
+    """Return the metadata of a transaction of a ZODB iterator, with any revisions and blobs."""
+    return Past(u64(transaction.tid), transaction.status, transaction.user,
+                transaction.description, extension_of(transaction), *contents)
+
+
+def extension_of(transaction: Any) -> bytes:
+    """Return its raw bytes; not all storages of ZODB keep them as they came."""
+    try:
+        return transaction.extension_bytes
+    except AttributeError:
+        return dumps(transaction.extension, PICKLES) if transaction.extension else b''
 
 
 def digest(transactions: Iterable[Past]) -> bytes:
@@ -43,12 +88,13 @@ def difference(ours: Past, theirs: Past) -> str | None:
     for one, other in zip_longest(sorted(ours.revisions, key=itemgetter(0)),
                                   sorted(theirs.revisions, key=itemgetter(0))):
         if one != other:
-            if one is None or other is None or one[0] != other[0]:
+            if one is None or other is None or one.oid != other.oid:
                 return 'it changes different objects'
-            if one[1] != other[1]:
-                return 'object %#x has different data' % one[0]
+            if one.data != other.data:
+                return 'object %#x has different data' % one.oid
             return 'the data of object %#x comes from %s instead of %s' % (
-                one[0], other[2] and hex(other[2]), one[2] and hex(one[2]))
+                one.oid, other.data_tid and hex(other.data_tid),
+                one.data_tid and hex(one.data_tid))
     return difference_of_blobs(ours.blobs, theirs.blobs)
 
 
@@ -57,7 +103,7 @@ def without_pointers(past: Past, packed: int) -> Past:
     if not packed:
         return past
     return past._replace(revisions=[
-        (oid, data, data_tid if data_tid is not None and data_tid > packed else None)
+        Revision(oid, data, data_tid if data_tid is not None and data_tid > packed else None)
         for oid, data, data_tid in past.revisions])
 
 
@@ -75,9 +121,6 @@ def is_rest_of(packed: Past, whole: Past) -> bool:
 
 def lacks_what_was_packed(one: Past, other: Past) -> bool:
     """Return whether a pack has removed something in or before `one` that `other` still has."""
-    if one.tid == other.tid:
-        ours = {oid for oid, *_ in one.revisions}
-        theirs = {oid for oid, *_ in other.revisions}
-        if ours < theirs:
-            return True
+    if one.tid == other.tid and one.oids() < other.oids():
+        return True
     return one.tid >= other.tid and one.status == 'p' != other.status
