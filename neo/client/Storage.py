@@ -223,7 +223,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             if self._cache_file is not None:
                 stack.callback(self._cache_file.leave)
             stack.callback(self._access.close)
-            stack.callback(self._reads.from_readers.end_trail, self._access.session)
+            stack.callback(self._reads.loader.end_trail, self._access.session)
             if self._cache_file is not None:
                 stack.callback(self._cache_file.close)
             self._restoring.settle()
@@ -326,7 +326,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         if self._restoring.under_way:
             self._restoring.settle()
         access = self._access
-        self._reads.from_readers.end_trail(access.ready())
+        self._reads.loader.end_trail(access.ready())
         server = self._server_sync and force
         access.delivery.deliver_until(access.run(
             lambda core: core.sync()) if server else access.take_in())

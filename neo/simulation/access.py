@@ -49,7 +49,8 @@ class SimulatedAccess(Access):
         self.session = self._new_session()
 
     def _new_session(self) -> Session:
-        return Session(self.application.client, SimulatedRunner(self.application, self.wait))
+        runner = SimulatedRunner(self.application, self.wait)
+        return Session(self.application.client, runner, self.application.readers)
 
     def current(self) -> Session:
         if self.session.threads.end is not None:

@@ -13,19 +13,23 @@ from ZODB.POSException import ConflictError, POSKeyError
 from ZODB.utils import p64, u64
 
 from ..client.core.operation import failed
-from ..client.exception import (ClientReplaced, NoObject, NoRevision, OutcomeUnknown,
+from ..client.exception import (BrokenData, ClientReplaced, NoObject, NoRevision, OutcomeUnknown,
                                 TransactionFailed)
 from ..client.history.scans import Regroup
+from ..client.load.loader import Loader
+from ..client.load.request import Request
 from ..cluster.ids import tid_at
-from ..protocol.checksum import NO_DATA, matches, record_checksum
+from ..protocol.checksum import NO_DATA, record_checksum
 from ..protocol.types import CHUNKS, MAX_TID, Encoding, Record
 from . import history as outcome
 from .access import SimulatedAccess
 from .commits import WatchedCommit
-from .turns import follow, in_turns, wait
+from .read_connections import ReadConnections
+from .turns import in_turns
 
 PARTS = 300                     # of one iteration
 REFERRED = 40                   # the lowest oids, which most runs use most
+FORGETS = .5                    # chance that the changes since a snapshot were too many to remember
 
 
 class GaveUp(Exception):
@@ -33,7 +37,7 @@ class GaveUp(Exception):
 
 
 class Application:
-    def __init__(self, world, process, history, rnd):
+    def __init__(self, world, process, history, rnd, read_share=0, request_type=Request):
         self.world = world
         self.process = process
         self.client = process.node
@@ -46,13 +50,15 @@ class Application:
         self._waiting = {}              # id of an operation -> (operation, generator)
         self._delivering = self._welcomed = False
         self.slow = rnd.choice([.0001, .001, .02])      # threads don't run at once
-        self.reader_loads = None        # ReaderLoads, if it uses readers
+        self.readers = ReadConnections(self, read_share)
+        self.loader = Loader(request_type=request_type)
         self.access = SimulatedAccess(self)
         self._attach()
 
     def _attach(self):
         self.process.after_step = self.after_step
         self.process.on_interrupt = self.replace
+        self.client.prefetches.readers = self.readers
 
     def spawn(self, generator):
         """Run a generator as one more thread."""
@@ -107,7 +113,6 @@ class Application:
         self.client.succeed_to(former)
         self.process = self.process.replaced(self.client)
         self._attach()
-        self.client.prefetches.readers = self.reader_loads
         self._delivering = False
         waiting, self._waiting = self._waiting, {}
         for operation, generator in waiting.values():
@@ -117,6 +122,16 @@ class Application:
                 self._wake(generator, operation)
             else:
                 self._waiting[id(operation)] = operation, generator
+
+    def note_load(self, oid, before, found):
+        self.history.loads.append((self.label, oid, before, found.tid, found.next_tid, found.data))
+
+    def note_cached(self, oid, before):
+        """Let the oracles check a cached revision at the last snapshot for which it is served."""
+        heard = self.client.heard
+        entry = self.client.cache.holds(oid, min(before, heard + 1), heard)
+        if entry is not None:
+            self.note_load(oid, entry.next_tid or heard + 1, entry)
 
     def waiting(self):
         """The operations that threads wait for."""
@@ -173,8 +188,7 @@ class Work:
         self.undone = set()             # oids that an undo has stored
         self._values = {}               # oid -> value read
         self._serials = {}
-        if application.reader_loads is not None:
-            application.reader_loads.end_trail()
+        application.loader.end_trail(application.access.current())
 
     def another(self):
         """One more of the same kind, by the same thread."""
@@ -193,8 +207,8 @@ class Work:
         """The value of an object at the snapshot of this transaction."""
         if oid not in self._values:
             record = yield from load(self.application, oid, self.before)
-            self._serials[oid] = record[0]
-            self._values[oid] = unpack(record[4])
+            self._serials[oid] = record.tid
+            self._values[oid] = unpack(record.data)
         return self._values[oid]
 
     def write(self, oid, value, filler=b''):
@@ -260,12 +274,15 @@ class Work:
     def read_blob(self, oid):
         """Read all chunks of one that is written as their oids."""
         chunks = yield from self.read(oid)
-        for i, chunk in enumerate(chunks):
-            readers = self.application.reader_loads
-            record = readers and (yield from readers.chunk(self.client, chunk, self.before))
-            record = record or (yield self.client.load_before(chunk, self.before))
-            if unpack(record[4]) != i:
-                self.suspect('%s reads another part of blob %d' % (self.attempt.client, oid))
+        application = self.application
+        reading = application.loader.chunks(application.access.current(), chunks, self.before - 1)
+        try:
+            parts = yield from application.run(list, map(unpack, reading))
+        except BrokenData as error:
+            self.missed('%s: %r' % (self.attempt, error))
+            raise GaveUp from None
+        if parts != list(range(len(chunks))):
+            self.suspect('%s reads another part of blob %d' % (self.attempt.client, oid))
 
     def check(self, oid):
         """It must still be what was read when this transaction commits."""
@@ -387,10 +404,13 @@ class Work:
 
     # -- as the Resolver of its procedure: these two block ----------------------------------
     def loadSerial(self, oid, serial):
+        application = self.application
+        wanted = u64(oid), u64(serial) + 1
         with suppress(NoObject, NoRevision):
-            revision = follow(wait, load(self.application, u64(oid), u64(serial) + 1))
-            if revision[0] == u64(serial):
-                return revision[4]
+            revision = application.access.repeat(application.loader.load, *wanted)
+            application.note_load(*wanted, revision)
+            if revision.tid == u64(serial):
+                return revision.data
         if self.attempt.kind != 'undo':         # which also meets deletions
             self.missed('%s finds no revision %d of object %d' % (
                 self.attempt, u64(serial), u64(oid)), u64(serial) + 1)
@@ -413,42 +433,35 @@ def outcome_of(error):
 
 def load(application, oid, before):
     """Load and take notes of what was answered."""
-    note = application.history.loads.append
-    readers, found = application.reader_loads, application.client.at_hand(oid, before)
-    if readers is not None and found is None:           # as Reads does it
-        found = yield from readers.load(oid, before)
-    elif found is not None and application.client.cache.use(found[0]) and readers is not None:
-        readers.walk.used.append(found[0])
-    if found is not None:
-        _, tid, next_tid, encoding, sum, data = found
-        if sum is None or matches(data, sum):
-            note((application.label, oid, before, tid, next_tid, data))
-            return tid, next_tid, encoding, sum, data, None
-        application.client.forget(oid, tid)             # readers do not verify checksums
-    try:
-        record = yield (readers or application.client).load_before(oid, before)
-    except (NoObject, NoRevision):
-        note((application.label, oid, before, None, None, None))
-        raise
-    note((application.label, oid, before, record[0], record[1], record[4]))
     client = application.client
-    entry = client.cache.holds(oid, client.heard + 1, client.heard)
-    if before < client.changes.since and entry is not None and entry.data is record[4]:
-        application.world.counts['loads at old snapshots cached as current'] += 1
-        note((application.label, oid, client.heard + 1, entry.tid, entry.next_tid, entry.data))
-    return record
+    if application.readers.share and client.changes.since <= before <= client.heard:
+        if not client.cache.peek(oid, before) and application.rnd.random() < FORGETS:
+            client.changes.forget(client.heard)
+    try:
+        found = yield from application.run(
+            application.loader.load_before, application.access, oid, before)
+    except (NoObject, NoRevision):
+        application.history.loads.append((application.label, oid, before, None, None, None))
+        raise
+    application.note_load(oid, before, found)
+    application.note_cached(oid, before)
+    return found
 
 
 def load_latest(application, oid):
-    """The tid of the current revision as of the call, or a later one; None: there is none."""
-    heard, readers = application.client.heard, application.reader_loads
-    found = readers and (yield from readers.load(oid, MAX_TID))     # which the rules must refuse
+    """Load the current revision as of the call, or a later one."""
+    client = application.client
+    asked = application.label, oid, client.heard
+    primary = client.primary
     try:
-        record = found[1:] if found else (yield application.client.load_before(oid, MAX_TID))
+        found = yield from application.run(
+            application.loader.load_before, application.access, oid, MAX_TID)
     except NoObject:
-        record = None, None, None, None, None
-    application.history.latest.append((application.label, oid, heard, record[0], record[4]))
-    return record[0]
+        application.history.latest.append((*asked, None, None))
+        return
+    application.history.latest.append((*asked, found.tid, found.data))
+    if found.tid > client.last_tid and primary is application.client.primary is not None:
+        application.history.problems.append('%s has read a tid before ZODB' % application.label)
 
 
 def history_of(application, oid, before, limit):

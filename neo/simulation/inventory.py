@@ -49,8 +49,8 @@ class Inventory:
 
     def _content(self, before: int) -> Thread:
         root = yield from self._load(0, before)
-        listed = unpackb(root[4]) if root else ()
-        return root, {oid: (tid or root[0], data) for oid, tid, data in listed}
+        listed = unpackb(root.data) if root else ()
+        return root, {oid: (tid or root.tid, data) for oid, tid, data in listed}
 
     def collectable(self, packed: int, most: int) -> Thread:
         """Return how far a pack may collect.  Like a real one, it removes no chunk that was still
@@ -58,9 +58,9 @@ class Inventory:
         before, deletes = most + 1, False
         while True:
             root, content = yield from self._content(before)
-            if not root or root[0] <= packed:
+            if not root or root.tid <= packed:
                 return most if root and not deletes else packed
-            before = root[0]
+            before = root.tid
             if deletes:
                 most = before
             deletes = any(oid >= CHUNKS and entry == (before, None)
@@ -71,12 +71,12 @@ class Inventory:
         yield client.sync()
         last, past = client.heard, self.past
         root, content = yield from self._content(last + 1)
-        wrong = [] if (root[0] if root else 0) == last or last in self.collections else [0]
+        wrong = [] if (root.tid if root else 0) == last or last in self.collections else [0]
         for oid, (tid, data) in content.items():
             if oid >= CHUNKS and data is None:
                 continue                # unreachable, but a standby may still have it
             found = yield from self._load(oid, last + 1)
-            if (found and (found[0], found[4])) != (data and (tid, data)):
+            if (found and (found.tid, found.data)) != (data and (tid, data)):
                 wrong.append(oid)
         yield client.sync()
         if past == self.past and last >= max(client.table.packed,
@@ -112,7 +112,7 @@ def records_of(root: Any, content: Content, changes: dict[int, bytes | None]) ->
     gone = [oid for oid, (_, data) in content.items() if data is None][:-3]
     changed = {**content, **{oid: (0, data) for oid, data in changes.items()}}
     return [*[record_of(oid, content.get(oid, (0,))[0], data) for oid, data in changes.items()],
-            record_of(0, root[0] if root else 0,
+            record_of(0, root.tid if root else 0,
                     packb([(oid, *entry) for oid, entry in changed.items() if oid not in gone]))]
 
 

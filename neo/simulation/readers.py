@@ -4,11 +4,12 @@ A reader shares only memory and the database with its storage, so it also answer
 is frozen, or in the middle of a turn.  It receives the storage's changes in order, but late.
 """
 from collections import deque
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Sequence
 from operator import itemgetter
 from random import Random
 from typing import Any
 
+from ..client.load.connections import Answer
 from ..cluster.nodes import events
 from ..protocol import codec
 from ..protocol.packets import Error, Identify, ReadSnapshot
@@ -16,7 +17,6 @@ from ..protocol.types import ClusterState, Loaded
 from ..storage.engine.snapshot_reads import End, Row, SnapshotReads
 from ..storage.readers import shared
 from ..storage.trails import Trails
-from .turns import Wait, in_turns
 from .witness import shows
 
 TRAILS = 4800                   # bytes: so few that trails are overwritten
@@ -24,36 +24,15 @@ LAGS = .1                       # chance that a request overtakes changes
 # Chance that a held request continues at a commit, and at one that restricts the readers.
 AT_COMMIT, AT_RESTRICTION = .01, .5
 
-Answer = ReadSnapshot.Answer | None
-Query = Callable[[], list[Any]]
 
+class ReaderProcess(SnapshotReads):
+    """Drives one Reader.  Create it between two turns of the storage.  It calls `pause` before
+    and after each query."""
 
-class Queries(SnapshotReads):
-    """Passes each query of a reader to `run`, which decides when it happens."""
-
-    def __init__(self, reads: SnapshotReads, run: Callable[[Query], list[Any]]) -> None:
-        self._reads, self.run = reads, run
-
-    def one(self, oid: int, before: int) -> list[Row]:
-        return self.run(lambda: self._reads.one(oid, before))
-
-    def small(self, oids: Sequence[int], before: int) -> list[Row]:
-        return self.run(lambda: self._reads.small(oids, before))
-
-    def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
-        return self.run(lambda: self._reads.ends(oids, before, horizon))
-
-    def close(self) -> None:
-        """The storage's Readers closes the connection, which they all share."""
-
-
-class ReaderProcess:
-    """Drives one Reader.  Create it between two turns of the storage."""
-
-    def __init__(self, readers: 'Readers', slot: int) -> None:
+    def __init__(self, readers: 'Readers', slot: int, pause: Callable[[], None]) -> None:
+        self._pause = pause
         self._readers, self._storage = readers, readers.storage
-        self._queries = Queries(readers.reads, self._query)
-        self._node = readers.kind(readers.rnd, self._queries, readers.memory, readers.trails, slot)
+        self._node = readers.kind(readers.rnd, self, readers.memory, readers.trails, slot)
         self._node.start(self._storage.now())
         self.changes = deque(self._storage.node.readers.current())      # still in transit
         self._connections = 0
@@ -87,27 +66,23 @@ class ReaderProcess:
                         self._storage.label, row[0]))
         return answer and _transmit(answer)
 
-    def send_slowly(self, connection: int, packet: ReadSnapshot) -> Generator[None, None, Answer]:
-        """The same, as a generator that yields before and after each query."""
-        def send(wait: Wait) -> Answer:
-            self._queries.run = wait
-            return self.send(connection, packet, 1)
-        steps, rows = in_turns(send), None
-        try:
-            while True:
-                query = steps.send(rows)
-                yield
-                rows = self._query(query)
-                yield
-        except StopIteration as end:
-            answer: Answer = end.value
-            return answer
-        finally:
-            steps.close()
+    def one(self, oid: int, before: int) -> list[Row]:
+        return self._query(self._readers.reads.one, oid, before)
 
-    def _query(self, query: Query) -> list[Row]:
-        rows = query()
+    def small(self, oids: Sequence[int], before: int) -> list[Row]:
+        return self._query(self._readers.reads.small, oids, before)
+
+    def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
+        return self._query(self._readers.reads.ends, oids, before, horizon)
+
+    def close(self) -> None:
+        """The storage's Readers closes the database connection, which they all share."""
+
+    def _query(self, query: Callable[..., list[Any]], *args: Any) -> list[Any]:
+        self._pause()
+        rows = query(*args)
         self._forbidden += [row for row in rows if not self._readers.may_serve(row[0])]
+        self._pause()
         return rows
 
     def _receive_changes(self, count: int) -> None:
@@ -136,8 +111,8 @@ class Readers:
         self._held: dict[Callable[[], None], Any] = {}      # function -> its timer
         self._disk.on_commit = self._at_commit
 
-    def start(self, slot: int = 1) -> ReaderProcess:
-        self.running.append(ReaderProcess(self, slot))
+    def start(self, slot: int, pause: Callable[[], None] = lambda: None) -> ReaderProcess:
+        self.running.append(ReaderProcess(self, slot, pause))
         return self.running[-1]
 
     def replace_usual(self) -> None:

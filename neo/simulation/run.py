@@ -421,7 +421,7 @@ class Run(Scenario):
             data = None if (oid, tid) in self.past.packed else self.past.data[oid, tid]
             try:
                 record = yield from load(application, oid, application.client.last_tid + 1)
-                found = record[0], record[4]
+                found = record.tid, record.data
             except NoObject:
                 found = tid, None
             if found != (tid, data):

@@ -4,7 +4,7 @@ from random import Random
 from ..admin.node import Admin
 from ..client.cache.changes import Changes
 from ..client.core.client import Client
-from ..client.load import snapshot_reads
+from ..client.load.request import Request
 from ..cluster.table.stored import stored
 from ..master.node import Master
 from ..protocol.limits import AMOUNTS, CHANGES, LOCK_PATIENCE
@@ -17,7 +17,6 @@ from .application import Application, Work
 from .disk import Disk
 from .history import History
 from .past import read_past
-from .reader_loads import ReaderLoads
 from .readers import Readers
 from .world import Machine, World
 
@@ -68,7 +67,7 @@ class Outcome:
 class Simulation:
     """Masters M1…, of which `stateful` are those with a state file, storages S1…, an admin A1,
     clients C1…; `nodes` may replace the classes of nodes by kind: 'master', 'storage', 'admin',
-    'client' and 'reader', and the client's 'snapshot_reads'.  `disk(random, name)` gives the Disk
+    'client' and 'reader', and the client's 'request'.  `disk(random, name)` gives the Disk
     of a storage, if that is not in memory.  Nobody has readers before `use_readers`.
 
     A second cluster is `beside` another Simulation: they share time and network, and the names of
@@ -80,7 +79,7 @@ class Simulation:
         self.seed = seed
         self.nodes = {'master': Master, 'storage': Storage, 'admin': Admin,
                       'client': Client, 'reader': Reader,
-                      'snapshot_reads': snapshot_reads} | dict(nodes)
+                      'request': Request} | dict(nodes)
         self.amounts = amounts
         self.partitions, self.replicas = partitions, replicas
         self.run_length = run
@@ -192,15 +191,10 @@ class Simulation:
 
     def _died(self, process):
         self.history.died(process.label)
-        self._close_loads(process.name)
         if self.collectors is not None:
             self.collectors.admin_died(process)
         if process.name in self._operators:
             self._operators[process.name](process)
-
-    def _close_loads(self, name):
-        if self._read_share and name in self.applications:
-            self.applications[name].reader_loads.close()
 
     def _client(self, machine, rnd):
         client = self.nodes['client'](rnd, CLUSTER, self.masters_given(machine),
@@ -219,10 +213,8 @@ class Simulation:
             self.collectors.admin_started(process)
         if process.name[0] == 'C':
             application = self.applications[process.name] = Application(
-                self.world, process, self.history, Random(self._rnd.random()))
-            if self._read_share:
-                application.reader_loads = ReaderLoads(
-                    application, self.nodes['snapshot_reads'], self._read_share, rnd)
+                self.world, process, self.history, Random(self._rnd.random()), self._read_share,
+                self.nodes['request'])
             if self.on_application is not None:
                 self.on_application(application)
 
@@ -315,8 +307,6 @@ class Simulation:
             turns.close()
         if self.collectors is not None:
             self.collectors.close()
-        for name in self.applications:
-            self._close_loads(name)
         for process in self.world.processes():
             if process.readers is not None:
                 process.readers.close()

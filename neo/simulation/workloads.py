@@ -417,7 +417,7 @@ class Undos(Workload):
         if tid is not None:
             try:
                 found = yield from load(application, oid, tid + 1)
-                return found[4]
+                return found.data
             except (NoObject, NoRevision):
                 pass                    # it was deleted there
 

@@ -60,7 +60,7 @@ FORBIDDEN = {'time', 'random', 'socket', 'select', 'selectors', 'threading', 'os
              # No server loads what applications have stored.
              'pickle', 'ZODB', 'persistent'}
 PROCEDURES = ['neo.client.commit.procedure', 'neo.client.commit.undo',
-              'neo.client.importing.imports']
+              'neo.client.importing.imports', 'neo.client.load.loader']
 ENGINES = 'neo.storage.engine'
 # Where the parts of the master meet: it makes them there, or decides who is let in, and goes on
 # without whom.

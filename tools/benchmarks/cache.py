@@ -188,8 +188,8 @@ def play_neo(trace: Trace, size: int, reads_ahead: bool) -> dict[str, int]:
         elif (found := cache.peek(event.oid, event.before)) is None:
             cache.misses += 1
             fetch(event)
-        elif cache.use(found[0]):
-            walk.used.append(found[0])
+        elif cache.use(found):
+            walk.used.append(found)
     return dict(cache.statistics())
 
 

@@ -8,6 +8,7 @@ integer and moves nothing.  Only uses count, however an object has arrived: see 
 keeps" in docs/design/reads.md.
 """
 from collections import OrderedDict, deque
+from typing import NamedTuple
 
 # What an entry costs beside its data: itself, its place in a queue and in the index.
 OVERHEAD = 300
@@ -19,6 +20,17 @@ UNUSED = -1             # uses of what has come along with another one
 # Old revisions of one object that are kept: an object written all the time has many.
 MAX_REVISIONS = 8
 REVIEWED = 16           # prefetched entries that are looked at for each eviction, on average
+
+
+class StoredRevision(NamedTuple):
+    """The result of a load."""
+
+    tid: int
+    next_tid: int | None                # None: it is current
+    encoding: int
+    checksum: bytes | None              # None: it has been verified
+    data: bytes
+    data_tid: int | None = None         # the revision that holds the data, if that is known
 
 
 class Entry:
@@ -38,10 +50,9 @@ class Entry:
         self.size = len(data) + OVERHEAD
         self.queue = None               # None: not in the cache
 
-    def record(self):
-        """As `Client.load_before` gives it."""
-        return (self.tid, self.next_tid, self.encoding, self.checksum, self.data,
-                self.data_tid)
+    def record(self) -> StoredRevision:
+        return StoredRevision(self.tid, self.next_tid, self.encoding, self.checksum, self.data,
+                              self.data_tid)
 
 
 class Queue:
@@ -159,32 +170,25 @@ class Cache:
         """Is there any revision of it?"""
         return oid in self.newest
 
-    def peek(self, oid, before):
-        """`(entry, tid, next tid or None, encoding, checksum, data)` of the last revision below
-        `before`, or None; it does not count as a use.  Others may change the cache meanwhile; but
-        all that is heard from now on is above `before`."""
+    def peek(self, oid, before) -> Entry | None:
+        """Return the entry of the last revision below `before`, without counting a use.  Other
+        threads may evict it meanwhile, but all later invalidations are above `before`."""
         entry = self.newest.get(oid)
         while entry is not None and entry.tid >= before:
             entry = entry.older
-        if entry is None:
+        if entry is None or entry.queue is None:
             return None
-        next_tid, data = entry.next_tid, entry.data
-        if next_tid is not None and next_tid < before or entry.queue is None:
-            return None                 # one that leaves loses its data afterwards
-        return entry, entry.tid, next_tid, entry.encoding, entry.checksum, data
+        if entry.next_tid is not None and entry.next_tid < before:
+            return None
+        return entry
 
     def holds(self, oid, before, heard):
         """The entry of the last revision below `before`, or None.  What is current is so up to
         `heard`, the last tid that this client knows of, and no further."""
-        entry = self.newest.get(oid)
-        while entry is not None:
-            if entry.tid < before:
-                next_tid = entry.next_tid
-                if next_tid is None:
-                    return entry if before <= heard + 1 or before == entry.tid + 1 else None
-                return entry if before <= next_tid else None
-            entry = entry.older
-        return None
+        entry = self.peek(oid, before)
+        if entry is not None and entry.next_tid is None and before > max(heard, entry.tid) + 1:
+            return None
+        return entry
 
     def add(self, oid, tid, next_tid, encoding, checksum, data, data_tid=None, along=False,
             wanted=False):

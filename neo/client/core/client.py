@@ -58,23 +58,17 @@ class Client(ClientNode):
         """Wait for a listed site that accepts writes.  Errors: ReadOnlyError."""
         return self.attempt(WhenWritable())
 
-    def forget(self, oid, tid):
-        """The data of this revision are broken."""
-        entry = self.cache.holds(oid, tid + 1, tid)
-        if entry is not None:
-            self.cache.discard(entry)
-
     def load_elsewhere(self, load, oid, before):
         """As `load_before`, which has given `load` with broken data."""
-        self.forget(oid, load.result[0])
+        if entry := self.cache.peek(oid, load.result.tid + 1):
+            self.cache.discard(entry)
         again = loads.LoadObject(oid, before)
         if type(load) is loads.LoadObject and load.peer is not None:   # else it had come along
             again.distrust(self, load)
         return self.attempt(again)
 
     def load_before(self, oid, before, began=None):
-        """Result: `(tid, next tid or None, encoding, checksum, data, tid of the data or None)`;
-        the checksum is None once verified.  Errors: NoObject, NoRevision, BrokenData.
+        """Result: a StoredRevision.  Errors: NoObject, NoRevision, BrokenData.
 
         With MAX_ID as `before` it is the current revision: as of this call, not as of what has
         been heard.  `began` is when the caller began to wait, if it has tried a reader first."""
@@ -89,17 +83,6 @@ class Client(ClientNode):
                 load.for_reader = self.now - began
             return self.operations.attempt(self, load)
         return coming.wait(self, load)
-
-    def load_with(self, guesses, oid, before, began=None):
-        """As `load_before`, after requesting what `snapshot_reads.guesses` has returned."""
-        self.prefetches.read_ahead(self, guesses, before)
-        return self.load_before(oid, before, began)
-
-    def at_hand(self, oid, before):
-        """The same from the cache, as Cache.peek gives it.  Any thread may call this at any time,
-        without a lock: only snapshots that ZODB has been told of are looked at, and nothing changes
-        in these any more.  Who uses it calls `cache.use`."""
-        return self.cache.peek(oid, before) if before <= self.last_tid + 1 else None
 
     def prefetch(self, oids, before):
         """Begin to load what is not in the cache; nobody waits for it.  What has no room is asked

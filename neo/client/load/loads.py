@@ -5,6 +5,7 @@ from operator import gt
 from ...protocol import limits
 from ...protocol.packets import FoundBroken, ListTransactions, Load
 from ...protocol.types import CHUNKS
+from ..cache.cache import StoredRevision
 from ..cache.changes import HORIZONS
 from ..exception import NoObject
 from .failover import Read
@@ -12,27 +13,24 @@ from .stalls import SLOWEST_LINK
 
 
 class LoadObject(Read):
-    """Result: `(tid, next tid or None, encoding, checksum, data, tid of the data or None)`."""
+    """Result: a StoredRevision."""
 
-    __slots__ = 'known', 'entry', 'internal', 'reported', 'spent', 'for_reader'
+    __slots__ = 'known', 'internal', 'reported', 'spent', 'for_reader'
 
     def __init__(self, oid, before):
-        # What its base classes would set as well, in one call: nothing is made as often.
-        self.done, self.result, self.error, self.waited = False, None, None, 0.0
-        self.packet, self.id = Load(oid, before), oid
-        self.tried = self.broken = self.peer = self.spent = None
-        self.asked, self.patient = 0.0, limits.READ_PATIENCE
+        super().__init__(Load(oid, before), oid)
+        self.spent = None
         self.internal = False
         self.for_reader = 0.0           # seconds spent in vain before this load
         # All transactions from this tid on had been heard of when it was sent, or were heard since.
         self.known = 0
-        self.entry = None               # in the cache: its checksum may be taken away once verified
         self.reported = ()              # ids of storages in `broken` that the primary knows of
 
     def distrust(self, client, load):
         """Ask others than those of `load`, another one, which has ended with broken data."""
         self.waited, self.reported = load.waited, load.reported
-        storage, (tid, *_) = load.peer.id, load.result
+        storage = load.peer.id
+        tid = load.result.tid
         self.broken = {**(load.broken or {}), storage: '%s: the data of object %#x at %#x does not'
                                                        ' match its checksum'
                                                        % (storage, self.id, tid)}
@@ -70,8 +68,7 @@ class LoadObject(Read):
         if oid < CHUNKS and (next_tid is not None or is_known):
             # Else it is current at an old snapshot, and no more is known.  Chunks of blobs would
             # take the place of all others.
-            self.entry = client.cache.add(oid, tid, next_tid, encoding, checksum, data,
-                                          data_tid)
+            client.cache.add(oid, tid, next_tid, encoding, checksum, data, data_tid)
         if self.broken:
             self._report(client, tid)   # now it is known which revision that is
         self.spent = answer.spent
@@ -79,7 +76,7 @@ class LoadObject(Read):
             self.peer.data.stalls.progress(self.asked, client.now, len(data) / SLOWEST_LINK)
         elif oid >= CHUNKS or client.now - self.asked >= limits.READ_STALL:
             self.count_wait(client, len(data) / SLOWEST_LINK)   # the next chunk's wait begins now
-        self.succeed(client, (tid, next_tid, encoding, checksum, data, data_tid))
+        self.succeed(client, StoredRevision(tid, next_tid, encoding, checksum, data, data_tid))
 
     def count_wait(self, client, expected=0.0):
         if self.packet.before <= client.heard + 1:      # else it may wait for a commit elsewhere
@@ -88,7 +85,7 @@ class LoadObject(Read):
     def came(self, client):
         """What was to bring it has ended."""
         if not self.done:
-            entry = self.entry = client.cached(self.id, self.packet.before)
+            entry = client.cached(self.id, self.packet.before)
             if entry is None:
                 self.resume(client)
             else:
@@ -100,14 +97,6 @@ class LoadObject(Read):
             client.activity.reads.add(seconds)
             if seconds >= client.slow.after:
                 client.slow.read(client, self, seconds)
-
-
-def make_sense(loaded, before):
-    """Can these Loaded be the last revisions below `before`?"""
-    for _, tid, next_tid, _, _, _ in loaded:
-        if tid >= before or next_tid is not None and next_tid < before:
-            return False
-    return True
 
 
 def keep(client, loaded, known, wanted=False):

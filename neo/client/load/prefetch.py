@@ -13,8 +13,9 @@ from ...protocol.types import CHUNKS, ClusterState
 from ..cache.cache import OVERHEAD, Cache
 from ..cache.changes import HORIZONS, Changes
 from ..core.operation import Operation
+from .connections import Answer
 from .failover import Fetcher
-from .loads import LoadObject, keep, make_sense
+from .loads import LoadObject, keep
 from .stalls import SLOWEST_LINK
 
 PER_OBJECT = 0.001      # seconds that a storage may work on each object without stalling
@@ -23,8 +24,7 @@ PER_OBJECT = 0.001      # seconds that a storage may work on each object without
 class Readers(Protocol):
     """The connections to the readers of storages, which are outside the core."""
 
-    def ask(self, peer: Peer, packet: ReadSnapshot,
-            then: Callable[[ReadSnapshot.Answer | None], None]) -> bool:
+    def ask_later(self, peer: Peer, packet: ReadSnapshot, then: Callable[[Answer], None]) -> bool:
         """Return whether a reader is asked.  If so, a later turn calls `then` with the answer, or
         with None after a failure."""
 
@@ -128,7 +128,7 @@ class Fetch(Operation):
         if by_reader and readers and is_announced and self.known >= client.changes.since:
             oid, others = (oids[0], ()) if self.is_large else (None, oids)
             packet = ReadSnapshot(self.before, oid, others, None, horizon)
-            if readers.ask(peer, packet, partial(self.reader_answered, client, packet)):
+            if readers.ask_later(peer, packet, partial(self.reader_answered, client, packet)):
                 self.readers = readers
                 return
         client.ask(peer, LoadSome(oids, self.before, 0, horizon), self)
@@ -162,20 +162,18 @@ class Fetch(Operation):
                 load.came(client)
         client.prefetches.send_queued(client)
 
-    def reader_answered(self, client: Prefetcher, packet: ReadSnapshot,
-                        answer: ReadSnapshot.Answer | None) -> None:
+    def reader_answered(self, client: Prefetcher, packet: ReadSnapshot, answer: Answer) -> None:
         if self.done:
             return
         if self.peer.data.peer is not self.peer:        # the timeline may have changed since
             self.lost(client, self.peer)
             return
         loaded = _as_loaded(packet, answer)
-        came = {it[0] for it in loaded or ()}
-        if loaded is None or not (make_sense(loaded, self.before) and came.issubset(self.oids)):
+        came = None if loaded is None else self._keep(client, loaded)
+        if came is None:
             self.succeed(client)
             client.prefetches.fetch(client, self.oids, self.before, self.wanted, by_reader=False)
             return
-        self._keep(client, loaded)
         omitted = [oid for oid in self.oids if oid not in came] if self.wanted else []
         if self.is_large:
             load_each(client, omitted, self.before)
@@ -183,9 +181,18 @@ class Fetch(Operation):
             self._ask_again(client, omitted)
         self.succeed(client)
 
-    def _keep(self, client: Prefetcher, loaded: Sequence[tuple[Any, ...]]) -> None:
-        self.received = sum([len(it[-1]) for it in loaded])
+    def _keep(self, client: Prefetcher, loaded: Sequence[tuple[Any, ...]]) -> set[int] | None:
+        """Cache these Loaded and return their oids, or None if they cannot be the answer."""
+        came = set()
+        for oid, tid, next_tid, _, _, data in loaded:
+            if tid >= self.before or next_tid is not None and next_tid < self.before:
+                return None
+            came.add(oid)
+            self.received += len(data)
+        if not came.issubset(self.oids):
+            return None
         keep(client, loaded, self.known, self.wanted)
+        return came
 
     def _ask_again(self, client: Prefetcher, omitted: list[int]) -> None:
         """Request what a reader had no room for, or else each omitted object by itself."""
@@ -200,13 +207,12 @@ class Fetch(Operation):
     def answered(self, client: Prefetcher, peer: Peer, answer: LoadSome.Answer) -> None:
         if self.done:
             return
-        came = {loaded.oid for loaded in answer.records}
-        if not (make_sense(answer.records, self.before) and came.issubset(self.oids)
-                and 0 < answer.looked_at <= len(self.oids)):
-            self.succeed(client)
-            raise ProtocolError('unexpected answer to LoadSome')
-        self._keep(client, answer.records)
+        came = None
+        if 0 < answer.looked_at <= len(self.oids):
+            came = self._keep(client, answer.records)
         self.succeed(client)
+        if came is None:
+            raise ProtocolError('unexpected answer to LoadSome')
         if not self.wanted:
             return
         client.prefetches.fetch(client, self.oids[answer.looked_at:], self.before)
@@ -221,8 +227,7 @@ class Fetch(Operation):
         self.succeed(client)
 
 
-def _as_loaded(packet: ReadSnapshot,
-               answer: ReadSnapshot.Answer | None) -> list[tuple[Any, ...]] | None:
+def _as_loaded(packet: ReadSnapshot, answer: Answer) -> list[tuple[Any, ...]] | None:
     """Return a reader's records with the fields of Loaded, or None if the answer is unusable."""
     if answer is None:
         return None

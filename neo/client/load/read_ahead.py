@@ -10,7 +10,6 @@ Nothing here takes a lock or affects the result of a load, so a race only spoils
 from array import array
 from collections import deque
 from collections.abc import Container, Iterable, Sequence
-from typing import Any
 
 from ...cluster.records.references import references
 from ...protocol.limits import TRAIL
@@ -49,9 +48,6 @@ class Source:
 class Walk:
     """The loads of one thread."""
 
-    __slots__ = ('used', 'unsearched', 'blocks', 'block_end', 'expected', 'trail', 'news',
-                 'is_random', 'uncached', 'snapshot', 'changed')
-
     def __init__(self) -> None:
         self.used: deque[Entry] = deque(maxlen=8 * TRAIL)   # first uses since the last miss
         self.unsearched: deque[Entry] = deque(maxlen=SEARCHED)
@@ -61,7 +57,6 @@ class Walk:
         self.trail = array('q')         # oids that the storages have yet to be told
         self.news = 0                   # from this place on, a known trail has predicted them
         self.is_random = False          # the last miss was not worth any guesses
-        self.uncached: Any = None       # then its answer, until the next miss
         self.snapshot = self.changed = 0    # its misses of which another revision was cached
 
 

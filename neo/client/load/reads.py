@@ -1,153 +1,124 @@
-"""Loading revisions of objects, as ZODB asks for them."""
-from collections import deque
-from contextlib import closing
+"""Loads as ZODB asks for them, with its ids and its exceptions.  loader.py has the procedure."""
+from _thread import get_ident
+from collections.abc import Iterable
+from contextlib import suppress
 from itertools import islice
 from struct import Struct
 
 from ZODB.POSException import POSKeyError
-from ZODB.utils import maxtid, p64
+from ZODB.utils import maxtid
 
-from ...protocol.checksum import matches
-from ...protocol.limits import BLOB_CHUNKS_AHEAD, PREFETCHED_AT_ONCE
+from ...protocol.limits import PREFETCHED_AT_ONCE
 from ...protocol.types import MAX_ID, MAX_OID, Encoding
-from ...runtime.system import clock
 from ...runtime.system.forks import here
 from ..blobs import record as blob_record
-from ..cache.cache import MAX_USES
-from ..core.client import Client
+from ..cache.cache import Entry, StoredRevision
 from ..encoding.compression import decompress
 from ..encoding.ids import SIZE, bound, oid_to_read, serial_to_read
-from ..exception import BrokenData, NoBlobFile, NoObject, NoRevision
-from . import blob_reads
-from .loads import LoadObject
-from .reader_loads import ReaderLoads
+from ..exception import NoBlobFile, NoObject, NoRevision
+from ..importing.restoring import Restoring
+from ..session.access import Session
+from ..session.threads import ThreadAccess
+from .loader import Loader
 
 from_bytes = int.from_bytes
 pack = Struct('>Q').pack
 
 
 class Reads:
-    """`restoring` are transactions that are waited for (a Restoring)."""
+    """Reads wait for the transactions that are being restored."""
 
-    def __init__(self, access, restoring):
+    def __init__(self, access: ThreadAccess, restoring: Restoring) -> None:
         self._access = access
         self._restoring = restoring
-        self.from_readers = ReaderLoads()
+        self.loader = Loader(get_ident)
+        self.chunks = self.loader.chunks
 
-    def load(self, oid):
+    def load(self, oid: bytes) -> tuple[bytes, bytes]:
         found = self.load_before(oid, maxtid)
         if found is None:
             raise POSKeyError(oid)
-        return found[:2]
+        data, tid, _ = found
+        return data, tid
 
-    def load_before(self, oid, tid):
+    def load_before(self, oid: bytes, tid: bytes) -> tuple[bytes, bytes, bytes | None] | None:
         if self._restoring.under_way:
             self._restoring.settle()
-        number, before = from_bytes(oid, 'big'), from_bytes(tid, 'big')
+        number = from_bytes(oid)
+        before = from_bytes(tid)
         if len(oid) != SIZE or len(tid) != SIZE or number > MAX_OID or before > MAX_ID:
-            number, before = oid_to_read(oid), bound(tid)
-        session, began = self._access.session, None
-        if here[0] and session.threads.end is None:     # else any call sees to something first
-            core = session.core
-            at_hand = core.at_hand(number, before)
-            if at_hand is None:
-                began = clock.now()
-                at_hand = self.from_readers.load(session, number, before, began)
-            if at_hand is not None:
-                entry, found, next_tid, encoding, expected, data = at_hand
-                if expected is None or matches(data, expected):
-                    if entry is not None:
-                        entry.checksum = None
-                    if began is not None:
-                        pass                            # it was counted as a miss
-                    elif entry.uses == MAX_USES:
-                        core.cache.hits += 1
-                    elif core.cache.use(entry):
-                        self.from_readers.used(entry)
-                    if core.outcomes.era:
-                        self._check_snapshot(tid)
-                    return (data if encoding == 0 else decompress(encoding, data), pack(found),
-                            None if next_tid is None else pack(next_tid))
-        try:
-            data, found, next_tid = self._access.repeat(self._load, number, before, began)
-        except NoRevision:
-            self._access.prepare_retry(MAX_ID)      # ZODB raises ReadConflictError
+            number = oid_to_read(oid)
+            before = bound(tid)
+        access = self._access
+        found: Entry | StoredRevision | None = None
+        if here[0]:                     # else the session belongs to the parent process
+            found = self.loader.cached(access.session, number, before)
+        if found is None or not (data := found.data):
+            try:
+                found = self.loader.load_before(access, number, before)
+            except NoRevision:
+                access.prepare_retry(MAX_ID)        # ZODB raises ReadConflictError
+                self._check_snapshot(tid)
+                access.connections.check(tid)
+                return None
+            except NoObject:
+                self._check_snapshot(tid)
+                access.connections.check(tid)
+                raise POSKeyError(oid)
+            data = found.data
+        if access.session.core.outcomes.era:
             self._check_snapshot(tid)
-            self._access.connections.check(tid)
-            return None
-        except NoObject:
-            self._check_snapshot(tid)
-            self._access.connections.check(tid)
-            raise POSKeyError(oid)
-        core = self._access.session.core
-        if core.outcomes.era:
-            self._check_snapshot(tid)
-        if found > core.last_tid:
-            self._hear_of(found)
-        return data, pack(found), None if next_tid is None else pack(next_tid)
+        if found.encoding:
+            data = decompress(found.encoding, data)
+        if found.next_tid is None:
+            return data, pack(found.tid), None
+        return data, pack(found.tid), pack(found.next_tid)
 
-    def _check_snapshot(self, start):
+    def _check_snapshot(self, start: bytes) -> None:
         """Called after a load, since the timeline can change while that waits."""
         delivery = self._access.delivery
         delivery.notice_timeline()
         delivery.snapshots.check(start)
 
-    def load_serial(self, oid, serial):
+    def load_serial(self, oid: bytes, serial: bytes) -> bytes:
         if self._restoring.under_way:
             self._restoring.settle()
-        expected = serial_to_read(oid, serial)
-        try:
-            data, tid, _ = self._access.repeat(self._load, oid_to_read(oid), expected + 1)
-        except (NoObject, NoRevision):
-            raise POSKeyError(oid)
-        if tid != expected:
-            raise POSKeyError(oid)
-        return data
+        found = self._exactly(oid_to_read(oid), serial_to_read(oid, serial))
+        return decompress(found.encoding, found.data)
 
-    def has(self, oid, serial, data):
-        """Is there such a revision, with these data?"""
+    def blob(self, oid: int, tid: int) -> blob_record.Blob:
+        """Return the Blob that this revision is, or raise POSKeyError."""
+        found = self._exactly(oid, tid)
+        if found.encoding != Encoding.BLOB:
+            raise NoBlobFile(pack(oid))
+        return blob_record.parse(found.data)
+
+    def _exactly(self, oid: int, tid: int) -> StoredRevision:
+        with suppress(NoObject, NoRevision):
+            found = self._access.repeat(self.loader.load, oid, tid + 1)
+            if found.tid == tid:
+                return found
+        raise POSKeyError(pack(oid))
+
+    def has(self, oid: bytes, serial: bytes, data: bytes) -> bool:
+        """Return whether there is such a revision, with this data."""
         try:
             return self.load_serial(oid, serial) == data
         except POSKeyError:
             return False
 
-    def revision(self, oid, tid):
-        """The data of this revision, of which one storage has given broken ones; BrokenData."""
-        return self._access.repeat(self._load, oid, tid + 1)[0]
+    def revision(self, oid: int, tid: int) -> bytes:
+        """Return the data of a revision of which one copy is corrupt, or raise BrokenData."""
+        found = self._access.repeat(self.loader.load, oid, tid + 1)
+        return decompress(found.encoding, found.data)
 
-    def prefetch(self, oids, tid):
-        numbers, before = (int.from_bytes(oid, 'big') for oid in oids), bound(tid)
+    def prefetch(self, oids: Iterable[bytes], tid: bytes) -> None:
+        numbers = map(from_bytes, oids)
+        before = bound(tid)
         while some := list(islice(numbers, PREFETCHED_AT_ONCE)):  # others wait for each call
-            self._access.call(lambda core, *args: core.prefetch(*args), some, before)
+            self._access.call(lambda core: core.prefetch(some, before))
 
-    def _load(self, session, oid, before, began=None):
-        """`(data, tid, next tid or None)`."""
-        may_guess = began is not None and before < MAX_ID
-        guesses = self.from_readers.guesses(session, oid, before) if may_guess else None
-        if guesses is None:
-            load = session.threads.run(Client.load_before, session.core, oid, before, began)
-        else:
-            load = session.threads.run(Client.load_with, session.core, guesses, oid, before, began)
-            if type(load) is LoadObject and load.entry is not None:
-                self.from_readers.used(load.entry)
-        if load.result[3] is not None:
-            load = _whole(session, load, oid, before)
-        tid, next_tid, kind, _, data, _ = load.result
-        return data if kind == 0 else decompress(kind, data), tid, next_tid
-
-    def blob(self, oid, tid):
-        """The `Blob` that this revision is; POSKeyError if it is none."""
-        try:
-            found, kind, data = self._access.repeat(_blob_record, oid, tid + 1)
-        except (NoObject, NoRevision):
-            raise POSKeyError(p64(oid))
-        if found != tid or data is None:
-            raise POSKeyError(p64(oid))
-        if kind != Encoding.BLOB:
-            raise NoBlobFile(p64(oid))
-        return blob_record.parse(data)
-
-    def is_packed_away(self, oid, tid):
+    def is_packed_away(self, oid: int, tid: int) -> bool:
         """Return whether a pack removes this revision.  The cache may still have it."""
         packed = self._access.ready().core.table.packed
         if tid > packed:
@@ -159,65 +130,7 @@ class Reads:
             return True
         return not kept or kept[0].tid != tid
 
-    def chunks(self, session, oids, tid):
-        """The bytes of each of these chunks of a blob, as of `tid`; some are asked for ahead."""
-        coming, before = deque(), tid + 1
 
-        def oldest():
-            oid, found, load = coming.popleft()
-            return found.data if found else _arrived(session, oid, load, before)
-
-        with closing(blob_reads.revisions(session, oids, before)) as revisions:
-            for oid, found in revisions:
-                load = None if found else session.call(session.core.load_before, oid, before)
-                coming.append((oid, found, load))
-                while coming and (coming[0][1] or len(coming) == BLOB_CHUNKS_AHEAD):
-                    yield oldest()
-        while coming:
-            yield oldest()
-
-    def _hear_of(self, tid):
-        """Nobody sees a transaction that lastTransaction does not know yet."""
-        if tid > self._access.core.heard:
-            self._access.run(lambda core: core.sync())
-        self._access.delivery.deliver_until(tid)
-
-
-def stored(session, oid, before):
-    """The result of `Client.load_before`, once it is known to be what was stored."""
-    load = session.threads.run(Client.load_before, session.core, oid, before)
-    return _whole(session, load, oid, before).result
-
-
-def _blob_record(session, oid, before):
-    """Return `(tid, encoding, data)` from the cache, or else from a reader if possible."""
-    if session.core.at_hand(oid, before) is None:
-        (_, found), = blob_reads.revisions(session, [oid], before)
-        if found:
-            return found.tid, found.encoding, found.data
-    tid, _, encoding, _, data, _ = stored(session, oid, before)
-    return tid, encoding, data
-
-
-def _arrived(session, oid, load, before):
-    """The data of a chunk that was asked for.  If a pack had deleted it, and has brought it back,
-    they are there with a later tid: they never change."""
-    try:
-        load = session.threads.run(lambda core: load, session.core)
-    except (NoObject, NoRevision):
-        if before == MAX_ID:
-            raise BrokenData('blob chunk %#x is missing' % oid)
-        return _arrived(session, oid, session.call(session.core.load_before, oid, MAX_ID), MAX_ID)
-    return _whole(session, load, oid, before).result[4]
-
-
-def _whole(session, load, oid, before):
-    """`load`, or another one of the same from a storage where the data are not broken."""
-    _, _, _, expected, data, _ = load.result
-    if expected is not None:
-        while not matches(data, expected):
-            load = session.threads.run(Client.load_elsewhere, session.core, load, oid, before)
-            _, _, _, expected, data, _ = load.result
-        if type(load) is LoadObject and load.entry is not None and load.entry.data is data:
-            load.entry.checksum = None          # else that one has come with another answer
-    return load
+def stored(session: Session, oid: int, before: int) -> StoredRevision:
+    """Load a revision for a caller that has no Reads."""
+    return Loader().load(session, oid, before)

@@ -11,6 +11,7 @@ from ..core.client import Client
 from ..core.holds import Snapshot
 from ..core.operation import Operation
 from ..exception import ClientReplaced, NEOStorageError
+from ..load.connections import Connections
 
 ATTEMPTS = 4            # a read that loses this many sessions does not lose them by chance
 
@@ -39,7 +40,7 @@ class Session:
     def __init__(self, core: Client, threads: Runner, readers: Any = None) -> None:
         self.core = core
         self.threads = threads
-        self.readers = readers          # its ReadConnections; a standby's follower has none
+        self.readers: Connections = readers     # None for a standby's follower, which never loads
         self.ready = False              # it has reached the cluster, and ZODB is up to date
         self.inherited = False          # by a child process
 

@@ -14,7 +14,8 @@ from ...protocol.packets import ReadSnapshot
 from ...runtime.driver import IN, OUT
 from ...runtime.threads.blocking import BlockingConnection, NoAnswer, is_failure
 from ...runtime.threads.threaded import ThreadedNode
-from .read_connections import Answer, ReadConnections
+from ..load.connections import Answer
+from .read_connections import ReadConnections
 
 IN_FLIGHT = 64          # requests on a connection; its socket buffer takes them without waiting
 
@@ -57,13 +58,13 @@ class Channel:
 
 
 class BackgroundReads:
-    """The `Readers` of core/reads/prefetch.py."""
+    """The `Readers` of load/prefetch.py."""
 
     def __init__(self, readers: ReadConnections, threads: ThreadedNode) -> None:
         self._readers, self._threads = readers, threads
         self._channels: dict[Peer, Channel] = {}
 
-    def ask(self, peer: Peer, packet: ReadSnapshot, then: Then) -> bool:
+    def ask_later(self, peer: Peer, packet: ReadSnapshot, then: Then) -> bool:
         channel = self._channels.get(peer)
         if channel is None:
             return self._readers.serves(peer) and self._begin(peer, packet, then)

@@ -7,9 +7,9 @@ weakly, so one that an interrupt leaves behind closes itself.
 import errno
 import logging
 from _socket import AF_INET, AF_INET6, AF_UNIX
-from collections import deque
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
 from math import inf
 from time import monotonic
 from weakref import ref
@@ -22,18 +22,18 @@ from ...protocol.packets import Error, LeaveTrail, ReadSnapshot
 from ...protocol.types import NodeKind
 from ...protocol.versions import READ
 from ...runtime.security.protection import Protection, protection_at
+from ...runtime.system import clock
 from ...runtime.system.forks import here
 from ...runtime.threads.blocking import Abandoned, BlockingConnection, NoAnswer, is_failure
 from ...runtime.threads.threaded import ThreadedNode
 from ..core.client import Client
 from ..exception import NEOStorageError
+from ..load.connections import Answer, Connections, Packets
 
 SWEEP_INTERVAL = 0.2            # seconds, at least, between two passes over all connections
 LEAST_PATIENCE = 0.1            # seconds, however short the client's wait-timeout is
 LONGEST_NAME = 107              # bytes of the name of an abstract Unix socket
 TEMPORARY = errno.EAGAIN, errno.EMFILE, errno.ENFILE    # these do not show that a storage is remote
-
-Answer = ReadSnapshot.Answer | None
 
 
 class Pool:
@@ -88,9 +88,11 @@ class Pool:
         self.probe = None
 
 
-class ReadConnections:
+class ReadConnections(Connections):
     """`peer` is always the core's Peer of a storage.  No method raises for network or protocol
-    errors: the answer None means that the caller has to take the ordinary path."""
+    errors: the answer None means that the caller has to ask the storage."""
+
+    now = staticmethod(clock.now)
 
     def __init__(self, core: Client, threads: ThreadedNode,
                  protection: Protection | Callable[[object], Protection],
@@ -112,55 +114,34 @@ class ReadConnections:
         return peer.data.readers is not None if pool is None else pool.probe_at is None
 
     def ask(self, peer: Peer, packet: ReadSnapshot,
-            meanwhile: Callable[[], object] | None = None) -> Answer:
+            meanwhile: Callable[[], None] = lambda: None) -> Answer:
         connection = self.take(peer)
         if connection is None:
             return None
         try:
             connection.send(packet)
-            if meanwhile is not None:
-                meanwhile()
+            meanwhile()
             answer = connection.receive(packet)
         except BaseException as error:
             self.drop(peer, connection, error)
             return None
         return answer if self.give_back(peer, connection) and type(answer) is not Error else None
 
-    def ask_all(self, requests: Sequence[tuple[Peer, ReadSnapshot]],
-                needed: Peer | None = None) -> list[Answer]:
+    def ask_all(self, requests: Packets, needed: Peer | None = None) -> list[Answer]:
         """Return an answer for each request.  The storages work on them in parallel.  If only one
         storage is `needed`, the others are abandoned when they stall."""
-        answers: list[Answer] = [None] * len(requests)
-        places: dict[Peer, list[int]] = {}
-        for place, (peer, _) in enumerate(requests):
-            places.setdefault(peer, []).append(place)
-        last_start = monotonic() + self.patience / 2   # so that timeouts do not add up
-        while places:
-            sent = []
-            for peer, left in places.items():
-                longest_wait = inf if needed in (None, peer) else limits.READ_STALL
-                connection = monotonic() < last_start and self.take(peer, True, longest_wait)
-                if connection:
-                    try:
-                        for place in left[:limits.READS_IN_FLIGHT]:
-                            connection.send(requests[place][1])
-                        sent.append((peer, connection, left))
-                    except BaseException as error:
-                        self.drop(peer, connection, error)
-            places = {}
-            for peer, connection, left in sent:
-                try:
-                    for place in left[:limits.READS_IN_FLIGHT]:
-                        answer = connection.receive(requests[place][1])
-                        answers[place] = None if type(answer) is Error else answer
-                except BaseException as error:
-                    self.drop(peer, connection, error)
-                    continue
-                if self.give_back(peer, connection) and len(left) > limits.READS_IN_FLIGHT:
-                    places[peer] = left[limits.READS_IN_FLIGHT:]
-        is_open = self._threads.end is None
-        return [answer if is_open and peer.data.peer is peer else None
-                for (peer, _), answer in zip(requests, answers)]
+        answers: list[Answer] = []
+        with closing(Pipeline(self, needed)) as pipeline:
+            for peer, packet in requests:
+                while pipeline.owed[peer] == limits.READS_IN_FLIGHT:
+                    answers.append(pipeline.receive(*requests[len(answers)]))
+                pipeline.send(peer, packet)
+            for peer, packet in requests[len(answers):]:
+                answers.append(pipeline.receive(peer, packet))
+        return answers
+
+    def pipeline(self) -> 'Pipeline':
+        return Pipeline(self)
 
     def tell(self, peer: Peer, packet: LeaveTrail) -> None:
         """Send a hint if that needs no waiting, not even for a new connection."""
@@ -357,3 +338,54 @@ class ReadConnections:
             for connection in pool.connections():
                 connection.close()
         self.hang_up()
+
+
+class Pipeline:
+    """Holds a connection to a storage while that owes answers.  Once the connection has failed,
+    all of that storage's answers are None.  `needed` is as for `ask_all`."""
+
+    def __init__(self, readers: ReadConnections, needed: Peer | None = None) -> None:
+        self._readers = readers
+        self._needed = needed
+        self._connections: dict[Peer, BlockingConnection | None] = {}
+        self.owed: dict[Peer, int] = defaultdict(int)
+
+    def send(self, peer: Peer, packet: ReadSnapshot) -> bool:
+        if peer not in self._connections:
+            longest_wait = inf if self._needed in (None, peer) else limits.READ_STALL
+            self._connections[peer] = self._readers.take(peer, True, longest_wait)
+        connection = self._connections[peer]
+        if connection is None:
+            return False
+        self.owed[peer] += 1
+        try:
+            connection.send(packet)
+        except BaseException as error:
+            self._connections[peer] = None
+            self._readers.drop(peer, connection, error)
+        return True
+
+    def receive(self, peer: Peer, packet: ReadSnapshot) -> Answer:
+        self.owed[peer] -= 1
+        connection = self._connections[peer]
+        if connection is None:
+            return None
+        connection.deadline = monotonic() + self._readers.patience
+        try:
+            answer = connection.receive(packet)
+        except BaseException as error:
+            self._connections[peer] = None
+            self._readers.drop(peer, connection, error)
+            return None
+        if connection.stalled:
+            self._readers.count_stall(peer, connection)
+        if not self.owed[peer]:
+            del self._connections[peer]
+            self._readers.give_back(peer, connection)
+        if type(answer) is Error or not self._readers.is_current(peer):
+            return None
+        return answer
+
+    def close(self) -> None:
+        for connection in filter(None, self._connections.values()):
+            connection.close()

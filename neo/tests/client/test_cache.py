@@ -203,7 +203,7 @@ def test_peek_gives_the_revision_of_a_snapshot():
     old = cache.add(1, 3, 5, 0, None, b'old')
     cache.add(1, 8, None, 0, None, b'new')
     found = [cache.peek(1, before) for before in (3, 4, 5, 6, 8, 9)]
-    assert [it and it[-1] for it in found] == [None, b'old', b'old', None, None, b'new']
+    assert [it and it.data for it in found] == [None, b'old', b'old', None, None, b'new']
     assert cache.peek(2, 9) is None
     old.queue.leave(old)                # another thread is evicting it
     assert cache.peek(1, 4) is None and cache.saved(old, 9) is None

@@ -1,4 +1,6 @@
 """Reads that one storage can't serve, and another one can."""
+from types import SimpleNamespace
+
 import pytest
 from ZODB.utils import p64
 
@@ -6,12 +8,12 @@ from ...client.exception import BrokenData
 from ...client.history.history import History
 from ...client.history.scans import Regroup
 from ...client.importing.restoring import Restoring
-from ...client.load.reads import Reads
+from ...client.load.reads import Reads, stored
 from ...client.session.read_connections import ReadConnections
 from ...protocol import limits
 from ...protocol.checksum import checksum
-from ...protocol.packets import FoundBroken, Invalidate, Load, LoadSome
-from ...protocol.types import ErrorCode, Loaded, StoredRecord
+from ...protocol.packets import FoundBroken, Invalidate, Load, LoadSome, ReadSnapshot
+from ...protocol.types import CHUNKS, ErrorCode, Found, Loaded, StoredRecord
 from .conversation import Conversation
 
 GOOD, BAD = b'data', b'dada'
@@ -127,6 +129,9 @@ class Access:
     def repeat(self, function, *args):
         return function(self, *args)
 
+    def call(self, method, *args):
+        return method(*args)
+
     def run(self, method, *args):
         operation = method(*args)
         self._c.act()
@@ -157,6 +162,16 @@ def test_a_wrong_checksum_is_not_given_while_a_copy_is_right():
     assert read.load_before(p64(0), p64(11)) == (GOOD, p64(5), None)
     assert reports(c) == [(0, 5, 'S1')]
     assert c.load(0).result[4] == GOOD          # in the cache
+
+
+@pytest.mark.parametrize('oid', [0, CHUNKS])
+def test_corrupt_data_from_a_reader_is_loaded_from_the_storage(oid):
+    c = Conversation()
+    storage, = c.up(last_tid=10)
+    session = Access(c, gives(storage, GOOD, oid))
+    corrupt = ReadSnapshot.Answer((Found(oid, 5, 0, checksum(GOOD), BAD),), b'')
+    session.readers = SimpleNamespace(now=float, serves=bool, ask=lambda *_: corrupt)
+    assert stored(session, oid, 11).data == GOOD
 
 
 def test_where_all_are_wrong_that_is_said():

@@ -185,6 +185,7 @@ class Access:
     def __init__(self, core, load):
         self.core, self.load = core, load
         self.session, self.threads, self.end = self, self, None
+        self.readers = SimpleNamespace(serves=lambda peer: False)
 
     def repeat(self, function, *args):
         return function(self, *args)
@@ -219,7 +220,8 @@ def test_prefetches_do_not_pile_up_while_there_is_no_storage():
 
 def test_others_have_their_turn_during_a_long_prefetch():
     parts = []
-    access = SimpleNamespace(call=lambda method, oids, before: parts.append(len(oids)))
+    core = SimpleNamespace(prefetch=lambda oids, before: parts.append(len(oids)))
+    access = SimpleNamespace(call=lambda function: function(core))
     Reads(access, None).prefetch(map(p64, range(limits.PREFETCHED_AT_ONCE + 1)), p64(11))
     assert parts == [limits.PREFETCHED_AT_ONCE, 1]
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from ...client.load import snapshot_reads
+from ...client.load.request import Request
 from ...protocol.packets import Invalidate, Load, LoadSome, ReadSnapshot
 from ...protocol.types import CHUNKS
 from .conversation import Conversation
@@ -23,7 +23,7 @@ class Prefetching(Thread):
     def up(self, *args: Any, **options: Any) -> Any:
         self.storage, = Conversation.up(self, *args, **options)
 
-    def ask(self, peer: Any, packet: ReadSnapshot, then: Any) -> bool:
+    def ask_later(self, peer: Any, packet: ReadSnapshot, then: Any) -> bool:
         if self.serves(peer):
             self.asked.append((packet, then))
         return self.serves(peer)
@@ -62,30 +62,29 @@ def test_a_snapshot_that_is_not_announced_goes_to_the_storage() -> None:
     t = Prefetching()
     t.do('prefetch', [1], 12)
     t.storage.hears(LoadSome)
-    assert snapshot_reads.plan_uncached(t.client, CHUNKS + 1, 12, t.serves) is None
+    assert t.plan(CHUNKS + 1, 12) is None
 
 
 @pytest.mark.parametrize('wrong', [None, answer(found(2)), answer(found(1, 11))])
 def test_the_storage_replaces_a_reader_that_fails(wrong: Any) -> None:
     t = Prefetching()
+    planned = t.plan(1)
     fetch(t, [1])
     t.answers(wrong)
     t.storage.hears(LoadSome, oids=(1,))
     assert not len(t.client.cache)
-    planned: Any = snapshot_reads.plan_uncached(t.client, 1, 11, t.serves)
-    assert snapshot_reads.verified(t.client, planned, wrong) is None
+    assert t.peek(planned, wrong) is None
 
 
 def test_answers_from_before_a_reconnection_are_dropped() -> None:
     t = Prefetching()
+    planned = t.plan(1)
     fetch(t, [1])
-    planned: Any = snapshot_reads.plan_uncached(t.client, 1, 11, t.serves)
-    assert snapshot_reads.verified(t.client, planned, answer(found(1)))
-    assert not snapshot_reads.verified(t.client, planned, answer(found(1)._replace(data=b'rot')))
+    assert t.peek(planned, answer(found(1)))
     t.reconnects()
     t.answers(answer(found(1)))
     assert not len(t.client.cache) and not t.client.prefetches.coming
-    assert not snapshot_reads.verified(t.client, planned, answer(found(1)))
+    assert not t.peek(planned, answer(found(1)))
 
 
 def test_an_omitted_object_is_requested_alone_and_then_from_the_storage() -> None:
@@ -109,9 +108,13 @@ def test_a_copy_is_not_asked_again_after_the_table_has_changed() -> None:
 def test_without_readers_the_storage_gets_the_guesses_and_may_omit_them() -> None:
     t = Prefetching()
     t.walk.expected = array('q', (1, 2, 3)).tobytes()
-    assert snapshot_reads.guesses(t.client, t.walk, 1, 11, t.serves) is None
+    assert not t.plan(1).guesses
     t.without_readers.add('S1')
-    t.do('load_with', snapshot_reads.guesses(t.client, t.walk, 1, 11, t.serves), 1, 11)
+    request = Request(1, 11)
+    request.guess(t.client, t.walk)
+    assert not request.choose_reader(t.client, t.serves)
+    request.ask_storage(t.client)
+    t.act()
     tells(t.storage, loaded(2), oids=(2, 3))
     t.storage.loads(5, oid=1)
     assert t.load(2).done and not t.storage.heard

@@ -1,12 +1,15 @@
 """What a client asks readers for, and which of their answers it believes."""
 from array import array
+from operator import call
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from ...client.cache.changes import Changes
-from ...client.load import snapshot_reads
-from ...client.load.read_ahead import Walk
+from ...client.load.loader import Loader
+from ...client.load.request import ALONE, Request
+from ...client.session.access import Session
 from ...protocol import limits
 from ...protocol.checksum import checksum
 from ...protocol.packets import Invalidate, ReadSnapshot
@@ -27,7 +30,13 @@ class Thread(Conversation):
     def __init__(self, **options: Any) -> None:
         super().__init__(**{'read_ahead': True, **options})
         self.up(last_tid=10)
-        self.walk = Walk()
+        self.loader = Loader()
+        self.walk = self.loader._thread()
+        self.reports: list[Any] = []
+        readers = SimpleNamespace(
+            now=float, serves=self.serves, tell=lambda *report: self.reports.append(report),
+            ask=lambda peer, packet, meanwhile: answer(found(packet.oid)))
+        self.session = Session(self.client, SimpleNamespace(end=None, call=call), readers)
         self.without_readers: set[str] = set()
 
     def serves(self, peer: Any) -> bool:
@@ -36,19 +45,34 @@ class Thread(Conversation):
     def plan(self, oid: int, before: int = 11, expected: tuple[int, ...] = ()) -> Any:
         if expected:
             self.walk.expected = array('q', expected).tobytes()
-        return snapshot_reads.plan(self.client, self.walk, oid, before, self.serves)
+        request = Request(oid, before)
+        request.guess(self.client, self.walk)
+        return request if request.choose_reader(self.client, self.serves) else None
 
     def accept(self, planned: Any, *answers: Any, seconds: float = 0.0) -> Any:
-        needed = snapshot_reads.accept(self.client, self.walk, planned, answers, seconds)
-        return needed and needed[1:3]
+        planned.answer, *planned.other_answers = answers
+        planned.seconds = seconds
+        needed = planned.accept(self.client, self.walk)
+        return needed and (needed.tid, needed.next_tid)
+
+    def peek(self, planned: Any, answered: Any) -> Any:
+        planned.answer = answered
+        return planned.peek(self.client)
+
+    def loads(self, oid: int) -> None:
+        """Run the whole procedure, with a reader that answers at once."""
+        self.loader.load(self.session, oid, 11, True)
 
     def reads(self, oids: range) -> None:
         for oid in oids:
-            self.accept(self.plan(oid), answer(found(oid)))
+            self.loads(oid)
 
     def trails(self, is_over: bool = False) -> list[tuple[str, list[int]]]:
-        return [(peer.id, array('q', packet.trail).tolist()) for peer, packet
-                in snapshot_reads.trails(self.client, self.walk, self.serves, is_over)]
+        if is_over:
+            self.loader.end_trail(self.session)
+        reports = self.reports
+        self.reports = []
+        return [(peer.id, array('q', packet.trail).tolist()) for peer, packet in reports]
 
     def reconnects(self) -> None:
         self.master.breaks()
@@ -58,7 +82,8 @@ class Thread(Conversation):
 
 
 def sent(planned: Any) -> list[tuple[Any, ...]]:
-    return [(peer.id, *packet.values()[1:4]) for peer, packet in planned[1]]
+    packets = [(planned.peer, planned.packet), *planned.others]
+    return [(peer.id, *packet.values()[1:4]) for peer, packet in packets]
 
 
 def test_the_needed_object_and_the_guesses_are_cached() -> None:
@@ -110,12 +135,18 @@ def test_only_announced_snapshots_use_readers() -> None:
     assert t.plan(1, 13) and t.plan(1, 15) is None
 
 
-def test_chunks_prefetches_and_outages_take_the_ordinary_path() -> None:
+def test_prefetched_objects_and_outages_go_to_the_storage() -> None:
     t = Thread()
     t.do('prefetch', [1], 11)
-    assert t.plan(CHUNKS + 2) is None and t.plan(1) is None and t.plan(2)
+    assert t.plan(1) is None and t.plan(2)
     t.master.breaks()
     assert t.plan(2) is None
+
+
+def test_a_chunk_is_not_cached() -> None:
+    t = Thread()
+    t.loads(CHUNKS + 2)
+    assert not len(t.client.cache) and not t.walk.uncached
 
 
 def test_an_answer_may_cross_invalidations() -> None:
@@ -139,17 +170,17 @@ def test_an_answer_is_dropped_once_the_changes_since_are_forgotten() -> None:
 def test_an_old_snapshot_is_read_ahead_with_the_end_of_each_revision() -> None:
     t = Thread()
     planned = t.plan(1, 7, expected=(1, 2, 3, 4))
-    assert planned[1][0][1].horizon == 11
+    assert planned.packet.horizon == 11
     t.master.says(Invalidate(12, (1, 3)))
     answered = ReadSnapshot.Answer(tuple(map(found, (1, 2, 3, 4))), b'', (8, 9, None, None))
     assert t.accept(planned, answered) == (5, 8)
-    assert [t.client.at_hand(oid, 7)[2] for oid in (2, 3, 4)] == [9, 12, None]
+    assert [t.client.cache.peek(oid, 7).next_tid for oid in (2, 3, 4)] == [9, 12, None]
 
 
 def test_an_old_snapshot_is_not_believed_without_the_ends() -> None:
     t = Thread()
     planned = t.plan(1, 7)
-    assert snapshot_reads.peek(t.client, planned, [answer(found(1))]) is None
+    assert t.peek(planned, answer(found(1))) is None
     assert t.accept(planned, answer(found(1))) is None
     t.client.changes.forget(12)
     assert t.accept(planned, ReadSnapshot.Answer((found(1),), b'', (None,))) is None
@@ -163,7 +194,7 @@ def test_many_changed_objects_are_read_ahead() -> None:
     for oid in range(20):
         t.client.cache.add(oid, 5, 8 if oid < 12 else None, 0, None, b'')
     others = [sent(t.plan(oid, expected=tuple(range(20))))[0][2] for oid in range(9)]
-    assert others == [()] * snapshot_reads.ALONE + [(9, 10, 11)]
+    assert others == [()] * ALONE + [(9, 10, 11)]
 
 
 def test_an_answer_from_before_a_reconnection_is_dropped() -> None:
@@ -193,8 +224,8 @@ def test_an_answer_is_used_before_it_is_cached_only_if_nothing_has_happened(trou
     elif trouble == 'reconnected':
         t.reconnects()
     records = {'omitted': [], 'other object': [found(2)], 'too new': [found(1, 11)]}
-    peeked = snapshot_reads.peek(t.client, planned, [answer(*records.get(trouble, [found(1)]))])
-    assert peeked == ((None, 5, None, *found(1)[2:]) if trouble == 'none' else None)
+    peeked = t.peek(planned, answer(*records.get(trouble, [found(1)])))
+    assert peeked == ((5, None, *found(1)[2:], None) if trouble == 'none' else None)
 
 
 def test_impossible_guesses_are_ignored() -> None:
@@ -248,5 +279,6 @@ def test_a_trail_that_was_only_followed_is_not_reported() -> None:
     t = Thread()
     oids = range(0, 2000, 100)
     for oid in oids:
-        t.accept(t.plan(oid, expected=(oid,)), answer(found(oid)))
+        t.walk.expected = array('q', [oid]).tobytes()
+        t.loads(oid)
     assert not t.trails(True)

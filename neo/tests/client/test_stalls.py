@@ -77,7 +77,8 @@ def test_the_wait_for_a_prefetch_counts() -> None:
 
 def test_guesses_that_arrive_first_do_not_hide_the_stall_of_a_load() -> None:
     c, near, _ = copies()
-    c.do('load_with', [2], 1, 11)
+    c.client.prefetches.read_ahead(c.client, [2], 11)
+    c.do('load_before', 1, 11)
     c.wait(1.5)
     tells(near, loaded(2))
     near.loads(5, oid=1)

@@ -14,10 +14,10 @@ from ...cluster.monitoring.summary import pack as pack_state
 from ...local.process import Process, poll
 from ...protocol.types import NodeKind
 from ...runtime.ask import NoAnswer
-from ...runtime.system import clock
 from ..daemons import Cluster
 from ..database_files import remove
 from ..process.copies import stop, wait_complete
+from ..zodb.reading import is_served_by_a_reader
 from . import small_steps
 from .clocks import Clock
 from .model import EMPTY, Violation
@@ -214,8 +214,7 @@ class Site:
         with closing(self.client(read_only=True)) as storage:
             storage.load(z64)           # waits for a connection to a storage
             before = u64(storage.lastTransaction()) + 1
-            load, session = storage._reads.from_readers.load, storage._access.session
-            return any(load(session, oid, before, clock.now()) for oid in oids)
+            return any(is_served_by_a_reader(storage._access.session, oid, before) for oid in oids)
 
     def empty_caches(self) -> None:
         """Make the application's next request load its objects from the storages."""

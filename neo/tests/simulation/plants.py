@@ -1,9 +1,7 @@
 """Nodes with a bug each, to see whether the oracles find it."""
-from types import SimpleNamespace
-
 from neo.client.cache.changes import Changes
 from neo.client.core.client import Client
-from neo.client.load import snapshot_reads
+from neo.client.load.request import Request
 from neo.cluster.ids import first_ttid
 from neo.cluster.nodes.events import Send
 from neo.cluster.nodes.node import handles
@@ -610,27 +608,32 @@ class WithoutPointers(Storage):
 
 
 # -- readers -------------------------------------------------------------------------------------
-def with_rules(**functions):
-    """The client's rules for snapshot reads, with one of them replaced."""
-    return SimpleNamespace(**vars(snapshot_reads) | functions)
+class AnySnapshot(Request):
+
+    def choose_reader(self, client, serves):
+        before = self.before
+        self.before = min(before, client.last_tid + 1)
+        has_reader = super().choose_reader(client, serves)
+        self.before = before
+        if has_reader:
+            self.packet.before = before
+        return has_reader
 
 
-def plan_any_snapshot(client, walk, oid, before, serves):
-    planned = snapshot_reads.plan(client, walk, oid, min(before, client.last_tid + 1), serves)
-    for _, packet in planned[1] if planned else ():
-        packet.before = before
-    return planned
+class AnyTerm(Request):
+
+    def accept(self, client, walk):
+        self.primary = client.primary
+        return super().accept(client, walk)
 
 
-def accept_from_any_term(client, walk, planned, *rest):
-    return snapshot_reads.accept(client, walk, (client.primary, planned[1]), *rest)
+class BeyondTheChanges(Request):
 
-
-def accept_beyond_the_changes(client, *rest):
-    since, client.changes.since = client.changes.since, 0
-    found = snapshot_reads.accept(client, *rest)
-    client.changes.since = since
-    return found
+    def accept(self, client, walk):
+        since, client.changes.since = client.changes.since, 0
+        found = super().accept(client, walk)
+        client.changes.since = since
+        return found
 
 
 def with_word(word, value):
@@ -683,11 +686,9 @@ class WithdrawsLate(Storage):
 
 
 PLANTS = {
-    'a reader is asked above the last tid': {'snapshot_reads': with_rules(plan=plan_any_snapshot)},
-    'read-ahead is kept across a truncation': {
-        'snapshot_reads': with_rules(accept=accept_from_any_term)},
-    'read-ahead is kept beyond the known changes': {
-        'snapshot_reads': with_rules(accept=accept_beyond_the_changes)},
+    'a reader is asked above the last tid': {'request': AnySnapshot},
+    'read-ahead is kept across a truncation': {'request': AnyTerm},
+    'read-ahead is kept beyond the known changes': {'request': BeyondTheChanges},
     'a reader names no ends at an old snapshot': {'reader': EndlessReader},
     'a load ignores its horizon': {'storage': with_handler(Storage, load_without_horizon)},
     'only a message withdraws a partition': {
@@ -768,9 +769,9 @@ PRUNED = {'a transaction with a record is pruned'}
 LIKELY = {
     'no base is compared': 2,
     'a partition is withdrawn after the commit': 11,
-    'a reader names no ends at an old snapshot': 9, 'a load ignores its horizon': 50,
+    'a reader names no ends at an old snapshot': 9, 'a load ignores its horizon': 9,
     'a transaction with a record is pruned': 1,
-    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 1,
+    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 13,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 11,
     'a reader ignores changes during its query': 21, 'a reader ignores hidden ranges': 21,
     'what is filled after a pack is not packed': 18, 'an undo loses later changes': 11,

@@ -44,7 +44,7 @@ def test_a_few_seeds():
     assert counts['current revisions read at old snapshots']
     assert counts['ended revisions read at old snapshots']
     assert counts['reads continued within a turn']
-    assert counts['chunks served by readers'] and counts['objects prefetched from readers']
+    assert counts['chunks served by readers'] and counts['prefetches from readers']
     assert counts['guesses without readers']
     assert counts['finalized amid faults'] + counts['finalized after faults']
 

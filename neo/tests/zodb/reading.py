@@ -12,6 +12,7 @@ from typing import Any
 
 from ZODB.utils import p64, u64, z64
 
+from ...client.load.request import Request
 from ...client.Storage import Storage
 from ...protocol.packets import ReadSnapshot
 from ..daemons import wait_for
@@ -24,6 +25,14 @@ def data_of(oid: int) -> bytes:
 
 def fill(storage: Storage, count: int = 24) -> None:
     commit(storage, *[(p64(oid), z64, data_of(oid)) for oid in range(count)])
+
+
+def is_served_by_a_reader(session: Any, oid: int, before: int) -> bool:
+    request = Request(oid, before)
+    if not request.choose_reader(session.core, session.readers.serves):
+        return False
+    answer = session.readers.ask(request.peer, request.packet)
+    return bool(answer and answer.records)
 
 
 class Asker:

@@ -19,7 +19,7 @@ from ..alarms import before_line
 from ..counting import calls_of
 from ..daemons import Cluster, wait_for
 from .blob_calls import LARGE, commit, read
-from .reading import frozen, reader_of
+from .reading import frozen, is_served_by_a_reader, reader_of
 from .test_interrupts import lose
 
 
@@ -36,7 +36,7 @@ def test_a_download_needs_only_a_reader_and_survives_its_loss(
     place = commit(cluster.client(), blob=data)['blob']
     storage, (oid, tid) = cluster.client(), map(u64, place)
     reads, session = storage._reads, storage._access.session
-    wait_for(lambda: reads.from_readers.load(session, 0, tid + 1, 0), 'a reader answers')
+    wait_for(lambda: is_served_by_a_reader(session, 0, tid + 1), 'a reader answers')
     with frozen(cluster.storages[0].pid), calls_of(LoadObject.__init__) as ordinary:
         assert read(storage, place) == data and not ordinary
     oids = list(oids_of(reads.blob(oid, tid)))

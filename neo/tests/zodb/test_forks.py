@@ -18,7 +18,7 @@ from ZODB.POSException import StorageTransactionError
 from ZODB.serialize import referencesf
 from ZODB.utils import maxtid, p64, u64, z64
 
-from ...client.session.access import FORK_TIMEOUT
+from ...client.session.threads import FORK_TIMEOUT
 from ...client.Storage import Storage
 from ..daemons import Cluster, wait_for
 from ..forks import fork

@@ -10,8 +10,8 @@ from persistent.mapping import PersistentMapping
 from zc.zlibstorage import ZlibStorage
 from ZODB.utils import p64, u64, z64
 
-from ...client.load import snapshot_reads
 from ...client.load.loads import LoadObject
+from ...client.load.request import Request
 from ..counting import calls_of
 from ..daemons import Cluster, wait_for
 from .calls import commit
@@ -39,7 +39,7 @@ def trips(site: Any, numbers: Any) -> int:
     db = ZODB.DB(ZlibStorage(cluster.client()))
     try:
         connection = db.open(transaction.TransactionManager())
-        with calls_of(snapshot_reads.plan) as waits:
+        with calls_of(Request.choose_reader) as waits:
             for number in numbers:
                 assert connection.get(oids[number])['text'] == 'text %d ' % number * 20
         return len(waits)
@@ -124,7 +124,7 @@ def test_random_reads_are_cached_one_load_later(site: Any) -> None:
     storage = cluster.client()
     before = (int.from_bytes(storage.lastTransaction(), 'big') + 1).to_bytes(8, 'big')
     wanted = random.Random(3).sample(oids[1::33], 170)
-    with calls_of(snapshot_reads.plan) as requests:
+    with calls_of(Request.choose_reader) as requests:
         loaded = [storage.loadBefore(oid, before) for oid in wanted for _ in range(2)][1::2]
     assert len(requests) <= len(wanted)         # a repeated load needs no second request
     assert storage.cache_statistics()['misses'] == len(requests) - 1
