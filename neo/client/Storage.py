@@ -365,7 +365,8 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         """Report that a backup is complete up to `tid`, which was the last transaction `age`
         seconds ago.  `neoctl print summary` shows its age.  A read-only storage may call this
         too."""
-        self._access.run(lambda core: core.report_backup(u64(tid), age))
+        number = u64(tid)
+        self._access.run(lambda core: core.report_backup(number, age))
 
     # -- reads ----------------------------------------------------------------------------
     def load(self, oid: bytes, version: str = '') -> tuple[bytes, bytes]:
@@ -463,6 +464,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     def deleteObject(self, oid: bytes, serial: bytes, transaction: object) -> None:
         """Store a deletion, checked like `store`; later loads raise POSKeyError."""
         self._check_writable(waits=False)
+        serial_to_write(serial)         # unlike `store`, a deletion needs one
         self._commits.store(transaction, oid, serial, None)
 
     def checkCurrentSerialInTransaction(self, oid: bytes, serial: bytes,

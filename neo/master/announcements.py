@@ -7,7 +7,7 @@ from ..cluster.formatting import rows_text
 from ..cluster.ids import LETTERS, utc
 from ..cluster.nodes.node import Node, Peer
 from ..protocol.limits import STALE_NAME
-from ..protocol.packets import ClusterStateChanged, NodesChanged
+from ..protocol.packets import NodesChanged
 from ..protocol.types import NodeInfo, NodeKind, NodeState, Protection, Reach, as_reason
 from .members import KINDS, Members
 from .roster import Roster
@@ -227,7 +227,7 @@ class Announcements:
         if self._is_served():
             node.send(peer, self._tables.changed())
         if peer.kind != NodeKind.CLIENT:
-            node.send(peer, ClusterStateChanged(node.phase, self._status.reason))
+            node.send(peer, self._status.packet())
 
 
 def ordered(node: Node, peer: Peer, message: str, *args: Any) -> None:

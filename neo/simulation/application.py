@@ -411,6 +411,9 @@ class Work:
             application.note_load(*wanted, revision)
             if revision.tid == u64(serial):
                 return revision.data
+            if self.attempt.kind != 'undo':
+                self.suspect('%s reads revision %d of object %d instead of %d' % (
+                    self.attempt, revision.tid, u64(oid), u64(serial)), u64(serial) + 1)
         if self.attempt.kind != 'undo':         # which also meets deletions
             self.missed('%s finds no revision %d of object %d' % (
                 self.attempt, u64(serial), u64(oid)), u64(serial) + 1)

@@ -6,7 +6,7 @@ later time.  The invariant: no site and no backup refers to an object that is mi
 
 Clocks play no part, with one exception: a clone is noticed only if each copy of the cluster begins
 a round within the grace period.  Change the rules only together with
-client/blobs/deletion/round.py.
+jobs/bucket_deletion/round.py.
 """
 from collections.abc import Generator, Iterator
 from copy import deepcopy

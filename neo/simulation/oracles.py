@@ -301,7 +301,7 @@ def _find_chunks(history, past):
             stored = past.data.get((oid, tid))
             if stored and stored.endswith(writes[oid]):
                 writes[oid] = stored
-                attempt.chunks = dict(zip(chunks_of(stored), chunks))
+                attempt.chunks = dict(zip(chunks_of(stored), chunks, strict=True))
 
 
 def judge(history, past, workloads):

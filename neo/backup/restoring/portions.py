@@ -280,8 +280,9 @@ class Portions:
 
     def _find(self, pickle: Record, content: Content) -> blob_record.Blob:
         """Return where the destination has this blob.  Raises Mismatch."""
+        assert pickle.tid is not None
         try:
-            blob: blob_record.Blob = self._cluster.reads.blob(pickle.oid, pickle.tid)
+            blob = self._cluster.reads.blob(pickle.oid, pickle.tid)
         except POSKeyError:
             raise Mismatch
         if blob.reference and not bucket_of(self._table.policies.blobs, blob.reference.bucket):

@@ -102,7 +102,7 @@ class Commit:
         """Route all buffered records, as fast as the storages accept them."""
         self._unflushed = 0
         self._flushed_at = self._now()
-        while self.transaction.routed < len(self.transaction.buffer):
+        while self.transaction.buffer:
             self._retrying(lambda: self.transaction.route_buffer(self.core))
 
     def store_chunk(self, record: Record, read_again: Callable[[], Record]) -> None:
@@ -145,7 +145,7 @@ class Commit:
                 error = next_error
                 continue
             transaction.buffer += previous.records.values()
-            transaction.buffer += previous.buffer[previous.routed:]
+            transaction.buffer += previous.buffer
             # If a step above fails, the next attempt must start from the previous transaction.
             self.transaction = transaction
             return
@@ -195,7 +195,7 @@ class Commit:
         """The last records travel with the vote.  The result is None while more are buffered."""
         transaction = self.transaction
         operation = transaction.route_buffer(self.core)
-        if operation is not DONE or transaction.routed < len(transaction.buffer):
+        if operation is not DONE or transaction.buffer:
             return operation
         return self.core.vote(transaction, self.metadata)
 

@@ -3,6 +3,7 @@
 Stores are batched per storage, and the last batch travels with the vote, so a small transaction
 takes one message per storage before *finish*.  The application resolves conflicts: `vote` returns
 them, and is called again after the resolved data has been stored."""
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 
@@ -87,9 +88,8 @@ class Transaction:
         self.abandoned = False          # the application has called abort
         self.parts: dict[str, Part] = {}        # by storage
         self.without: tuple[str, ...] = ()      # storages that have failed, and are not needed
-        self.buffer: list[Record] = []          # the application appends without the core's lock
-        self.routed = 0                         # how many of those have been routed
-        self.records: dict[int, Record] = {}    # an index: the last routed record of each oid
+        self.buffer = deque[Record]()           # the application appends without the core's lock
+        self.records: dict[int, Record] = {}    # the last routed record of each oid
         self.chunks: list[int] = []             # oids of the stored blob chunks
         self.checks: dict[int, int] = {}        # oid -> serial
         self.size = 0                   # of all records
@@ -188,10 +188,10 @@ class Transaction:
 
     def route_buffer(self, client: Committer) -> Operation:
         """Route the next buffered records: a limited number, and none that has to wait for room."""
-        for record in self.buffer[self.routed:self.routed + limits.STORED_AT_ONCE]:
+        for _ in range(min(len(self.buffer), limits.STORED_AT_ONCE)):
             if self.error is not None:
                 return failed(self.error)
-            self.routed += 1
+            record = self.buffer.popleft()
             self.records[record.oid] = record
             operation = self.add(client, record)
             if operation is not DONE:

@@ -272,7 +272,7 @@ class Client(ClientNode):
         """Result: the tid.  Errors: OutcomeUnknown; with any other one it is not committed."""
         if transaction.error is not None:
             return failed(transaction.error)
-        if transaction.state != VOTED or transaction.routed < len(transaction.buffer):
+        if transaction.state != VOTED or transaction.buffer:
             return failed(NEOStorageError('%r has not been voted' % transaction))
         finishing = Finishing(transaction.ttid, transaction.written(), transaction)
         finishing.send(self)

@@ -5,8 +5,9 @@ Each part keeps its own state, and receives the client with each call:
     primary.py, links.py            the connections to the primary and to the storages
     operation.py, wait_timeout.py   an application's requests, and how long they may wait
     id_blocks.py                    ids allocated in advance
-    reads/                          loads, scans, failover, read-ahead and the cache
-    commit/                         transactions and imports, from begin to finish, and retries
+    ../load/, ../history/           loads, scans, failover and read-ahead
+    ../cache/                       the cache, and how it catches up
+    ../commit/, ../importing/       transactions and imports, from begin to finish, and retries
     invalidations.py                the order in which ZODB learns of commits
     primary_requests.py             packs, syncs and other requests to the primary
     holds.py                        the history that automatic packs must keep

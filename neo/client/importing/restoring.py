@@ -104,9 +104,9 @@ class Restoring:
         except (NEOStorageError, ReadOnlyError) as error:
             if self.lost is None:
                 self.lost, self._untold = Loss(first.first_tid, error), True
+        self._access.deliver_until(0)   # first: other threads wait only while it is under way
         with suppress(ValueError):      # a finalizer or a signal handler has done so meanwhile
             self.under_way.remove(first)
-        self._access.deliver_until(0)
 
     def close(self) -> None:
         """After `settle`: NEOStorageError if something was lost, and nobody has heard of it."""

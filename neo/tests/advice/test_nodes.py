@@ -62,12 +62,16 @@ def partitions_of(sim, id):
     return sim.primary().tables.in_force.rows_of(id)
 
 
-@pytest.mark.parametrize('adviser', ['client', 'status'])
+@pytest.mark.parametrize('adviser', ['client', 'status', 'late admin'])
 def test_a_new_cluster(adviser):
     sim = Simulation()
     sim.autostart = 0
     sim.restart()
     sim.run_for(2)
+    if adviser == 'late admin':
+        sim.kill('A1')
+        sim.restart('A1')
+        sim.run_for(2)
     neoctl = Simulated(sim)
     if adviser == 'client':
         sim.wait(outcome := sim.commit('C1', o0=1), seconds=1000)

@@ -55,3 +55,16 @@ def test_the_standby_of_a_half_restored_site_of_neo_2_3(tmp_path: Path) -> None:
             assert reason(lyon) is expected
         lyon.ask(ResumePolicies(False, None, accepts_data=True))
         assert reason(lyon) is Incomplete.NO
+
+
+def test_a_new_cluster_whose_master_is_of_neo_2_3() -> None:
+    releases = Releases(NEO_2_3)
+    with Cluster(admin=True, spawn=releases, start=False) as cluster:
+        releases.upgraded = {cluster.admin.name}
+        master = cluster.daemon('neomaster', 'new', '--bind', cluster.ports[0])
+        cluster.others.append(master.start())
+        cluster.storages[0].start()
+        wait_for(lambda: '1 storage: waiting for' in master.tail(), 'the master waits')
+        cluster.admin.start()
+        wait_for(lambda: '1 storage: waiting for' in cluster.admin.log(), 'the admin node knows')
+        assert cluster.describe().awaits_start
