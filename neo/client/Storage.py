@@ -15,9 +15,7 @@ from typing import Any, BinaryIO
 from persistent.TimeStamp import TimeStamp
 from ZODB import interfaces
 from ZODB.blob import is_blob_record
-from ZODB.ConflictResolution import ConflictResolvingStorage
 from ZODB.POSException import ReadOnlyError
-from ZODB.UndoLogCompatible import UndoLogCompatible
 from ZODB.utils import p64, u64
 from zope.interface import implementer
 
@@ -56,8 +54,8 @@ from .session.threads import ThreadAccess, ThreadRestoring
 from .session.log import Log
 from .site_options import listed_site, with_other
 from .statistics import statistics
+from .zodb_base import ZodbBase
 
-Flag = bool | str                       # a text is read as in configuration files
 Masters = str | Iterable[str]
 Path = str | os.PathLike[str]
 
@@ -79,7 +77,7 @@ class NoDatabase:
              interfaces.IPrefetchStorage, interfaces.ReadVerifyingStorage,
              interfaces.IStorageUndoable, interfaces.IStorageCurrentRecordIteration,
              interfaces.IExternalGC, interfaces.IBlobStorageRestoreable)
-class Storage(ConflictResolvingStorage, UndoLogCompatible):
+class Storage(ZodbBase):
     """A ZODB storage backed by a NEO cluster.
 
     `master_nodes` is 'HOST:PORT' or a list of such addresses, and `name` is the cluster name.
@@ -124,20 +122,20 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
     client_name = ''
     client_kind = ClientKind.APPLICATION
 
-    def __init__(self, master_nodes: Masters, name: str, compress: Flag = False,
-                 cache_size: int | str = limits.CACHE_SIZE, read_only: Flag = False,
-                 logfile: Path | None = None, wait: Flag = True,
-                 wait_timeout: float | str = limits.WAIT_TIMEOUT, server_sync: Flag = False,
-                 blob_dir: Path | None = None, shared_blob_dir: Flag = False,
-                 blob_cache_size: int | str | None = None, pack_gc: Flag | None = None,
-                 read_ahead: Flag = True, client: str | None = None, var: Path | None = None,
+    def __init__(self, master_nodes: Masters, name: str, compress: bool | str = False,
+                 cache_size: int = limits.CACHE_SIZE, read_only: bool = False,
+                 logfile: Path | None = None, wait: bool = True,
+                 wait_timeout: float = limits.WAIT_TIMEOUT, server_sync: bool = False,
+                 blob_dir: Path | None = None, shared_blob_dir: bool = False,
+                 blob_cache_size: int | None = None, pack_gc: bool | None = None,
+                 read_ahead: bool = True, client: str | None = None, var: Path | None = None,
                  ca: Path | None = None, cert: Path | None = None, key: Path | None = None,
-                 secret_file: Path | None = None, slow_after: float | str = limits.SLOW,
-                 retry_after_vote: Flag = True, topology: str | None = None,
+                 secret_file: Path | None = None, slow_after: float = limits.SLOW,
+                 retry_after_vote: bool = True, topology: str | None = None,
                  other_name: str | None = None, other_masters: Masters | None = None,
                  other_ca: Path | None = None, other_cert: Path | None = None,
                  other_key: Path | None = None, other_secret_file: Path | None = None,
-                 read_only_fallback: Flag | None = None) -> None:
+                 read_only_fallback: bool | None = None) -> None:
         if not here[0]:
             begin_anew()
         listed = self._listed = with_other(
@@ -327,9 +325,10 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
             self._restoring.settle()
         access = self._access
         self._reads.loader.end_trail(access.ready())
-        server = self._server_sync and force
-        access.delivery.deliver_until(access.run(
-            lambda core: core.sync()) if server else access.take_in())
+        if self._server_sync and force:
+            access.deliver_until(self.internals.sync())
+        else:
+            access.deliver_until(access.take_in())
 
     def lastTransaction(self) -> bytes:
         """Return the tid of the last committed transaction of which ZODB has been notified."""
@@ -532,7 +531,7 @@ class Storage(ConflictResolvingStorage, UndoLogCompatible):
         return self._blobs.folder.temporary()
 
     # -- imports ------------------------------------------------------------------------------
-    def import_transactions(self, batches: Iterable[Sequence[Sequence[Any]]]) -> Iterator[int]:
+    def import_transactions(self, batches: Iterable[Sequence[tuple[Any, ...]]]) -> Iterator[int]:
         """Commit transactions from another database with their tids, which must increase.
 
         Each batch is a list of `(tid, status, user, description, extension, [(oid, data,

@@ -1,8 +1,10 @@
 """Blobs that come from other storages, with the transactions that are imported."""
 import logging
 import os
+from collections.abc import Callable
 from functools import partial
 from hashlib import sha256
+from typing import Any
 
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
@@ -23,7 +25,8 @@ class ForeignBlob:
 
     sha256 = None
 
-    def __init__(self, open_file, size=None, sha256=None):
+    def __init__(self, open_file: Callable[[], Any], size: int | None = None,
+                 sha256: bytes | None = None) -> None:
         self.open, self.size, self.sha256 = open_file, size, sha256
         if size is None:
             with open_file() as file:

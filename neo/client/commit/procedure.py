@@ -35,8 +35,6 @@ class Commit:
     """An application's transaction.  Each attempt to commit it is a Transaction of the core.
     After an error of `begin`, `vote` or `finish`, the caller must `abort`."""
 
-    transaction: Transaction            # the current attempt, once `attempts` is above 0
-
     def __init__(self, access: Access, resolver: Resolver, compress: Compressor,
                  now: Callable[[], float], metadata: Description, imposed: int | None) -> None:
         self.session = access.current()
@@ -45,7 +43,7 @@ class Commit:
         self.compress = compress
         self.metadata = metadata
         self.imposed = imposed          # its tid, unless the primary chooses one
-        self.attempts = 0
+        self.attempts = 0               # once it is above 0, `transaction` is the current one
         self.voted = False
         self._access = access
         self._now = now
@@ -58,7 +56,7 @@ class Commit:
         self._may_be_committed = False
 
     def begin(self, records: Sequence[Record] = ()) -> None:
-        self.transaction = self.session.run(self._start_first_attempt)
+        self.transaction: Transaction = self.session.run(self._start_first_attempt)
         self.transaction.buffer += records
         self.attempts = 1
 

@@ -252,7 +252,7 @@ class Iterator(Stream):
         super().__init__(map(Transaction, repeat(self._records), count(),
                              merged(ask, groups(), Transactions(stop), start), repeat(packed)))
 
-    def close(self):
+    def close(self) -> None:
         self._items = iter(())
         self._records.forget()
         self._records.hold = None

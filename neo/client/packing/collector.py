@@ -10,9 +10,9 @@ object comes back: its data are there until storages are told to pack.  Likewise
 deleted comes back if the cluster is told meanwhile that packs keep garbage.
 """
 import time
-from collections import namedtuple
 from contextlib import suppress
 from itertools import islice
+from typing import NamedTuple
 
 from ZODB import serialize
 from ZODB.utils import p64
@@ -40,9 +40,13 @@ SHOWN = 10              # oids in a report
 SAID = 10.0             # seconds between two lines in the log
 BLOB, CHUNK = Encoding.BLOB, Encoding.CHUNK     # members of an enum are slow to look up
 
-Garbage = namedtuple('Garbage', 'objects bytes oids')
-Garbage.__doc__ = """What nothing refers to: how many objects, bytes as they are stored, and some
-oids, as integers."""
+
+class Garbage(NamedTuple):
+    """The objects to which nothing refers."""
+
+    objects: int
+    bytes: int                  # as they are stored
+    oids: list[int]             # some of them
 
 
 class Collector:

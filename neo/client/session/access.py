@@ -5,7 +5,7 @@ An application provides the waiting with threads (threads.py), and the simulatio
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Protocol, TypeVar, TypeVarTuple
+from typing import Any, Protocol, TypeVar, TypeVarTuple, Unpack
 
 from ..core.client import Client
 from ..core.holds import Snapshot
@@ -44,11 +44,11 @@ class Session:
         self.ready = False              # it has reached the cluster, and ZODB is up to date
         self.inherited = False          # by a child process
 
-    def run(self, function: Callable[[*Args], Operation], *args: *Args) -> Any:
+    def run(self, function: Callable[[*Args], Operation], *args: Unpack[Args]) -> Any:
         """Wait for the operation that `function(*args)` returns, and return its result."""
         return self.threads.run(function, *args).result
 
-    def call(self, function: Callable[[*Args], Result], *args: *Args) -> Result:
+    def call(self, function: Callable[[*Args], Result], *args: Unpack[Args]) -> Result:
         """Return `function(*args)`, without waiting for the cluster."""
         return self.threads.call(function, *args)
 
@@ -74,7 +74,7 @@ class Access(ABC):
     def core(self) -> Client:
         return self.session.core
 
-    def repeat(self, function: Callable[[Session, *Args], Result], *args: *Args) -> Result:
+    def repeat(self, function: Callable[[Session, *Args], Result], *args: Unpack[Args]) -> Result:
         """Return `function(session, *args)`, which only reads.  Repeat it after a lost session."""
         for _ in range(ATTEMPTS):
             session = self.current()
@@ -84,11 +84,11 @@ class Access(ABC):
                 replaced = error
         raise replaced
 
-    def run(self, function: Callable[[Client, *Args], Operation], *args: *Args) -> Any:
+    def run(self, function: Callable[[Client, *Args], Operation], *args: Unpack[Args]) -> Any:
         """Return the result of the operation `function(core, *args)`, which may be repeated."""
         return self.repeat(lambda session: session.run(function, session.core, *args))
 
-    def call(self, function: Callable[[Client, *Args], Result], *args: *Args) -> Result:
+    def call(self, function: Callable[[Client, *Args], Result], *args: Unpack[Args]) -> Result:
         """Return `function(core, *args)`, which may be repeated, without waiting."""
         return self.repeat(lambda session: session.call(function, session.core, *args))
 

@@ -5,6 +5,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from itertools import count
 
 import pytest
+import ZODB
 from ZODB.utils import p64, z64
 
 from ...client.importing.restoring import Restoring
@@ -54,3 +55,20 @@ def test_the_last_tid_includes_a_restore_that_another_thread_awaits(cluster: Clu
                 assert answers.pop().result(10) == p64(FIRST + number)
         finally:
             done.set()
+
+
+def test_a_commit_passes_through_few_files(cluster: Cluster) -> None:
+    db = ZODB.DB(cluster.client())
+    counts = []
+    for number in range(5):             # some commits also meet a timer, or ask for ids
+        files: set[str] = set()
+        with db.transaction() as connection:
+            connection.root.number = number
+            sys.setprofile(lambda frame, *_, add=files.add: add(frame.f_code.co_filename))
+            try:
+                connection.transaction_manager.commit()
+            finally:
+                sys.setprofile(None)
+        counts.append(sum('/neo/client/' in name for name in files))
+    db.close()
+    assert 0 < min(counts) <= 20
