@@ -91,7 +91,9 @@ class Loader:
             if len(thread.trail) >= TRAIL:
                 _leave_trail(session, thread, False)
         revision = None
-        if request.choose_reader(core, session.readers.serves):
+        # If there is an entry after all, it is probably corrupt, and `_verify` has to replace it.
+        has_entry = oid in core.cache.newest and core.cache.peek(oid, before)
+        if not has_entry and request.choose_reader(core, session.readers.serves):
             revision = _ask_readers(session, thread, request)
         revision = _verify(session, request, revision)
 

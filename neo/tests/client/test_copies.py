@@ -1,5 +1,6 @@
 """Reads that one storage can't serve, and another one can."""
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from ZODB.utils import p64
@@ -172,6 +173,17 @@ def test_corrupt_data_from_a_reader_is_loaded_from_the_storage(oid):
     corrupt = ReadSnapshot.Answer((Found(oid, 5, 0, checksum(GOOD), BAD),), b'')
     session.readers = SimpleNamespace(now=float, serves=bool, ask=lambda *_: corrupt)
     assert stored(session, oid, 11).data == GOOD
+
+
+def test_a_corrupt_cache_entry_is_replaced() -> None:
+    c = Conversation()
+    storage, = c.up(last_tid=10)
+    c.client.cache.add_guesses([Found(0, 5, 0, checksum(GOOD), BAD)])
+    session: Any = Access(c, gives(storage, GOOD))
+    intact = ReadSnapshot.Answer((Found(0, 5, 0, checksum(GOOD), GOOD),), b'')
+    session.readers = SimpleNamespace(now=float, serves=bool, ask=lambda *_: intact)
+    assert stored(session, 0, 11).data == GOOD
+    assert c.load(0).result.data == GOOD
 
 
 def test_where_all_are_wrong_that_is_said():
