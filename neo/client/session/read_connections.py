@@ -131,14 +131,19 @@ class ReadConnections(Connections):
         """Return an answer for each request.  The storages work on them in parallel.  If only one
         storage is `needed`, the others are abandoned when they stall."""
         answers: list[Answer] = []
-        with closing(Pipeline(self, needed)) as pipeline:
+        sent: deque[tuple[Peer, ReadSnapshot]] = deque()
+        last_start = monotonic() + self.patience / 2    # so that timeouts do not add up
+        with closing(Pipeline(self, needed, renews_deadline=False)) as pipeline:
             for peer, packet in requests:
                 while pipeline.owed[peer] == limits.READS_IN_FLIGHT:
-                    answers.append(pipeline.receive(*requests[len(answers)]))
+                    answers.append(pipeline.receive(*sent.popleft()))
+                if monotonic() > last_start:
+                    break
                 pipeline.send(peer, packet)
-            for peer, packet in requests[len(answers):]:
+                sent.append((peer, packet))
+            for peer, packet in sent:
                 answers.append(pipeline.receive(peer, packet))
-        return answers
+        return answers + [None] * (len(requests) - len(answers))
 
     def pipeline(self) -> 'Pipeline':
         return Pipeline(self)
@@ -342,11 +347,14 @@ class ReadConnections(Connections):
 
 class Pipeline:
     """Holds a connection to a storage while that owes answers.  Once the connection has failed,
-    all of that storage's answers are None.  `needed` is as for `ask_all`."""
+    all of that storage's answers are None.  `needed` is as for `ask_all`.  Unless `receive`
+    `renews_deadline`, the timeout runs from the last request to that storage."""
 
-    def __init__(self, readers: ReadConnections, needed: Peer | None = None) -> None:
+    def __init__(self, readers: ReadConnections, needed: Peer | None = None,
+                 renews_deadline: bool = True) -> None:
         self._readers = readers
         self._needed = needed
+        self._renews_deadline = renews_deadline
         self._connections: dict[Peer, BlockingConnection | None] = {}
         self.owed: dict[Peer, int] = defaultdict(int)
 
@@ -358,6 +366,7 @@ class Pipeline:
         if connection is None:
             return False
         self.owed[peer] += 1
+        connection.deadline = monotonic() + self._readers.patience
         try:
             connection.send(packet)
         except BaseException as error:
@@ -370,7 +379,8 @@ class Pipeline:
         connection = self._connections[peer]
         if connection is None:
             return None
-        connection.deadline = monotonic() + self._readers.patience
+        if self._renews_deadline:
+            connection.deadline = monotonic() + self._readers.patience
         try:
             answer = connection.receive(packet)
         except BaseException as error:

@@ -91,6 +91,20 @@ def test_a_load_waits_for_a_frozen_storage_once(cluster: Cluster, impatient: Ask
         assert Load.Answer.code not in [code for code, _ in list(peer.requests.values())]
 
 
+@pytest.mark.parametrize('cluster', [TWO_EQUAL], indirect=True)
+@pytest.mark.parametrize('is_connected', [True, False])
+def test_the_waits_for_frozen_readers_do_not_add_up(cluster: Cluster, impatient: Asker,
+                                                    is_connected: bool) -> None:
+    ids = impatient.session.core.table.readers()
+    wait_for(lambda: not impatient.links.missing(ids), 'the client has reached both')
+    requests = [(impatient.links.reach(id), impatient.request()) for id in ids]
+    wait_for(lambda: all(impatient.readers.ask_all(requests)), 'both readers answer')
+    if not is_connected:
+        impatient.readers.hang_up()
+    with frozen(*map(reader_of, cluster.storages)), soon(2 * PATIENCE):
+        assert impatient.readers.ask_all(requests) == [None, None]
+
+
 def test_the_wait_is_shorter_than_the_wait_timeout(cluster: Cluster, monkeypatch: Any) -> None:
     monkeypatch.setattr(limits, 'READ_PATIENCE', 60)
     fill(cluster.client())      # the start may take longer than the next client waits
