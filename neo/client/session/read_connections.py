@@ -114,13 +114,14 @@ class ReadConnections(Connections):
         return peer.data.readers is not None if pool is None else pool.probe_at is None
 
     def ask(self, peer: Peer, packet: ReadSnapshot,
-            meanwhile: Callable[[], None] = lambda: None) -> Answer:
+            meanwhile: Callable[[], None] | None = None) -> Answer:
         connection = self.take(peer)
         if connection is None:
             return None
         try:
             connection.send(packet)
-            meanwhile()
+            if meanwhile is not None:
+                meanwhile()
             answer = connection.receive(packet)
         except BaseException as error:
             self.drop(peer, connection, error)
