@@ -67,6 +67,7 @@ class Peer(driven.Party):
 class Conversation(driven.Driven):
 
     pace = 0
+    readers = None                      # for a SimulatedAccess
 
     def __init__(self, storages=1, partitions=2, replicas=0, masters=(MASTER,), former=None,
                  **options):
