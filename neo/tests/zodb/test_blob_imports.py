@@ -1,5 +1,6 @@
 """Importing blobs: interrupts, refusals and wrappers."""
 import os
+import time
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -8,7 +9,7 @@ from typing import Any
 
 import pytest
 from zc.zlibstorage import ZlibStorage
-from ZODB.utils import p64
+from ZODB.utils import p64, u64
 
 from ...client.blobs.imports import ForeignBlob
 from ...client.exception import NEOStorageError
@@ -60,3 +61,14 @@ def test_a_copy_through_a_wrapper(cluster: Cluster) -> None:
         place = commit(source, blob=LARGE)['blob']
         ZlibStorage(copy).copyTransactionsFrom(source)
         assert read(copy, place) == LARGE and not os.listdir(copy.temporaryDirectory())
+
+
+def test_a_blob_whose_earlier_revision_was_packed_away(cluster: Cluster, tmp_path: Path) -> None:
+    (tmp_path / 'file').write_bytes(b'content')
+    storage = cluster.client()
+    list(storage.import_transactions(batches(tmp_path / 'file', FIRST, FIRST + 1)))
+    storage.pack(time.time(), None, gc=False)
+    tid = u64(storage.lastTransaction()) + 1
+    [[(*metadata, _, blobs)]] = batches(tmp_path / 'file', tid)
+    list(storage.import_transactions([[(*metadata, [(1, b'pickle', FIRST)], blobs)]]))
+    assert read(storage, (p64(1), p64(tid))) == b'content'

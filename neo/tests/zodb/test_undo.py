@@ -14,7 +14,8 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.interfaces import (IExternalGC, IStorageCurrentRecordIteration, IStorageRestoreable,
                              IStorageUndoable)
-from ZODB.POSException import ConflictError, POSKeyError, ReadOnlyError, UndoError
+from ZODB.POSException import (ConflictError, POSKeyError, ReadOnlyError, StorageTransactionError,
+                               UndoError)
 from ZODB.tests.hexstorage import HexStorage
 from ZODB.utils import maxtid, oid_repr, p64, u64, z64
 from zope.interface.verify import verifyObject
@@ -147,6 +148,31 @@ def test_several_in_one_transaction(cluster):
     undo(storage, 0, 1, 2, 3, 4, 5, 6)
     with pytest.raises(POSKeyError):
         storage.loadBefore(oid, maxtid)
+
+
+def test_an_undo_after_a_store_of_the_same_object(cluster):
+    storage = cluster.client()
+    first = commit(storage, (z64, z64, b'1'))
+    second = commit(storage, (z64, first, b'2'))
+    id = storage.undoLog()[0]['id']
+
+    txn = begin(storage, (z64, second, b'3'))
+    with pytest.raises(UndoError):                      # it would discard the store
+        storage.undo(id, txn)
+    storage.tpc_abort(txn)
+
+    txn = begin(storage, (z64, first, b'2'))
+    storage.undo(id, txn)
+    with pytest.raises(ConflictError):                  # the store's base is not current
+        storage.tpc_vote(txn)
+    storage.tpc_abort(txn)
+
+    txn = begin(storage, (z64, second, b'2'))
+    storage.tpc_vote(txn)
+    storage.undo(id, txn)
+    with pytest.raises(StorageTransactionError, match='tpc_vote was not called'):
+        storage.tpc_finish(txn)
+    storage.tpc_abort(txn)
 
 
 def test_the_last_transaction_before_a_pack(cluster):
