@@ -282,3 +282,18 @@ def test_a_trail_that_was_only_followed_is_not_reported() -> None:
         t.walk.expected = array('q', [oid]).tobytes()
         t.loads(oid)
     assert not t.trails(True)
+
+
+def test_an_intact_answer_does_not_vouch_for_a_corrupt_cache_entry() -> None:
+    t = Thread()
+    t.accept(t.plan(1), answer(found(1)._replace(data=b'corrupt')))
+    for _ in range(2):
+        assert t.loader.load(t.session, 1, 11).data == b'data'
+
+
+def test_an_uncached_answer_is_not_reused_for_another_snapshot() -> None:
+    t = Thread()
+    t.walk.is_random = True
+    assert t.loader.load(t.session, 1, 11).tid == 5
+    t.session.readers.ask = lambda *request: ReadSnapshot.Answer((found(1, 3),), b'', (5,))
+    assert t.loader.load(t.session, 1, 4).tid == 3
