@@ -96,6 +96,8 @@ class Commits:
             if begin:
                 commit.restored = None
                 self._restoring.settle()
+                assert commit.imposed is not None
+                self._restoring.begin(commit.imposed)   # an earlier one may have been lost
                 commit.begin(restored)
                 commit.flush()
         return commit

@@ -263,16 +263,18 @@ def test_large_batches_to_import_are_not_kept_in_memory(cluster):
         FIRST + 9, LARGE)
 
 
-def test_what_is_lost_with_its_connections_leaves_no_gap(cluster):
+@pytest.mark.parametrize('function', [None, lambda tid: None], ids=['batched', 'alone'])
+def test_what_is_lost_with_its_connections_leaves_no_gap(cluster, function):
     storage, frozen = cluster.client(), cluster.storages[0]
     restore(storage, FIRST, b'1')
     assert storage.lastTransaction() == p64(FIRST)
     frozen.signal(signal.SIGSTOP)
     restore(storage, FIRST + 1, b'2')
+    restore(storage, FIRST + 2, b'3')   # in a second batch
     lose(storage)
     frozen.signal(signal.SIGCONT)
-    with pytest.raises(NEOStorageError, match='were not committed'):
-        restore(storage, FIRST + 2, b'3')
+    with pytest.raises(NEOStorageError, match='were not committed, from %#x on' % (FIRST + 1)):
+        restore(storage, FIRST + 3, b'4', function=function)
     assert [u64(tid) for tid, *_ in contents(storage)] == [FIRST]
 
 
