@@ -420,6 +420,8 @@ class Work:
         raise POSKeyError(oid)
 
     def tryToResolveConflict(self, oid, committed_serial, old_serial, new, committed=b''):
+        if self.attempt.began is not None:      # its finish
+            self.application.world.violation('%s resolves a conflict in its finish' % self.attempt)
         if self.resolve is None:
             raise ConflictError
         old = self.loadSerial(oid, old_serial)
@@ -456,9 +458,11 @@ def load_latest(application, oid):
     client = application.client
     asked = application.label, oid, client.heard
     primary = client.primary
+    found = application.loader.cached(application.access.current(), oid, MAX_TID)   # as Storage
     try:
-        found = yield from application.run(
-            application.loader.load_before, application.access, oid, MAX_TID)
+        if found is None:
+            found = yield from application.run(
+                application.loader.load_before, application.access, oid, MAX_TID)
     except NoObject:
         application.history.latest.append((*asked, None, None))
         return

@@ -5,6 +5,7 @@ from random import Random
 from .old_disk import LONG_ENOUGH
 
 STALE_NAMES = .2                # share of the seeds in which names lead to the wrong machines
+INTERRUPTS = .2                 # share of those in which many finishes are interrupted
 
 
 class Faults:
@@ -30,6 +31,8 @@ class Faults:
         names = Random('names %s' % self.sim.seed)
         if names.random() < STALE_NAMES:
             self._mix_up_names(names)
+        if Random('interrupts %s' % self.sim.seed).random() < INTERRUPTS:
+            self._interrupt_finishes()
 
     def end(self):
         """Heal everything; nothing goes wrong from now on."""
@@ -74,6 +77,14 @@ class Faults:
             self.world.trace.note('FAULT %s leads to %s' % (machine.name, target.name))
             self.world.disturb(machine.name)
         self.world.scheduler.after(rnd.expovariate(1 / 3), self._mix_up_names, rnd)
+
+    def _interrupt_finishes(self):
+        """A finish is so short that `interrupt` seldom meets one."""
+        for process in self.world.processes():
+            if process.on_interrupt and not process.frozen and process.node.outcomes.finishing:
+                self.counts['fault: interrupted finish'] += 1
+                process.on_interrupt()
+        self._later(self._interrupt_finishes, times=.05 / self.lasting)
 
     # -- the kinds --------------------------------------------------------------------------
     def kill(self):

@@ -3,6 +3,8 @@ must hold in every state they ever had.
 
 `setup` and `transact` are generators run by `Application`.
 """
+from contextlib import suppress
+
 from ZODB.POSException import POSKeyError, UndoError
 
 from ..client.exception import NEOStorageError, NoObject, NoRevision
@@ -450,7 +452,15 @@ class Readings(Workload):
         for oid in rnd.sample(self.oids, rnd.randint(0, 2)):
             yield from work.change(oid, work.attempt.number)
         if work.attempt.writes:
+            application.spawn(self._poll(application, min(work.attempt.writes)))
             yield from work.commit()
+
+    def _poll(self, application, oid):
+        """Another thread loads the object while it is committed, and before ZODB knows that."""
+        with suppress(NEOStorageError):
+            for _ in range(4):
+                yield application.slow
+                yield from load_latest(application, oid)
 
 
 class Garbage(Workload):
