@@ -205,7 +205,7 @@ class BlobSites(TwoSites):
         # A site may have been promoted by hand, even before it knew of the bucket.
         if role(site) is SiteRole.TRIAL or not table_of(site).policies.blobs.buckets:
             ownership.take_over(SimulatedClient(self.store), owner_of(site))
-            site.order(SetDeletion(self.grace, None, None))
+        site.order(SetDeletion(self.grace, None, None))
         site.order(SetBlobStore(BUCKET, 0, False))      # also if it is forgotten
         self.accept_data()
         site.order(RESUME)

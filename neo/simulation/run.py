@@ -214,7 +214,8 @@ class Run(Scenario):
 
     def _fill(self):
         """Whatever has copies elsewhere is copied.  Some may stay until what is broken is whole."""
-        with self._quiet(self.damage):
+        # A copy waits for cleaning, and slices of one row cannot keep up with many aborts.
+        with self._quiet(self.damage or self.sim.world.slice_rows == 1):
             # A check with a named copy holds its partitions until it has compared all of them.
             longest = 2 * MEND if self.checks is not None else MEND if self.damage else FILL
             self._require(lambda: not self._lacking(), longest,

@@ -27,10 +27,11 @@ class ForeignBlob:
 
     def __init__(self, open_file: Callable[[], Any], size: int | None = None,
                  sha256: bytes | None = None) -> None:
-        self.open, self.size, self.sha256 = open_file, size, sha256
+        self.open, self.sha256 = open_file, sha256
         if size is None:
             with open_file() as file:
-                self.size = os.fstat(file.fileno()).st_size
+                size = os.fstat(file.fileno()).st_size
+        self.size: int = size
         self._digest = None
 
     def digest(self):

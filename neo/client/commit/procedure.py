@@ -13,7 +13,7 @@ from ...protocol.types import Record
 from ..core.operation import DONE, Operation
 from ..encoding.compression import Compressor, decompress
 from ..encoding.records import pack
-from ..exception import ClientReplaced, NEOStorageError, OutcomeUnknown, StorageClosed, StoreAgain
+from ..exception import ClientReplaced, NEOStorageError, StorageClosed, StoreAgain
 from ..session.access import Access
 from .part import size_of
 from .retry import TIMES, BeginAgain
@@ -251,17 +251,11 @@ class Commit:
     def finish_attempt(self) -> int:
         self._may_be_committed = False
         try:
-            try:
-                return self.session.run(self._send_finish)
-            except ClientReplaced:
-                if not self._may_be_committed:
-                    raise
-            return self._access.run(lambda core: core.find_out(self.transaction))
-        except (ClientReplaced, StorageClosed) as error:
+            return self.session.run(self._send_finish)
+        except (ClientReplaced, StorageClosed):
             if not self._may_be_committed:
                 raise
-            raise OutcomeUnknown('the transaction may or may not have been committed: %s. Check'
-                                 ' what it wrote before you retry' % error) from error
+        return self._access.find_out(self.transaction)
 
     def _send_finish(self) -> Operation:
         self._may_be_committed = True

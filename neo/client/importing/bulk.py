@@ -34,7 +34,7 @@ def wait_for_outcome(access: Access, session: Session, operation: Operation) -> 
     try:
         session.wait(operation)
     except ClientReplaced:
-        access.run(lambda core: core.find_out(operation))
+        access.find_out(operation)
 
 
 class Batch(Generic[Note]):

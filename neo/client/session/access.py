@@ -7,10 +7,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Protocol, TypeVar, TypeVarTuple, Unpack
 
+from ..commit.transactions import Transaction
 from ..core.client import Client
 from ..core.holds import Snapshot
 from ..core.operation import Operation
-from ..exception import ClientReplaced, NEOStorageError
+from ..exception import ClientReplaced, NEOStorageError, OutcomeUnknown, StorageClosed
 from ..load.connections import Connections
 
 ATTEMPTS = 4            # a read that loses this many sessions does not lose them by chance
@@ -110,6 +111,14 @@ class Access(ABC):
         snapshot = Snapshot(tid)
         self.run(lambda core: core.hold_snapshot(snapshot))
         return snapshot
+
+    def find_out(self, unsettled: Transaction | Operation) -> int:
+        """Return the tid of a commit or an import whose session has ended, or raise its error."""
+        try:
+            return self.run(lambda core: core.find_out(unsettled))
+        except (ClientReplaced, StorageClosed) as error:
+            raise OutcomeUnknown('the transaction may or may not have been committed: %s. Check'
+                                 ' what it wrote before you retry' % error) from error
 
     def prepare_retry(self, tid: int) -> None:
         """Try briefly to let the next snapshot include the commits up to `tid`.  ZODB is notified

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from ...cluster.addresses import parse_list, readable
 from ...cluster.formatting import duration
@@ -71,7 +72,7 @@ class Peers:
         self._layout, self._host = bundle.layout, bundle.host
         self.refusals: dict[Address, str] = {}
         self.removed = [host for host, _ in installed_admins() if host not in self._layout.hosts]
-        self.files = {key: os.path.join(directory, key) for key in paths}
+        self.files: dict[str, Any] = {key: os.path.join(directory, key) for key in paths}
         for key, path in paths.items():
             Path(self.files[key]).write_bytes(bundle.files[path])
         self.certificates = Certificates(self.files['ca'], self.files['cert'], self.files['key'])
