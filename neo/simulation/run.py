@@ -217,7 +217,8 @@ class Run(Scenario):
         # A copy waits for cleaning, and slices of one row cannot keep up with many aborts.
         with self._quiet(self.damage or self.sim.world.slice_rows == 1):
             # A check with a named copy holds its partitions until it has compared all of them.
-            longest = 2 * MEND if self.checks is not None else MEND if self.damage else FILL
+            # So does a replacement, perhaps one record at a time.
+            longest = 2 * MEND if self.checks or self.rebuilds else MEND if self.damage else FILL
             self._require(lambda: not self._lacking(), longest,
                           lambda: 'all cells are up to date: %s' % (self._lacking(),))
 
@@ -336,6 +337,7 @@ class Run(Scenario):
         self._settle()
         self._require(lambda: not self._moved(), REMOVE, lambda: 'rows that have moved are removed:'
                       ' %s' % self._moved())
+        self._settle()                  # an automatic pack may have begun meanwhile
         self.calm.end()
         self._check(self.calm.complaints(workers.way()))
 
