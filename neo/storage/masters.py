@@ -2,7 +2,7 @@
 promised its term last.  Of those that it was not given it is told by the others."""
 from ..cluster.addresses import readable
 from ..cluster.nodes.discovery import TIMER, Seek
-from ..cluster.nodes.master_list import addresses_in, list_of, may_be_listed, supersedes
+from ..cluster.nodes.master_list import addresses_in, list_of, may_be_listed, newest, supersedes
 from ..cluster.nodes.node import handles
 from ..cluster.table.cluster_version import TOO_OLD, is_too_old
 from ..protocol import limits
@@ -105,6 +105,9 @@ class Masters:
         """Send the stored list to a master that has an outdated one, and return whether it did.
         That master may have been dropped, and must not get a promise before it knows."""
         agreed = list_of(node.state.in_force)
+        if node.master is not None and node.state.cluster_id is not None:
+            # The primary announces a list before its table is in force here.
+            agreed = newest(agreed, node.master.data.agreed)
         if not (agreed.listed and supersedes(agreed, peer.data.agreed)):
             return False
         node.send(peer, MasterListKnown(node.state.cluster_id, agreed))

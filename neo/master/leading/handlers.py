@@ -45,7 +45,8 @@ def promised(master: MasterWithServing, peer: Peer, answer: RequestTerm.Answer,
         master.log('%s has promised term %d to another master',
                    master.members.describe(peer.id), term)
         master.recover()                # the other one may be alive
-    elif master.fellows:
+    elif master.fellows or peer.id in master.tables.newest.storages():
+        # A sole master forgets its campaigns in a restart.  The storage needs a later term.
         master.begin_again('%s has promised term %d' % (master.members.describe(peer.id), term))
     else:
         master.log('%s does not participate: it has promised the later term %d', peer, term)

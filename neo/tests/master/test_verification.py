@@ -339,6 +339,21 @@ def test_somebody_of_a_higher_term_comes_while_the_table_is_written():
     assert not any(type(packet) is TableInForce for packet, _ in first.heard)
 
 
+@pytest.mark.parametrize('has_cells', [True, False])
+def test_a_sole_master_begins_a_term_for_a_storage_that_promised_its_predecessor(has_cells):
+    talk, (first, second) = running(2, replicas=1)
+    second.leave()
+    write(first)
+    term = talk.node.term
+    cluster = talk.node.cluster
+    member = dict(identity=second.identity, id=second.id, cluster_id=cluster.id,
+                  history=cluster.history)
+    late = talk.storage(term=term, **(member if has_cells else {}))
+    late.reply(RequestTerm, False, term, None, None, (), 0, 0, (), (), talk.now, None,
+               Copies(0, (), ()))
+    assert talk.node.term == term + has_cells
+
+
 def test_a_term_that_can_not_be_is_not_taken_over():
     talk, (first, second) = states({}, {})
     newcomer = talk.storage()

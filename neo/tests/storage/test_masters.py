@@ -86,6 +86,18 @@ def test_it_joins_those_of_which_it_is_told():
     assert not script.connecting and first.open and second.open
 
 
+def test_a_new_master_that_lists_only_itself_is_corrected_before_the_table_is_in_force():
+    script = Script()
+    primary = script.join()
+    assert primary.ask(RequestTerm(1, CANDIDATE)).granted
+    primary.ask(WriteTable(CLUSTER_ID, HISTORY, PARTITIONS, table(),
+                           [('S1', script.node.identity, '', None, True, '', 0)]))
+    agreed = (1, 2), (('M1', MASTER_ADDRESS), ('M2', OTHER))
+    primary.say(MastersKnown((MASTER_ADDRESS, OTHER), MASTER_ADDRESS, MASTER_ADDRESS, agreed))
+    assert not script.join(address=OTHER).open
+    assert primary.open
+
+
 def test_one_master_by_two_names_is_joined_once():
     named, third = ('localhost', 10000), ('127.0.0.1', 10002)
     script = Script(masters=(named, OTHER))
