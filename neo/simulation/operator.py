@@ -30,6 +30,7 @@ class Operator:
         self.stopped = None         # the Ctl that has ordered a stop, once it has left
         self._began = 0.0
         self._killed = {}           # id of a storage -> when it was ended last, by order
+        self._handover_until = 0.0      # the admin node has found the next primary by then
         self._request = None
         sim.add_operator(NAME, self._node, self._ended)
 
@@ -99,6 +100,8 @@ class Operator:
         if type(self._request) is ChangeMasters and self.masters is not None:
             self.masters.answered(ctl)
             self.sim.world.scheduler.after(self.rnd.expovariate(1 / REPEAT), self._repeat)
+        if type(self._request) is SetPrimary:
+            self._handover_until = self.sim.world.now + 1
         if type(self._request) is KillNode:
             self._killed[self._request.node] = self.sim.world.now
             self.calm.killed_until = self.sim.world.now + BACK
@@ -112,7 +115,7 @@ class Operator:
             self.stopped = ctl
         elif type(ctl.request) is Truncate:
             self._truncated(ctl)
-        elif self.calm.covers(self._began):
+        elif self.calm.covers(self._began) and self._began > self._handover_until:
             for complaint in self._complaints(ctl):
                 self.sim.world.violation('neoctl %s, while nothing is wrong' % complaint)
 
