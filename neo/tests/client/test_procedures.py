@@ -39,7 +39,7 @@ def test_records_stay_in_the_buffer_while_a_storage_has_no_room() -> None:
     room = limits.STORE_WINDOW // len(BIG)
     waiting = c.run(commit.store_all, [record(oid, 0, BIG) for oid in range(room + 2)])
     assert waiting is not None
-    assert commit.transaction.routed <= room
+    assert len(commit.transaction.buffer) >= 2
 
 
 def test_an_interrupted_vote_cannot_be_repeated() -> None:

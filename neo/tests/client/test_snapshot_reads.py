@@ -286,9 +286,13 @@ def test_a_trail_that_was_only_followed_is_not_reported() -> None:
 
 def test_an_intact_answer_does_not_vouch_for_a_corrupt_cache_entry() -> None:
     t = Thread()
-    t.accept(t.plan(1), answer(found(1)._replace(data=b'corrupt')))
-    for _ in range(2):
-        assert t.loader.load(t.session, 1, 11).data == b'data'
+
+    def ask(*request: Any) -> ReadSnapshot.Answer:
+        t.accept(t.plan(1), answer(found(1)._replace(data=b'corrupt')))     # by another thread
+        return answer(found(1))
+    t.session.readers.ask = ask
+    assert t.loader.load(t.session, 1, 11).data == b'data'
+    assert t.loader.cached(t.session, 1, 11) is None
 
 
 def test_an_uncached_answer_is_not_reused_for_another_snapshot() -> None:
