@@ -300,6 +300,9 @@ class Run(Scenario):
         """By order of the operator, all daemons leave in order, and are started again."""
         world, operator = self.sim.world, self.operator
         self.calm.end()
+        # A master that has just restarted may not be connected yet, and would miss the order.
+        masters = [world.node(name) for name in world.permanent() if name[0] == 'M']
+        world.run_for(STOP, lambda: all(it.serving or it.voter.primary for it in masters if it))
         exits = len(world.exits)
         world.restart_after_exit = None
         operator.stop()

@@ -754,6 +754,7 @@ PLANTS = {
 
 # Those that show only if somebody is lost just when it matters who has heard of what.
 AIMED = {
+    'kept although a readable participant lacks it', 'a term is given twice',
     'a table is in force by its new voters alone', 'a table that was only sent is ignored',
     'half of the voters elect', 'settled before others are out of date',
     'a deposed primary commits', 'a late store of a gone client is taken'}
@@ -779,14 +780,14 @@ LIKELY = {
     'a serial check is not locked': 11, 'locks of gone clients stay': 14,
     'oids are not reserved': 2, 'a committed transaction is denied': 8,
     'recovery drops what is locked': 2, 'a client ignores invalidations': 2,
-    'kept although a readable participant lacks it': 25,
+    'kept although a readable participant lacks it': 4,
     'dropped because an outdated cell lacks it': 20, 'dropped on one storage only': 9,
     'a restored disk is taken as it is': 21, 'unlock forgets told rows': 10,
     'votes of before a crash count': 9, 'a conflict names a wrong serial': 3,
     'a client gives way to nobody': 7, 'a read does not wait for a lock': 4,
     'what was spilled is lost': 6, 'tids are told in any order': 4, 'an oid is given twice': 6,
     'an answer that was overtaken is current': 7,
-    'who waits for what comes with others is forgotten': 4, 'a term is given twice': 25,
+    'who waits for what comes with others is forgotten': 4, 'a term is given twice': 6,
     'a table on its way is ignored': 48, 'copied past what is locked': 4,
     'a table is not written under the new term': 14,
     'a table is in force by its new voters alone': 23, 'a table that was only sent is ignored': 23,
