@@ -34,6 +34,8 @@ def wait_for_outcome(access: Access, session: Session, operation: Operation) -> 
     try:
         session.wait(operation)
     except ClientReplaced:
+        if operation.error is not None:         # it had failed before
+            raise operation.error from None
         access.find_out(operation)
 
 
