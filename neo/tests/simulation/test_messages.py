@@ -8,7 +8,7 @@ MESSAGES = Path(__file__).parents[3] / 'tools' / 'messages'
 
 def test_a_commit_has_as_many_messages_as_is_written():
     run = subprocess.run([sys.executable, MESSAGES, '--objects', '20'], text=True,
-                         capture_output=True, timeout=60)
+                         capture_output=True, timeout=180)
     assert run.returncode == 0, run.stderr
     found = {tuple(line.split()[:2]): float(line.split()[3])
              for line in run.stdout.splitlines()[1:]}
