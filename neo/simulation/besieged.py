@@ -13,6 +13,7 @@ from typing import Any
 from ..admin.node import Admin
 from ..cluster.nodes.node import Node
 from ..master.node import Master
+from ..master.serving.history.standby_waits import STALLED, WAITING
 from ..protocol.limits import MiB
 from ..storage.node import Storage
 from .process import Process
@@ -93,6 +94,13 @@ class Besieged(Run):
             if len(world.reigns) > 1:
                 world.violation('the primary was deposed: %s' % world.reigns)
         super()._end()
+
+    def _settle(self) -> None:
+        # A liar may have posed as a standby, for whose return a new primary delays a pack.
+        primary = self.sim.primary()
+        if primary is not None and primary.notes.get(WAITING):
+            self._pass(STALLED)
+        super()._settle()
 
 
 def check_memory(world: Any) -> None:

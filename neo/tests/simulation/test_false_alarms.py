@@ -1,6 +1,6 @@
 """Checks of a run that must accept an intended behavior, and still find the bug next to it."""
 import ast
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -134,25 +134,37 @@ def test_a_loss_of_the_primary_is_found(is_import):
 
 
 # -- a client loses every race for the same objects ----------------------------------------------
-def test_a_seed_in_which_a_client_meets_only_conflicts_for_long():
-    assert not Run(80389)().violations
+class Stalled(Run):
+    """A run without faults, in which C1 makes no commit until it is thawed."""
+
+    def __init__(self, has_conflict):
+        super().__init__(80389, faults=False)
+        self._boot()
+        self.workers.think = .5         # more commits of the others would only cost time
+        self.sim.freeze('C1')
+        if has_conflict:
+            conflict = Attempt(0, self.sim.applications['C1'].label, 'any'), 0, 0, 1
+            self.sim.world.scheduler.after(1, self.sim.history.conflicts.append, conflict)
+
+    def seconds_of_healing(self):
+        began = self.sim.world.now
+        with closing(self.sim), suppress(Failed):
+            self._heal()
+        return self.sim.world.now - began
 
 
-@pytest.mark.parametrize('hangs_after, periods', [(0, 1), (HEAL / 2, 2)])
-def test_a_client_that_never_commits_again_is_found(hangs_after, periods):
-    class Hanging(Run):
-        def _heal(self):
-            self.healing_began = self.sim.world.now
-            self.sim.world.scheduler.after(hangs_after, self._hang)
-            super()._heal()
+def test_a_client_that_meets_only_conflicts_gets_more_time():
+    run = Stalled(has_conflict=True)
+    run.sim.world.scheduler.after(HEAL + 1, run.sim.thaw, 'C1')
+    assert run.seconds_of_healing() > HEAL
+    assert not run.sim.world.violations
 
-        def _hang(self):
-            self.sim.freeze('C3')
-            self.workers.think = .5     # more commits of the others would only cost time
-    run = Hanging(80389)
-    result = run()
-    assert 'a commit of everybody' in result.violations[0]
-    assert result.seconds - run.healing_began == pytest.approx(periods * HEAL)
+
+@pytest.mark.parametrize('has_conflict, periods', [(False, 1), (True, 2)])
+def test_a_client_that_never_commits_again_is_found(has_conflict, periods):
+    run = Stalled(has_conflict)
+    assert run.seconds_of_healing() == pytest.approx(periods * HEAL)
+    assert 'a commit of everybody' in run.sim.world.violations[0]
 
 
 # -- pruning takes longer than anything else may -------------------------------------------------
