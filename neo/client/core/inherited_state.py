@@ -18,7 +18,7 @@ class Legacy(NamedTuple):
     term: int
     last_tid: int                   # the highest one that ZODB has been told of
     unsettled: tuple                # of Unsettled, in the order of their *finish*
-    settled: dict                   # ttid -> operation that was inherited, and has ended
+    settled: dict                   # ttid -> operation that has ended, perhaps unnoticed
     masters: tuple                  # all that it knew of
     keeps_garbage: bool             # … and was to tell the cluster so
     era: int                        # see Outcomes
@@ -30,6 +30,8 @@ def legacy_of(client, unsettled=True):
     a child of its process, its own transactions are left to it."""
     finishing = list(client.outcomes.finishing.values()) if unsettled else ()
     inherited = dict(client.outcomes.inherited) if unsettled else {}
+    # An import ends a few steps after its finish.
+    inherited.update({operation.ttid: operation for operation in finishing})
     return Legacy(
         client.identity if unsettled else None,
         client.cluster_id, client.history, client.term, client.last_tid,
