@@ -4,7 +4,7 @@ from collections import deque
 from contextlib import nullcontext, suppress
 from typing import Any, NamedTuple
 
-from ..exception import NEOStorageError, ReadOnlyError, TidRefused
+from ..exception import NEOStorageError, ReadOnlyError, Reentered, TidRefused
 from ..session.access import Access, Session
 from .bulk import wait_for_outcome
 from .import_batch import Gathered, Prepared, are_enough
@@ -101,6 +101,8 @@ class Restoring:
     def _end(self, first: Started) -> None:
         try:
             wait_for_outcome(self._access, first.session, first.operation)
+        except Reentered:
+            raise                       # only the wait has failed
         except (NEOStorageError, ReadOnlyError) as error:
             if self.lost is None:
                 self.lost, self._untold = Loss(first.first_tid, error), True
