@@ -49,6 +49,8 @@ class Restoring:
             self._untold = False
             raise NEOStorageError('restored transactions were not committed, from %#x on: %s'
                                    % lost) from lost.error
+        if tid <= self._access.core.heard < lost.tid:
+            return                      # this tid will be refused, so it replaces nothing
         self.lost, self._untold, self.last_tid = None, False, 0
 
     def add(self, transaction: Prepared, size: int) -> None:
