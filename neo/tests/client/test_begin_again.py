@@ -166,6 +166,19 @@ def test_nothing_of_what_is_stored_at_once_gets_lost_with_the_primary() -> None:
     assert [it.oid for it in storage.hears(Vote)[0].records] == [5, 6]
 
 
+def test_a_retry_keeps_the_last_store_of_an_object() -> None:
+    c = Conversation()
+    c.up()
+    commit = begun(c)
+    c.run(commit.store_all, [record(5, 3, b'routed')])
+    c.run(commit.store, record(5, 3, b'buffered'))
+    lose(c)
+    c.gives_ids()
+    storage = c.meet('S1')
+    c.run(commit.vote)
+    assert storage.hears(Vote)[0].records[-1].data == b'buffered'
+
+
 def test_no_pack_begins_while_an_undo_is_begun_again() -> None:
     c = Conversation()
     c.up()

@@ -1,3 +1,5 @@
+from types import SimpleNamespace
+
 import pytest
 from transaction.interfaces import TransientError
 from ZODB.POSException import ReadOnlyError
@@ -5,10 +7,13 @@ from ZODB.POSException import ReadOnlyError
 from ...client.exception import (ClusterFull, NEOStorageError, OutcomeUnknown, RequestRefused,
                                  StoreAgain, TransactionFailed)
 from ...client.importing.import_batch import Import, describe
+from ...client.load.loader import Loader
 from ...protocol import limits
 from ...protocol.packets import (Abort, Finish, GaveWay, GiveWay, Invalidate, ListTransactions,
                                  Ping, Store, Sync, Vote, WhatBecameOf)
 from ...protocol.types import CHUNKS, MAX_ID, ErrorCode
+from ...simulation.access import SimulatedAccess
+from ...simulation.turns import in_turns
 from .conversation import METADATA, NOT_READY, Conversation, only_hears, record
 
 
@@ -61,6 +66,22 @@ def test_it_was_committed_though_the_primary_was_lost():
     assert finish.result == 12
     assert list(c.client.invalidations) == [(12, (1,), finish), (15, (3,), None)]
     assert not c.client.transactions
+
+
+def test_a_load_waits_for_invalidations_that_are_held_back():
+    c, _, _ = finishing()
+    lose_primary(c, last_tid=10)
+    c.master.hears(WhatBecameOf)
+    c.master.says(Invalidate(15, (3,)))
+    storage = c.meet('S1')
+    c.readers = SimpleNamespace(now=float, serves=lambda peer: False)
+    access = SimulatedAccess(c)
+    load = in_turns(lambda wait: Loader().load_before(access, 3, 16))
+    next(load)
+    c.act()
+    storage.loads(15)
+    assert any(not operation.done for operation in load)
+    load.close()
 
 
 def test_it_was_committed_and_nobody_knows_what_else():

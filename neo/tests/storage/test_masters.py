@@ -98,6 +98,26 @@ def test_a_new_master_that_lists_only_itself_is_corrected_before_the_table_is_in
     assert primary.open
 
 
+def test_an_outdated_master_is_corrected_although_the_candidate_lacks_the_list():
+    third = '127.0.0.1', 10002
+    script = Script(masters=(MASTER_ADDRESS, OTHER, third))
+    primary, candidate = script.join(), script.join(address=OTHER)
+    listed = ('M1', MASTER_ADDRESS), ('M2', OTHER), ('M3', third)
+    script.recover(primary, cells=table()._replace(listed=listed))
+    primary.leave()
+    assert candidate.ask(RequestTerm(2, CANDIDATE)).granted
+    assert not script.join(address=third).open
+
+
+def test_a_storage_without_a_cluster_corrects_no_master():
+    script = Script()
+    primary = script.join()
+    assert primary.ask(RequestTerm(1, CANDIDATE)).granted
+    agreed = (1, 2), (('M1', MASTER_ADDRESS), ('M2', OTHER))
+    primary.say(MastersKnown((MASTER_ADDRESS, OTHER), MASTER_ADDRESS, MASTER_ADDRESS, agreed))
+    assert script.join(address=OTHER).open
+
+
 def test_one_master_by_two_names_is_joined_once():
     named, third = ('localhost', 10000), ('127.0.0.1', 10002)
     script = Script(masters=(named, OTHER))

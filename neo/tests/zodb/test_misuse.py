@@ -46,6 +46,14 @@ def test_use_after_close(cluster):
             call()
 
 
+def test_a_deletion_needs_a_serial(cluster):
+    storage = cluster.client()
+    txn = begin(storage)
+    with pytest.raises(NEOStorageError, match='is not a tid'):
+        storage.deleteObject(p64(1), b'', txn)
+    storage.tpc_abort(txn)
+
+
 def test_transactions_of_the_wrong_thread_or_state(cluster):
     storage = cluster.client()
     txn = TransactionMetaData()
