@@ -1,11 +1,13 @@
 """Which core is in use, without any cluster."""
 import random
+from contextlib import closing
 
 import pytest
 
 from ...client.core.client import Client
 from ...client.exception import StorageClosed
 from ...client.session.threads import ThreadAccess
+from ...local.ports import Port
 from ..alarms import before_line
 
 
@@ -13,17 +15,19 @@ def ignore(*_, **__):
     pass
 
 
-def new_access():
+@pytest.fixture
+def masters():
     """Nobody listens there."""
-    return ThreadAccess(lambda: Client(random.Random(1), 'test', [('127.0.0.1', 1)]), ignore)
+    with closing(Port()) as port:
+        yield [(port.host, port.number)]
 
 
-def test_closed_by_a_signal_handler_while_a_core_is_replaced():
+def test_closed_by_a_signal_handler_while_a_core_is_replaced(masters):
     """Whatever it comes between, nothing is opened anew."""
     number, struck = 0, True
     while struck:
         number += 1
-        access = new_access()
+        access = ThreadAccess(lambda: Client(random.Random(1), 'test', masters), ignore)
         with pytest.raises(ZeroDivisionError):
             access.session.call(lambda: 1 / 0)
         with before_line(number, ThreadAccess._replace.__code__.__eq__, access.close) as struck:
