@@ -6,14 +6,20 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
-from ZODB.utils import p64
+from ZODB.utils import p64, z64
 
-from ...client.exception import NEOStorageError, Reentered, TidRefused
+from ...client.exception import (NEOStorageError, OutcomeUnknown, Reentered, StorageClosed,
+                                 TidRefused)
 from ..alarms import before_line
 from ..daemons import Cluster, wait_for
+from .calls import commit
 from .reading import frozen
 from .test_interrupts import lose
 from .test_restoring import FIRST, restore
+
+
+def interrupt() -> None:
+    raise KeyboardInterrupt
 
 
 def on_entering(name: str, function: Callable[[], object]) -> Any:
@@ -34,8 +40,6 @@ def busy_background(storage: Any) -> Iterator[None]:
 
 @pytest.mark.parametrize('place', ['Import.finish_ended', 'Import.finished'])
 def test_an_interrupt_just_after_the_commit_loses_nothing(cluster: Cluster, place: str) -> None:
-    def interrupt() -> None:
-        raise KeyboardInterrupt
     storage = cluster.client()
     with busy_background(storage), on_entering(place, interrupt), pytest.raises(KeyboardInterrupt):
         restore(storage, FIRST, b'1')
@@ -57,9 +61,13 @@ def test_a_signal_handler_that_reads_loses_nothing(cluster: Cluster) -> None:
     assert struck and storage.lastTransaction() == p64(FIRST + 1)
 
 
-def test_the_last_tid_includes_a_restore_that_another_thread_delivers(cluster: Cluster) -> None:
+@pytest.mark.parametrize('last_tid', [
+    lambda storage: storage.lastTransaction(), lambda storage: list(storage.iterator())[-1].tid],
+    ids=['lastTransaction', 'iterator'])
+def test_the_last_tid_includes_a_restore_that_another_thread_delivers(
+        cluster: Cluster, last_tid: Callable[[Any], bytes]) -> None:
     def ask() -> None:
-        answers.append(pool.submit(storage.lastTransaction))
+        answers.append(pool.submit(last_tid, storage))
         wait(answers, timeout=.2)       # it may wait for this thread
     storage = cluster.client()
     answers: list[Any] = []
@@ -83,3 +91,93 @@ def test_a_refused_tid_does_not_replace_a_lost_transaction(cluster: Cluster) -> 
         restore(storage, FIRST, b'1')
     with pytest.raises(NEOStorageError, match='were not committed'):
         restore(storage, FIRST + 2, b'3')
+
+
+def importing(storage: Any, *tids: int) -> Iterator[int]:
+    return storage.import_transactions(
+        [[(tid, ' ', b'', b'', b'', [(0, b'data', None)])] for tid in tids])
+
+
+def test_the_last_tid_includes_an_import_that_another_thread_delivers(cluster: Cluster) -> None:
+    def ask() -> None:
+        answers.append(pool.submit(lambda: (list(tids), storage.lastTransaction())))
+        wait(answers, timeout=.2)       # it may wait for this thread
+    storage = cluster.client()
+    answers: list[Any] = []
+    tids = importing(storage, FIRST, FIRST + 1)
+    with busy_background(storage), ThreadPoolExecutor(1) as pool:
+        assert next(tids) == FIRST
+        wait_for(lambda: storage._access.take_in() == FIRST + 1, 'it is committed')
+        with on_entering('Delivery._tell_next', ask):
+            storage._access.delivery.deliver()
+        assert answers.pop().result(10) == ([FIRST + 1], p64(FIRST + 1))
+
+
+def test_the_last_tid_does_not_wait_for_commits_after_a_lost_restore(cluster: Cluster) -> None:
+    def ask() -> None:
+        assert pool.submit(storage.lastTransaction).result(3) == z64
+    storage = cluster.client()
+    restore(storage, FIRST + (1 << 61), b'refused')
+    storage.sync()
+    with ThreadPoolExecutor(1) as pool, on_entering('Delivery.deliver_own', ask) as struck:
+        commit(storage, (z64, z64, b'data'))
+    assert struck
+    with pytest.raises(NEOStorageError, match='were not committed'):
+        storage.close()
+
+
+@pytest.mark.parametrize('place, error', [('Import.add', StorageClosed),
+                                          ('Finishing.send', OutcomeUnknown)])
+def test_a_close_leaves_an_import_in_doubt_only_in_finish(
+        cluster: Cluster, place: str, error: type[Exception]) -> None:
+    storage = cluster.client()
+    with busy_background(storage), on_entering(place, storage.close), pytest.raises(error):
+        list(importing(storage, FIRST))
+
+
+def test_a_batch_that_was_committed_before_a_close_is_reported(cluster: Cluster) -> None:
+    storage = cluster.client()
+    tids = importing(storage, FIRST, FIRST + 1)
+    assert next(tids) == FIRST
+    wait_for(lambda: storage._access.take_in() == FIRST + 1, 'it is committed')
+    storage.close()
+    assert list(tids) == [FIRST + 1]
+
+
+def committed_in_doubt(cluster: Cluster, count: int) -> tuple[Any, Exception]:
+    """Commit only the first of `count` restores, unnoticed.  Return the storage and its error."""
+    storage = cluster.client()
+    with busy_background(storage), on_entering('Finishing.answered', interrupt):
+        for tid in range(FIRST, FIRST + count):
+            restore(storage, tid, b'data')
+        with pytest.raises(KeyboardInterrupt):
+            storage.sync()
+    with ThreadPoolExecutor(1) as pool, frozen(cluster.master.pid):
+        settled = pool.submit(storage._restoring.settle)
+        wait_for(lambda: settled.done() or lose(storage), 'it gives up')
+        with pytest.raises(NEOStorageError) as raised:
+            restore(storage, FIRST + count, b'data')
+    return storage, raised.value
+
+
+def test_a_restore_in_doubt_is_reported_as_such(cluster: Cluster) -> None:
+    _, error = committed_in_doubt(cluster, 1)
+    assert isinstance(error, OutcomeUnknown) and 'were not committed' not in str(error)
+
+
+@pytest.mark.parametrize('count', [1, 2])
+def test_restores_resume_after_one_in_doubt_that_was_committed(
+        cluster: Cluster, count: int) -> None:
+    storage, _ = committed_in_doubt(cluster, count)
+    assert storage.lastTransaction() == p64(FIRST)
+    restore(storage, FIRST + 1, b'data')
+    assert storage.lastTransaction() == p64(FIRST + 1)
+
+
+def test_a_restore_in_doubt_that_was_committed_allows_no_gap(cluster: Cluster) -> None:
+    storage, _ = committed_in_doubt(cluster, 2)
+    storage.ping()
+    with pytest.raises(TidRefused):
+        restore(storage, FIRST, b'data')
+    with pytest.raises(NEOStorageError, match='were not committed, from %#x on' % (FIRST + 1)):
+        restore(storage, FIRST + 2, b'data')
