@@ -62,7 +62,8 @@ class Loader:
         revision = access.repeat(self.load, oid, before, True)
         core = access.session.core
         if revision.tid > core.last_tid:
-            if revision.tid > core.heard or core.told.are_held:
+            # With the lock: another thread may have heard of it, and not have queued it yet.
+            if access.call(lambda core: revision.tid > core.heard or core.told.are_held):
                 access.run(lambda core: core.sync())
             access.deliver_until(revision.tid)
         return revision
