@@ -3,14 +3,14 @@ bounded memory (docs/design/transactions.md, "Imports")."""
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import Record
 from ..commit.part import size_of
 from ..core.client import Client
 from ..core.operation import Operation, failed
-from ..exception import ClientReplaced, NEOStorageError
+from ..exception import ClientReplaced, NEOStorageError, StorageClosed
 from ..session.access import Access, Session
 from .import_batch import Described, Import, are_enough
 
@@ -29,14 +29,17 @@ def is_full(size: int, records: int, transactions: int = 0,
     return size >= BATCH_BYTES or records >= BATCH_RECORDS or transactions >= most
 
 
-def wait_for_outcome(access: Access, session: Session, operation: Operation) -> None:
+def wait_for_outcome(access: Access, session: Session, operation: Any) -> None:
     """Wait for an import.  If its core was replaced, the successor finds out how it has ended."""
     try:
         session.wait(operation)
-    except ClientReplaced:
+    except (ClientReplaced, StorageClosed) as error:
         if operation.error is not None:         # it had failed before
             raise operation.error from None
-        access.find_out(operation)
+        if isinstance(error, ClientReplaced) or operation.ttid in session.core.outcomes.finishing:
+            access.find_out(operation)
+        elif not operation.done:
+            raise
 
 
 class Batch(Generic[Note]):
