@@ -340,8 +340,7 @@ class Storage(ZodbBase):
         if access.connections.adapter is None:      # a connection is about to take its snapshot
             access.connections.watch(access.delivery.db)
         access.ready()
-        if self._restoring.last_tid > access.session.core.last_tid:
-            access.deliver_until(self._restoring.last_tid)      # another thread may be about to
+        self._restoring.deliver()
         access.delivery.settled()
         return p64(access.core.last_tid)
 

@@ -54,6 +54,7 @@ class History:
         """The last one that is committed, and known to ZODB."""
         self._restoring.settle()
         self._access.ready()
+        self._restoring.deliver()
         self._access.delivery.settled()
         return self._access.core.last_tid
 

@@ -32,14 +32,17 @@ def is_full(size: int, records: int, transactions: int = 0,
 def wait_for_outcome(access: Access, session: Session, operation: Any) -> None:
     """Wait for an import.  If its core was replaced, the successor finds out how it has ended."""
     try:
-        session.wait(operation)
+        tid = session.wait(operation)
     except (ClientReplaced, StorageClosed) as error:
         if operation.error is not None:         # it had failed before
             raise operation.error from None
         if isinstance(error, ClientReplaced) or operation.ttid in session.core.outcomes.finishing:
-            access.find_out(operation)
-        elif not operation.done:
+            tid = access.find_out(operation)
+        elif operation.done:
+            tid = operation.result
+        else:
             raise
+    access.last_imported = max(access.last_imported, tid)
 
 
 class Batch(Generic[Note]):

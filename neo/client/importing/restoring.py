@@ -100,6 +100,13 @@ class Restoring:
             finally:
                 self._settles = False
 
+    def deliver(self) -> None:
+        """Wait until ZODB knows of all committed imports and restores.  This takes no lock, because
+        the thread that delivers them may call `settle`."""
+        access = self._access
+        if access.last_imported > access.session.core.last_tid:
+            access.deliver_until(access.last_imported)
+
     def _end(self, first: Started) -> None:
         try:
             wait_for_outcome(self._access, first.session, first.operation)
