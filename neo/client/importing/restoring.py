@@ -4,7 +4,8 @@ from collections import deque
 from contextlib import nullcontext, suppress
 from typing import Any, NamedTuple
 
-from ..exception import NEOStorageError, ReadOnlyError, Reentered, TidRefused
+from ...protocol.types import MAX_ID
+from ..exception import NEOStorageError, OutcomeUnknown, ReadOnlyError, Reentered, TidRefused
 from ..session.access import Access, Session
 from .bulk import wait_for_outcome
 from .import_batch import Gathered, Prepared, are_enough
@@ -19,6 +20,8 @@ class Started(NamedTuple):
 class Loss(NamedTuple):
     tid: int                    # the first one that is not committed
     error: Exception
+    in_doubt: int | None = None         # the last tid of its batch, if that may be committed
+    following: 'Loss | None' = None     # of the next batch
 
 
 class Restoring:
@@ -43,12 +46,17 @@ class Restoring:
     def begin(self, tid: int) -> None:
         """NEOStorageError if transactions before this one have been lost."""
         lost = self.lost
+        if lost and lost.in_doubt == self._access.core.heard:   # it was committed after all
+            lost = self.lost = lost.following
         if lost is None:
             return
         if tid > lost.tid:
             self._untold = False
+            if lost.in_doubt:
+                raise OutcomeUnknown('restored transactions are in doubt, from %#x on: %s'
+                                     % (lost.tid, lost.error)) from lost.error
             raise NEOStorageError('restored transactions were not committed, from %#x on: %s'
-                                   % lost) from lost.error
+                                  % (lost.tid, lost.error)) from lost.error
         if tid <= self._access.core.heard < lost.tid:
             return                      # this tid will be refused, so it replaces nothing
         self.lost, self._untold, self.last_tid = None, False, 0
@@ -104,7 +112,9 @@ class Restoring:
         """Wait until ZODB knows of all committed imports and restores.  This takes no lock, because
         the thread that delivers them may call `settle`."""
         access = self._access
-        if access.last_imported > access.session.core.last_tid:
+        if (lost := self.lost) and lost.in_doubt:
+            access.deliver_until(access.run(lambda core: core.sync()))
+        elif access.last_imported > access.session.core.last_tid:
             access.deliver_until(access.last_imported)
 
     def _end(self, first: Started) -> None:
@@ -113,8 +123,12 @@ class Restoring:
         except Reentered:
             raise                       # only the wait has failed
         except (NEOStorageError, ReadOnlyError) as error:
-            if self.lost is None:
-                self.lost, self._untold = Loss(first.first_tid, error), True
+            in_doubt = first.operation.batch[-1][0] if isinstance(error, OutcomeUnknown) else None
+            loss = Loss(first.first_tid, error, in_doubt)
+            if (lost := self.lost) is None:
+                self.lost, self._untold = loss, True
+            elif lost.following is None and loss.tid > lost.tid:
+                self.lost = lost._replace(following=loss)
         self._access.deliver_until(0)   # first: other threads wait only while it is under way
         with suppress(ValueError):      # a finalizer or a signal handler has done so meanwhile
             self.under_way.remove(first)
@@ -122,4 +136,4 @@ class Restoring:
     def close(self) -> None:
         """After `settle`: NEOStorageError if something was lost, and nobody has heard of it."""
         if self.lost and self._untold:
-            self.begin(self.lost.tid + 1)
+            self.begin(MAX_ID)
