@@ -46,6 +46,8 @@ class Restoring:
     def begin(self, tid: int) -> None:
         """NEOStorageError if transactions before this one have been lost."""
         lost = self.lost
+        if lost and tid <= lost.tid:
+            self._access.ready()        # a new session does not know the last tid yet
         if lost and lost.in_doubt == self._access.core.heard:   # it was committed after all
             lost = self.lost = lost.following
         if lost is None:

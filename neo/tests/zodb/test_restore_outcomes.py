@@ -176,7 +176,7 @@ def test_restores_resume_after_one_in_doubt_that_was_committed(
 
 def test_a_restore_in_doubt_that_was_committed_allows_no_gap(cluster: Cluster) -> None:
     storage, _ = committed_in_doubt(cluster, 2)
-    storage.ping()
+    lose(storage)                       # the next session has yet to learn the last tid
     with pytest.raises(TidRefused):
         restore(storage, FIRST, b'data')
     with pytest.raises(NEOStorageError, match='were not committed, from %#x on' % (FIRST + 1)):
