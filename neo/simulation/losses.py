@@ -49,7 +49,7 @@ class Losses:
 
     # -- what becomes of them -------------------------------------------------------------------
     def _table_in_force(self, master: Master) -> None:
-        table = master.tables.in_force
+        table = master.tables.base
         named = {dispute.row: dispute for dispute in table.disputes}
         for partition, loss in list(self._open.items()):
             cells = table.rows[partition]

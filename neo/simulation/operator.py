@@ -30,7 +30,7 @@ class Operator:
         self.stopped = None         # the Ctl that has ordered a stop, once it has left
         self._began = 0.0
         self._killed = {}           # id of a storage -> when it was ended last, by order
-        self._handover_until = 0.0      # the admin node has found the next primary by then
+        self._handover_until = 0.0      # new masters and primaries have been found by then
         self._request = None
         sim.add_operator(NAME, self._node, self._ended)
 
@@ -100,7 +100,7 @@ class Operator:
         if type(self._request) is ChangeMasters and self.masters is not None:
             self.masters.answered(ctl)
             self.sim.world.scheduler.after(self.rnd.expovariate(1 / REPEAT), self._repeat)
-        if type(self._request) is SetPrimary:
+        if type(self._request) in (SetPrimary, ChangeMasters):
             self._handover_until = self.sim.world.now + 1
         if type(self._request) is KillNode:
             self._killed[self._request.node] = self.sim.world.now

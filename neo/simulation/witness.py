@@ -90,7 +90,8 @@ def puts_in_force(process, packet):
     if reigning != process.label:
         world.violation('%s and %s are primaries of term %d' % (
             reigning, process.label, packet.key.term))
-    before, world.in_force = world.in_force, node.tables.in_force
+    after = node.tables.base            # the term may have ended later in this turn
+    before, world.in_force = world.in_force, after
     if world.on_table is not None and (before is None or before.key < world.in_force.key):
         world.on_table(node)
     if before is not None and before.key > packet.key:
@@ -99,7 +100,6 @@ def puts_in_force(process, packet):
         world.violation('%s puts %s in force, and did not know of %s' % (
             process.label, packet.key, before.key))
     elif before is not None and before.key < packet.key:
-        after = node.tables.in_force
         for complaint in chain(_gives_up(before, after, world.dropped),
                                *[oracle(before, after) for oracle in world.table_oracles]):
             world.violation('%s gives up %s' % (process.label, complaint))
@@ -108,8 +108,8 @@ def puts_in_force(process, packet):
 def _gives_up(before, after, dropped):
     """Copies that could be read, and are not wanted any more though there are too few without them.
     Those of who was lost are out of date first."""
-    if after is None or before.cuts != after.cuts:
-        return                          # it has begun again, or a start was forced
+    if before.cuts != after.cuts:
+        return                          # a start was forced
     for row, (old, new) in enumerate(zip(before.readable, after.readable)):
         gone = [id for id in old if id not in after.rows[row] and id not in dropped]
         if gone and len(new) < min(len(old), after.replicas + 1):
