@@ -74,7 +74,7 @@ class Losses:
             self.sim.world.trace.note('FORGOTTEN is the loss of %d at %d' % loss.place[::-1])
 
     def _lose(self, master: Master, dispute: Dispute, right: str) -> None:
-        partition, table = dispute.row, master.tables.in_force
+        partition, table = dispute.row, master.tables.base
         places = [place for place in self._places(dispute.last)
                   if table.placement.of_oid(place[1]) == partition and self._has(right, place)]
         there = [id for id in table.readable[partition]
