@@ -340,7 +340,8 @@ class Storage(ZodbBase):
         if access.connections.adapter is None:      # a connection is about to take its snapshot
             access.connections.watch(access.delivery.db)
         access.ready()
-        self._restoring.deliver()
+        if access.last_imported or self._restoring.lost:
+            self._restoring.deliver()
         access.delivery.settled()
         return p64(access.core.last_tid)
 
