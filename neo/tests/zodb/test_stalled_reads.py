@@ -61,6 +61,9 @@ def test_loads_give_up_the_guesses_of_a_stalled_storage(cluster: Cluster, caplog
     fill(cluster.client(), 1000)
     asker = cold(cluster).connect(1)
     stalled = asker.peer(1)
+    # Each stall costs a connection, and a reader that has missed two pings gets no new ones.
+    for connection in [asker.readers.take(stalled) for _ in range(8)]:
+        asker.readers.give_back(stalled, connection)
     with frozen(reader_of(daemon_of(cluster, stalled))), soon():
         for oid in range(1000):
             assert asker.peer(oid) is stalled or load(asker, oid) == data_of(oid)
