@@ -86,20 +86,20 @@ def require(program: str, package: str) -> None:
             raise Failure('%s is not installed' % package)
 
 
-def debian() -> Path:
-    """Return the root file system of a minimal Debian with Python, sshd and supervisor."""
+def debian(suite: str = SUITE, packages: str = BASE_PACKAGES) -> Path:
+    """Return the root file system of a minimal Debian with these packages."""
     def build(path: Path) -> None:
         require('debootstrap', 'debootstrap')
         # In namespaces, so that its mounts never outlive it.
         call('unshare', '--mount', '--pid', '--fork', '--kill-child', 'debootstrap',
-             '--variant=minbase', '--include=' + BASE_PACKAGES, SUITE, path)
+             '--variant=minbase', '--include=' + packages, suite, path)
         for leftover in [*path.glob('etc/ssh/ssh_host_*'),
                          *path.glob('var/cache/apt/archives/*.deb')]:
             leftover.unlink()
-    return cached('debian', (SUITE, BASE_PACKAGES), build)
+    return cached('debian', (suite, packages), build)
 
 
-def wheels() -> Path:
+def wheels(python: str = PYTHON_VERSION) -> Path:
     """Return the wheels that building and installing NEO needs: the newest, and the pinned."""
     project = tomllib.loads((ROOT / 'pyproject.toml').read_text())
     extras = project['project']['optional-dependencies']
@@ -110,8 +110,8 @@ def wheels() -> Path:
     def build(path: Path) -> None:
         download: list[str | Path] = [
             sys.executable, '-m', 'pip', 'download', '--quiet', '--dest', path,
-            '--python-version', PYTHON_VERSION, '--only-binary', ':all:']
+            '--python-version', python, '--only-binary', ':all:']
         call(*download, *newest)
         if pins:
             call(*download, '--constraint', PINS, *newest, *extras['pymysql'])
-    return cached('wheels', (newest, pins), build)
+    return cached('wheels', (newest, pins, python), build)

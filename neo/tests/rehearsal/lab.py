@@ -124,20 +124,22 @@ class Lab:
                 raise OSError(ctypes.get_errno(), 'setns')
 
     # -- machines ---------------------------------------------------------------------------------
-    def machine(self, name: str, layers: Sequence[Path] = (), online: bool = False) -> Machine:
+    def machine(self, name: str, layers: Sequence[Path] = (), online: bool = False,
+                system: Path | None = None) -> Machine:
         """Boot a fresh machine, which replaces any other of that name.
 
         Root can log in from each machine to the others. An `online` machine is in this computer's
         network instead, where it can download packages; it runs neither sshd nor supervisor.
+        `system` replaces the usual Debian below the layers.
         """
         if name in self.machines:
             self.machines.pop(name).destroy()
         mounts = {REPOSITORY: self._repository}
         if not online:
-            mounts |= {'/mnt/wheels': cache.wheels(), '/mnt/debs': self._debs()}
+            mounts |= {'/mnt/wheels': cache.wheels(), '/mnt/debs': self.debs(DEBIAN_PACKAGES)}
         machine = self.machines[name] = Machine(
             name, self.directory / ('%s-%d' % (name, next(self._numbers))),
-            [*layers, cache.debian()], mounts, None if online else self._connect)
+            [*layers, system or cache.debian()], mounts, None if online else self._connect)
         machine.boot()
         if online:
             self._allow_downloads(machine)
@@ -166,23 +168,26 @@ class Lab:
         machine.write('.ssh/id_ed25519', (self.directory / 'key').read_text(), 0o600)
         machine.write('.ssh/authorized_keys', (self.directory / 'key.pub').read_text(), 0o600)
 
-    def layer(self, name: str, script: str, below: Sequence[Path] = ()) -> Path:
+    def layer(self, name: str, script: str, below: Sequence[Path] = (),
+              system: Path | None = None) -> Path:
         """Return the cached changes that these commands make to an online machine."""
         def build(path: Path) -> None:
-            machine = self.machine('builder', below, online=True)
+            machine = self.machine('builder', below, online=True, system=system)
             machine.run(script, timeout=3600)
             self.machines.pop('builder').power_off()
             (machine.directory / 'upper').rename(path)
-        return cached(name, (script, [path.name for path in (*below, cache.debian())]), build)
+        names = [path.name for path in (*below, system or cache.debian())]
+        return cached(name, (script, names), build)
 
-    def with_packages(self, packages: str) -> Path:
+    def with_packages(self, packages: str, system: Path | None = None) -> Path:
         """Return a layer in which these Debian packages are installed."""
         return self.layer('packages', 'apt-get -qq update\n%s%s\napt-get clean'
-                          % (APT_INSTALL, packages))
+                          % (APT_INSTALL, packages), system=system)
 
-    def _debs(self) -> Path:
+    def debs(self, packages: str, system: Path | None = None) -> Path:
+        """Return a repository with these Debian packages, and with what they need."""
         downloads = self.layer('downloads', 'apt-get -qq update\n%s--download-only %s'
-                               % (APT_INSTALL, DEBIAN_PACKAGES))
+                               % (APT_INSTALL, packages), system=system)
 
         def build(path: Path) -> None:
             with open(path / 'Packages', 'w') as index:

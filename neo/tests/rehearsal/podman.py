@@ -1,0 +1,94 @@
+"""A machine with Debian 13's Podman, a checkout of NEO, and base images instead of a registry."""
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from . import cache
+from .cache import Failure, call
+from .lab import REPOSITORY, Lab
+from .machine import Machine
+
+SUITE, PYTHON_VERSION = 'trixie', '3.13'
+BASE = 'docker.io/library/debian:13-slim'
+PACKAGES = 'podman podman-compose crun netavark aardvark-dns nftables catatonit git socat curl'
+IMAGE_PACKAGES = 'python3-venv ca-certificates curl'       # what a build can install
+# Podman's default limits may be above what the rehearsal is allowed to set.
+SETTINGS = '''
+[containers]
+cgroups = "disabled"
+default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
+env = ["AWS_EC2_METADATA_DISABLED=true"]
+log_driver = "k8s-file"
+[engine]
+cgroup_manager = "cgroupfs"
+events_logger = "file"
+'''
+# Podman's overlays cannot be written to the machine's disk, which is an overlay itself.
+MOUNTS = '''
+mkdir -p /var/lib/containers
+mount -t tmpfs -o mode=755 tmpfs /var/lib/containers
+unshare --cgroup mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount -o remount,bind,ro /sys/fs/cgroup
+'''
+# Without systemd, nothing schedules the health checks.
+HEALTH_CHECKS = '''
+while sleep 5; do
+    for container in $(podman ps -q -f health=starting -f health=healthy -f health=unhealthy); do
+        podman healthcheck run $container || true
+    done
+done >/dev/null 2>&1 &
+'''
+LOGS = '''
+podman ps --all
+for name in $(podman ps --all --format {{.Names}}); do
+    echo "---- $name"
+    podman logs --tail 25 $name
+done
+'''
+
+
+class Podman:
+
+    def __init__(self, lab: Lab) -> None:
+        lab.substitute('Podman runs as root, without cgroups, and keeps its volumes in memory')
+        lab.substitute("a loop starts Podman's health checks, instead of systemd's timers")
+        lab.substitute(BASE + ' is a debootstrap tree')
+        self.lab = lab
+        system = cache.debian(SUITE, 'apt')
+        packages = lab.with_packages(cache.BASE_PACKAGES.replace(',', ' ') + ' ' + PACKAGES, system)
+        self.machine: Machine = lab.machine('engine', [packages], system=system)
+        self.machine.write('/etc/containers/containers.conf', SETTINGS)
+        self.machine.environment['BUILDAH_ISOLATION'] = 'chroot'    # the default needs a cgroup
+        self.machine.run(MOUNTS + HEALTH_CHECKS)
+        # Commands start in the home directory, and the manual's must start in a checkout.
+        self.machine.run('git init --quiet; git pull --quiet ' + REPOSITORY)
+        self.import_image(BASE, system, wheels=cache.wheels(PYTHON_VERSION),
+                          debs=lab.debs(IMAGE_PACKAGES, system))
+
+    def import_image(self, name: str, tree: Path, options: str = '', **downloads: Path) -> None:
+        """Make an image of a directory. Like a machine, it installs packages from /mnt."""
+        archive = self.machine.path('/run/image.tar')
+        call('tar', '--create', '--file', archive, '--numeric-owner', '--one-file-system',
+             '--exclude=./etc/apt/sources.list', '--exclude=./etc/pip.conf', '-C', tree, '.')
+        self.machine.run('tar --append --file /run/image.tar /etc/apt/sources.list /etc/pip.conf')
+        for directory, source in downloads.items():
+            call('tar', '--append', '--file', archive, '-C', source,
+                 '--transform', 's,^.,mnt/%s,' % directory, '.')
+        self.machine.run('podman import --change ENV=PATH=$PATH %s /run/image.tar %s'
+                         % (options, name))
+        archive.unlink()
+
+    def inspect(self, container: str) -> Any:
+        return json.loads(self.machine.run('podman container inspect ' + container))[0]
+
+
+@contextmanager
+def open_podman(lab: Lab) -> Iterator[Podman]:
+    podman = Podman(lab)
+    try:
+        yield podman
+    except Failure:
+        print(podman.machine.attempt(LOGS)[1])
+        raise
