@@ -5,6 +5,7 @@ x-cluster: &cluster
   NEO_MASTERS: master:10000
   # Only containers on the same network can reach the nodes.
   NEO_INSECURE: "yes"
+  TMPDIR: /var/lib/neo
 
 x-storage: &storage
   NEO_BIND: 0.0.0.0
@@ -14,6 +15,9 @@ x-storage: &storage
 
 x-node: &node
   image: neo
+  # If the build fails, no registry's image of that name may take its place.
+  pull_policy: never
+  read_only: true
   # This is the only policy with which both Docker and Podman start a container after a reboot.
   restart: always
   stop_grace_period: 60s
@@ -37,7 +41,6 @@ services:
 
   storage1:
     <<: *node
-    pull_policy: never
     command: neostorage
     environment:
       <<: [*cluster, *storage]
@@ -47,7 +50,6 @@ services:
 
   storage2:
     <<: *node
-    pull_policy: never
     command: neostorage
     environment:
       <<: [*cluster, *storage]
@@ -57,15 +59,16 @@ services:
 
   admin:
     <<: *node
-    pull_policy: never
     command: neoadmin
     environment:
       <<: *cluster
       NEO_HTTP: 0.0.0.0:9998
     ports: ["127.0.0.1:9998:9998"]
+    # It holds only temporary files.
+    volumes: ["admin:/var/lib/neo"]
     # Applications can wait for this check: `depends_on: {admin: {condition: service_healthy}}`.
     healthcheck:
-      test: ["CMD", "python3", "-c", "from urllib.request import *; urlopen('http://127.0.0.1:9998/ready')"]
+      test: curl --fail --silent --noproxy 127.0.0.1 http://127.0.0.1:9998/ready
       interval: 10s
       start_period: 60s
 
@@ -73,3 +76,4 @@ volumes:
   master:
   storage1:
   storage2:
+  admin:

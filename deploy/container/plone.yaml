@@ -1,7 +1,8 @@
-# Plone on the cluster of compose.yaml: pass both files, each with -f.
+# Plone on the cluster of compose.yaml: copy this file to compose.override.yaml.
 services:
   plone:
     image: neo-plone
+    pull_policy: never
     build:
       context: ../..
       dockerfile: deploy/plone/Containerfile

@@ -17,6 +17,27 @@ export UV_HTTP_TIMEOUT=300
     ${PIP_INDEX_URL:+--default-index "$PIP_INDEX_URL"} \\
     Plone==6.2.2 'Zope[wsgi]' 'plone.app.layout<7a0'
 ''' % APT_INSTALL
+CREATE_SITE = '''\
+import transaction
+import Zope2
+from AccessControl.SecurityManagement import newSecurityManager
+from Testing.makerequest import makerequest
+from webob import Request
+from Zope2.Startup.run import make_wsgi_app
+from zope.globalrequest import setRequest
+
+publish = make_wsgi_app({}, '%s')
+from Products.CMFPlone.factory import addPloneSite
+app = makerequest(Zope2.app())
+setRequest(app.REQUEST)
+newSecurityManager(None, app.acl_users.getUser('admin').__of__(app.acl_users))
+site = addPloneSite(app, 'Plone', extension_ids=(
+    'plone.app.contenttypes:default', 'plonetheme.barceloneta:default', 'plone.restapi:default'))
+site.portal_workflow.setChainForPortalTypes(['Document'], ())       # pages are public at once
+transaction.commit()
+Request.blank('/Plone').get_response(publish)                       # compiles the templates
+Zope2.DB.close()
+'''
 INSTANCE = '''
 adduser --quiet --system --group --home /srv/zope zope
 /opt/zope/bin/mkwsgiinstance -d /srv/zope -u admin:%s
@@ -42,28 +63,9 @@ redirect_stderr = true
 stdout_logfile = /var/log/supervisor/zope.log
 END
 /opt/zope/bin/python - <<END
-import transaction
-import Zope2
-from AccessControl.SecurityManagement import newSecurityManager
-from Testing.makerequest import makerequest
-from webob import Request
-from Zope2.Startup.run import make_wsgi_app
-from zope.globalrequest import setRequest
-
-publish = make_wsgi_app({}, '/srv/zope/etc/zope.conf')
-from Products.CMFPlone.factory import addPloneSite
-app = makerequest(Zope2.app())
-setRequest(app.REQUEST)
-newSecurityManager(None, app.acl_users.getUser('admin').__of__(app.acl_users))
-site = addPloneSite(app, 'Plone', extension_ids=(
-    'plone.app.contenttypes:default', 'plonetheme.barceloneta:default', 'plone.restapi:default'))
-site.portal_workflow.setChainForPortalTypes(['Document'], ())       # pages are public at once
-transaction.commit()
-Request.blank('/Plone').get_response(publish)                       # compiles the templates
-Zope2.DB.close()
-END
+%sEND
 chown -R zope: /srv/zope
-''' % PASSWORD
+''' % (PASSWORD, CREATE_SITE % '/srv/zope/etc/zope.conf')
 
 
 def layers(lab: Lab) -> list[Path]:

@@ -63,7 +63,7 @@ class Podman:
         self.machine.environment['BUILDAH_ISOLATION'] = 'chroot'    # the default needs a cgroup
         self.machine.run(MOUNTS + HEALTH_CHECKS)
         # Commands start in the home directory, and the manual's must start in a checkout.
-        self.machine.run('git init --quiet; git pull --quiet ' + REPOSITORY)
+        self.machine.run('git init; git remote add -f origin %s; git switch main' % REPOSITORY)
         self.import_image(BASE, system, wheels=cache.wheels(PYTHON_VERSION),
                           debs=lab.debs(IMAGE_PACKAGES, system))
 

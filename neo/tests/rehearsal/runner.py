@@ -21,6 +21,8 @@ PARTS = {
     'short': 'story:short',
     'bare': 'bare:rehearse',
     'bare-short': 'bare:short',
+    'containers': 'containers:rehearse',
+    'containers-short': 'containers:short',
     'systemd': 'systemd:rehearse',
 }
 ALL = [part for part in PARTS if not part.endswith('short')]     # these repeat other parts

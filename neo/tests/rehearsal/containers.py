@@ -1,0 +1,133 @@
+"""Builds the images, and runs them with Compose under a Plone site, and then as pods."""
+from ... import __version__
+from . import plone, plone_image
+from .compose import NODES, PAGE, Compose
+from .lab import Lab
+from .mishaps import expect
+from .podman import open_podman
+from .story import PREVIOUS_COMMIT, PREVIOUS_RELEASE
+from .traffic import Traffic
+
+UPGRADE, BACKUP = 'Upgrade the containers', 'Back up the volumes'
+# Finds as many commits as its argument says, and adds one.
+COMMIT = '''podman-compose exec -T admin python3 - <<END
+import ZODB.config
+db = ZODB.config.databaseFromString(
+    '%%import neo.client\\\\n<zodb>\\\\n<NEOStorageFromEnvironment/>\\\\n</zodb>')
+with db.transaction() as connection:
+    assert connection.root().setdefault('commits', 0) == %d
+    connection.root.commits += 1
+db.close()
+END'''
+# Plone's port is published only on the loopback interface, for a reverse proxy.
+PROXY = 'socat TCP-LISTEN:{port},bind={address},fork TCP:127.0.0.1:{port} 2>/dev/null &'
+RESTART_UNIT = '/usr/lib/systemd/system/podman-restart.service'
+
+
+def short(lab: Lab) -> None:
+    with open_podman(lab) as podman:
+        _try_a_cluster(Compose(podman))
+
+
+def rehearse(lab: Lab) -> None:
+    with open_podman(lab) as podman:
+        compose = Compose(podman)
+        _try_a_cluster(compose)
+        _start_previous_release(compose)
+        with Traffic(lab, podman.machine.name) as traffic:
+            for step in _upgrade, _kill, _renumber, _stop_and_start, _back_up_and_restore:
+                step(compose, traffic)
+                compose.expect_ok()
+                traffic.verify()
+        compose.type('podman-compose down -v')
+
+
+def _try_a_cluster(compose: Compose) -> None:
+    start, show = compose.lab.manual.block(PAGE, 'Compose')
+    compose.type(start)
+    compose.expect_ok()
+    summary = compose.type(show)
+    expect('RUNNING' in summary and 'any 1 storage, no machine' in summary, summary)
+    compose.expect_confined()
+    compose.run(COMMIT % 0)
+    compose.kill('master')
+    compose.run(COMMIT % 1)
+    compose.type('podman-compose stop')
+    for node in NODES:
+        expect(compose.inspect(node)['State']['ExitCode'] == 0, node + ' did not stop cleanly')
+    compose.type('podman-compose down -v')
+
+
+def _start_previous_release(compose: Compose) -> None:
+    lab = compose.lab
+    plone_image.provide(compose.podman)
+    compose.run('git reset --hard ' + PREVIOUS_COMMIT)
+    lab.substitute("NEO 2.3's health check, which podman-compose misquotes, becomes `true`")
+    compose.run("sed -i 's/test: .*urlopen.*/test: \"true\"/' compose.yaml")
+    compose.follow('Plone')
+    compose.run('git restore compose.yaml')
+    compose.expect_release(PREVIOUS_RELEASE)
+    compose.run(PROXY.format(port=plone.PORT, address=lab.address(compose.machine.name)))
+    compose.run('curl --fail --retry 240 --retry-delay 1 --retry-all-errors http://127.0.0.1:%d'
+                % plone.PORT)
+    lab.substitute('a script creates the Plone site')
+    compose.run(plone_image.CREATE_SITE)
+
+
+def _upgrade(compose: Compose, traffic: Traffic) -> None:
+    *build, restart = compose.lab.manual.block(PAGE, UPGRADE)
+    compose.type(*build)
+    compose.run('cp plone.yaml compose.override.yaml')      # the other steps test today's file
+    with traffic.outage():
+        compose.type(restart)
+    compose.expect_release(__version__)
+    compose.expect_ok()
+    compose.follow_quoted(UPGRADE, 'podman-compose exec')
+
+
+def _kill(compose: Compose, traffic: Traffic) -> None:
+    for node in NODES:
+        compose.kill(node)
+        traffic.check()
+        compose.expect_ok()
+    with traffic.outage():
+        compose.kill('plone')
+
+
+def _renumber(compose: Compose, traffic: Traffic) -> None:
+    """Plone keeps running, and must find the nodes at their new addresses."""
+    nodes = NODES[:-1]
+    before = compose.addresses(nodes)
+    plone_pid = compose.inspect('plone')['State']['Pid']
+    with traffic.outage():
+        compose.type('podman-compose down ' + ' '.join(nodes))
+        compose.expect_health('unhealthy')
+        compose.type('podman-compose up -d ' + ' '.join(nodes))
+    expect(before.isdisjoint(compose.addresses(nodes)), 'a node has kept its address')
+    expect(compose.inspect('plone')['State']['Pid'] == plone_pid, 'Plone was restarted')
+
+
+def _stop_and_start(compose: Compose, traffic: Traffic) -> None:
+    before = compose.addresses(NODES)
+    with traffic.outage():
+        compose.follow_quoted('Compose', 'podman-compose down')
+        compose.type('podman-compose up -d')
+        expect(compose.addresses(NODES) != before, 'the nodes have kept their addresses')
+        compose.lab.substitute('the commands of podman-restart.service stand for a reboot')
+        for key in 'ExecStop', 'ExecStart':
+            compose.type(compose.run('sed -n s/^%s=//p %s' % (key, RESTART_UNIT)).strip())
+
+
+def _back_up_and_restore(compose: Compose, traffic: Traffic) -> None:
+    compose.follow(BACKUP)
+    traffic.check()
+    with traffic.without_edits(), traffic.outage():
+        compose.follow(BACKUP)
+        # Plone keeps its volume, with the blobs that it has cached from the lost cluster.
+        compose.type('podman-compose down',
+                     'podman volume rm ' + ' '.join('container_' + node for node in NODES))
+        restored = compose.follow(BACKUP, 1)
+        expect('is restored and compared' in restored, restored)
+    compose.follow_quoted(BACKUP, 'podman-compose exec')
+    compose.type(*compose.lab.adapt(compose.lab.manual.block(PAGE, BACKUP),
+                                    {'/backup/1': '/backup/2'}))
