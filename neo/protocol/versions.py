@@ -49,7 +49,7 @@ def agree(data: bytes, versions: tuple[int, int] = VERSIONS) -> int:
     version = min(highest, versions[1])
     if version < max(lowest, versions[0]):
         if highest in DROPPED:
-            raise ObsoletePeer('NEO %s cannot work with NEO 2.3: upgrade through NEO 2.2, or stop'
+            raise ObsoletePeer('NEO %s cannot work with NEO 2.4: upgrade through NEO 2.2, or stop'
                                ' the cluster and its applications and upgrade them all at once'
                                % DROPPED[highest])
         raise VersionMismatch('the peer speaks protocol versions %d to %d, this node %d to %d'

@@ -188,7 +188,7 @@ class Host:
     host = 'db1'
 
     def ask(self, request: str, directory: str) -> list[str]:
-        return ['2.2', directory, '', '']
+        return ['2.3', directory, '', '']
 
 
 def parse_setup(words: list[str]) -> Namespace:
@@ -215,10 +215,10 @@ def test_which_bundles_are_deployed(cluster: None) -> None:
     assert choose(old_copy=True, serial=5)[0].layout.serial == 6
     assert not choose(old_copy=True)[1]
     with pytest.raises(UsageError, match='skip a release'):
-        choose(releases={CURRENT: ['2.1', 'x']})
+        choose(releases={CURRENT: ['2.2', 'x']})
     with pytest.raises(UsageError, match='nothing to downgrade to'):
         choose(True)
-    ours, theirs = choose()[0].release[:2], ['2.2', 'x']
+    ours, theirs = choose()[0].release[:2], ['2.3', 'x']
     assert choose(True, releases={CURRENT: ours, PREVIOUS: theirs})[0].release.digest == PREVIOUS
     assert choose(True, releases={CURRENT: theirs, PREVIOUS: ours})[0].release.digest == CURRENT
     (SETTINGS / 'neo.conf').write_text('[DEFAULT]\nverbose = yes\n')
