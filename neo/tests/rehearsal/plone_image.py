@@ -41,5 +41,5 @@ def provide(podman: Podman) -> None:
     lab.substitute(NAME + ' is a debootstrap tree with Plone from PyPI, without the entry script')
     source = lab.machine('plone-image', plone.layers(lab))
     source.run('supervisorctl stop zope' + LAYOUT)
-    podman.import_image(NAME, source.path('/'), "--change 'CMD=%s'" % START, wheels=cache.wheels())
+    podman.import_image(NAME, source.path('/'), "--change 'CMD %s'" % START, wheels=cache.wheels())
     source.power_off()

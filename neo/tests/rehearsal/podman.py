@@ -71,7 +71,8 @@ class Podman:
         """Make an image of a directory. Like a machine, it installs packages from /mnt."""
         archive = self.machine.path('/run/image.tar')
         call('tar', '--create', '--file', archive, '--numeric-owner', '--one-file-system',
-             '--exclude=./etc/apt/sources.list', '--exclude=./etc/pip.conf', '-C', tree, '.')
+             '--exclude=./etc/apt/sources.list', '--exclude=./etc/pip.conf', '--exclude=./mnt/*',
+             '-C', tree, '.')
         self.machine.run('tar --append --file /run/image.tar /etc/apt/sources.list /etc/pip.conf')
         for directory, source in downloads.items():
             call('tar', '--append', '--file', archive, '-C', source,
