@@ -13,21 +13,30 @@ from unittest import SkipTest
 
 from ..local.process import ROOT, Child
 from ..protocol.versions import NEO_2_2, NEO_2_3
+from . import releases
 from .forkserver import Fork, ForkServer
 from .needs import need
 from .temporary import TEMPORARY
 
 NEO_2_0, NEO_2_1 = 1, 2
-# By protocol version.
-COMMITS = {NEO_2_0: '8d9bf03', NEO_2_1: '9711ed9', NEO_2_2: 'c4e74a39', NEO_2_3: '3d08a858'}
+# By protocol version, which each release has raised by one.
+COMMITS = dict(enumerate(releases.COMMITS.values(), NEO_2_0))
+assert COMMITS[NEO_2_3] == releases.COMMITS['2.3']
 shared_directory: Path | None = None    # of all workers of a test run; set by conftest.py
 
 
-def need_history() -> None:
-    """An archive, or a shallow clone, lacks the older releases."""
+def _has_history() -> bool:
+    # Without .git, git would answer for a repository that contains the unpacked sdist.
+    if not Path(ROOT, '.git').exists() or not shutil.which('git'):
+        return False
     found = subprocess.run(['git', 'cat-file', '-e', COMMITS[NEO_2_0] + '^{commit}'], cwd=ROOT,
                            capture_output=True)
-    need('the git history', found.returncode == 0)
+    return found.returncode == 0
+
+
+def need_history() -> None:
+    """Skip the running test in an sdist or a shallow clone, which lack the older releases."""
+    need('a full git clone', _has_history())
 
 
 def unpack(version: int, directory: Path, *paths: str) -> None:

@@ -1,5 +1,4 @@
 """Secrets, keys and certificates mean the same, however an editor has saved them."""
-import subprocess
 from pathlib import Path
 from random import Random
 from types import ModuleType
@@ -36,9 +35,7 @@ def save(path: Path, text: str, form: str) -> str:
 @pytest.fixture(scope='module')
 def previous() -> ModuleType:
     """Return the module `secret` of NEO 2.2."""
-    former.need_history()
-    source = subprocess.check_output(['git', 'show', 'c4e74a39:neo/runtime/secret.py'],
-                                     cwd=Path(__file__).parent, text=True)
+    source = (former.checkout(former.NEO_2_2) / 'neo/runtime/secret.py').read_text()
     module = ModuleType('previous')
     module.__package__ = 'neo.runtime'
     exec(source.replace('..cluster.roles', '..cluster.nodes.roles'), vars(module))

@@ -2,12 +2,12 @@
 import shlex
 
 from ..advice import advised
+from ..releases import PREVIOUS_COMMIT, PREVIOUS_RELEASE
 from .cache import Failure
 from .lab import Lab
 from .mishaps import neoctl
 from .steps import BACKUP, HOSTS, Site, open_site
 
-PREVIOUS_COMMIT, PREVIOUS_RELEASE = 'c4e74a39', '2.2'
 LYON = 'ly1', 'ly2', 'ly3'
 SUMMARY = 'neoctl print summary'
 # An application that lists only the standby.

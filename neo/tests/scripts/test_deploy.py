@@ -28,8 +28,8 @@ from ...setup.install import restarts
 from ...setup.install.environments import Environment
 from ...setup.install.release_switch import PREVIOUS
 from ..daemons import wait_for
-from ..former import need_history
-from ..pages import DOCS, text
+from ..former import NEO_2_2, unpack
+from ..pages import text
 from ..process.three_machines import ThreeMachines
 
 HOSTS = ['192.0.2.%d' % number for number in (1, 2, 3)]         # nothing connects to them
@@ -78,11 +78,9 @@ def test_a_bundle_has_the_release(cluster: None) -> None:
 
 
 def test_neo_2_2_reads_the_bundles(cluster: None, tmp_path: Path) -> None:
-    need_history()
+    unpack(NEO_2_2, tmp_path, 'neo', ':!neo/tests')
     (SETTINGS / 'aws.conf').write_bytes(b'x' * (settings.MAX_SIZE - 1000))
     Path('neo.conf').write_bytes(renewed(HOSTS[0]).files[NEO_CONF])
-    subprocess.run('git -C %s archive c4e74a39 neo ":!neo/tests" | tar x' % DOCS.parent, shell=True,
-                   check=True)
     subprocess.run([sys.executable, '-c', '''if 1:
         from neo.scripts import neoctl, options
         from neo.scripts.setup.bundle import read_bundle

@@ -1,0 +1,9 @@
+"""The earlier releases and their commits.  The rehearsal imports this with the system's Python."""
+COMMITS = {
+    '2.0': '8d9bf03',
+    '2.1': '9711ed9',
+    '2.2': 'c4e74a39',
+    '2.3': '3d08a858',
+}
+PREVIOUS_RELEASE = list(COMMITS)[-1]
+PREVIOUS_COMMIT = COMMITS[PREVIOUS_RELEASE]
