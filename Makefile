@@ -3,17 +3,21 @@
 # make test   the tests that need only Python; `make test ARGS=neo/tests/protocol` selects others
 # make test-all     also the rest, with MariaDB, S3, Chromium and Zope; asks before it installs them
 # make test-long    only the long ones, with all their cases: `make test-all` takes a sample
-# make check  what to run before each commit
+# make check  what to run before each commit; `make lint` and `make types` are parts of it
+# make check-workflows    actionlint on .github/workflows; micromamba installs it
 # make test-python PYTHON=3.14    every test with another interpreter: a version, or its path
 # make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
 # make docs   the manual as a site with search: open build/docs/index.html
 # make dist   a wheel and an sdist in dist/
+# make image  the container image `neo`; ENGINE=docker builds it without Podman
 # `make run` and `make test` need only Debian or Ubuntu with python3 >= 3.11, make and git.
 
 VENV = .venv
 DIR = var
 ARGS =
 EXTRA = test
+ENGINE = podman
+LINTERS = .venv-actionlint
 VERSIONS = neo/setup/files/tested.txt
 INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
 PYTEST = $(VENV)/bin/python -m pytest -q --dist worksteal
@@ -23,7 +27,8 @@ export PIP_NO_CACHE_DIR = 1
 # Each process would compile each module again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-all test-long test-python rehearsal check install docs dist clean
+.PHONY: run test test-all test-long test-python rehearsal check lint types check-workflows \
+    install docs dist image clean
 
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
@@ -48,6 +53,15 @@ rehearsal: $(VENV)/.installed-test
 check: $(VENV)/.installed-check
 	$(VENV)/bin/python tools/check
 
+lint: $(VENV)/.installed-check
+	$(VENV)/bin/python -m ruff check .
+
+types: $(VENV)/.installed-check
+	$(VENV)/bin/python -m mypy
+
+check-workflows: $(LINTERS)/bin/actionlint
+	$< -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
+
 install: $(VENV)/.installed
 
 docs: $(VENV)/.installed
@@ -61,6 +75,13 @@ dist: $(VENV)/.installed
 	rm -rf dist
 	$(VENV)/bin/python -m build --quiet
 	$(VENV)/bin/python -m twine check --strict dist/*
+
+image:
+	$(ENGINE) build -t neo -f deploy/container/Containerfile .
+
+$(LINTERS)/bin/actionlint:
+	micromamba create --quiet --yes --prefix "$(abspath $(LINTERS))" --channel conda-forge \
+	    actionlint shellcheck
 
 # Stamps: nothing is installed again until one of these files changes.
 $(VENV)/.installed: pyproject.toml $(VERSIONS) tools/make-venv
@@ -84,4 +105,4 @@ $(VENV)/.installed-test: pyproject.toml $(VERSIONS) tools/make-venv tools/instal
 	@touch $(VENV)/.installed $(VENV)/.installed-quick $(VENV)/.installed-check $@
 
 clean:
-	rm -rf $(VENV) .venv-3* build dist *.egg-info .pytest_cache .ruff_cache .hypothesis
+	rm -rf $(VENV) $(LINTERS) .venv-3* build dist *.egg-info .pytest_cache .ruff_cache .hypothesis

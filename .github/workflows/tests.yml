@@ -1,0 +1,47 @@
+name: Tests
+
+on:
+  push:
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ['3.11', '3.12', '3.13', '3.14']
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - run: make lint
+      - run: make types
+      - run: make test
+
+  test-all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # The tests install Debian's packages, mount disks, make networks and orphan processes.
+    container:
+      image: debian:12
+      options: --privileged --init --shm-size 2g
+    steps:
+      - run: apt-get update
+      - run: apt-get install -y --no-install-recommends ca-certificates git make python3-venv
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0    # the tests of upgrades run earlier releases
+      # The checkout belongs to the runner's user, and the tests run as root.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      # It installs actionlint and the S3 servers.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: make check-workflows
+      - run: make test-all
