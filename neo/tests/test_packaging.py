@@ -1,5 +1,6 @@
 """The sdist has the whole project; the wheel that is built from it has only what runs."""
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -14,7 +15,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from .needs import need
+from .needs import need, need_package
 
 ROOT = Path(__file__).parents[2]
 FILES = ROOT / 'neo/setup/files'
@@ -26,6 +27,12 @@ def build(kind: str, source: Path, directory: Path) -> Path:
                    cwd=source, check=True, capture_output=True)
     built, = directory.iterdir()
     return built
+
+
+def copy_build_files(source: Path) -> None:
+    (source / 'neo').mkdir(parents=True, exist_ok=True)
+    for name in 'pyproject.toml', 'setup.py', 'README', 'COPYING', 'neo/__init__.py':
+        shutil.copy(ROOT / name, source / name)
 
 
 def files(root: Path, *directories: str) -> set[str]:
@@ -42,7 +49,8 @@ def test_sdist_and_wheel(tmp_path: Path) -> None:
     archive = build('sdist', source, tmp_path / 'sdist')
     with tarfile.open(archive) as sdist:
         names = {name.partition('/')[2] for name in sdist.getnames()}
-    assert files(source, 'neo', 'docs', 'deploy') | {'CHANGES', 'neo.conf'} <= names
+    assert files(source, 'neo', 'docs', 'deploy', 'tools') <= names
+    assert {'CHANGES', 'COPYING', 'Makefile', 'README', 'neo.conf'} <= names
 
     shutil.unpack_archive(archive, tmp_path / 'unpacked')
     unpacked, = (tmp_path / 'unpacked').iterdir()
@@ -69,12 +77,31 @@ def test_releases_built_in_one_checkout_do_not_mix(tmp_path: Path) -> None:
     for name in 'neo/scripts/daemon/__init__.py', 'build/lib/neo/scripts/daemon.py':
         (source / name).parent.mkdir(parents=True)
         (source / name).touch()
-    for name in 'pyproject.toml', 'setup.py', 'README', 'COPYING', 'neo/__init__.py':
-        shutil.copy(ROOT / name, source / name)
+    copy_build_files(source)
     with zipfile.ZipFile(build('wheel', source, tmp_path / 'wheel')) as wheel:
         wheel.extractall(tmp_path / 'installed')
     assert files(source, 'build') == {'build/lib/neo/scripts/daemon.py'}
     assert files(tmp_path / 'installed', 'neo') == files(source, 'neo')
+
+
+@pytest.mark.long
+def test_description_has_only_absolute_links(tmp_path: Path) -> None:
+    """A package page shows the description without the files around README."""
+    need_package('docutils')
+    copy_build_files(tmp_path / 'source')
+    wheel = build('wheel', tmp_path / 'source', tmp_path / 'wheel')
+    package, = metadata.distributions(path=[str(wheel)])
+    page = subprocess.check_output([sys.executable, '-m', 'docutils', '--halt=warning'],
+                                   input=package.metadata['Description'], text=True)
+    links = re.findall(r' (?:href|src|data)="(.*?)"', page)
+    assert 'https://zodb.org' in links
+    assert [link for link in links if not link.startswith('https://')] == []
+    assert 'docs/install.md' in page
+
+
+def test_workflow_tests_each_supported_python() -> None:
+    supported = re.findall(r'Python :: (3\.\d+)', (ROOT / 'pyproject.toml').read_text())
+    assert 'python: %s\n' % supported in (ROOT / '.github/workflows/tests.yml').read_text()
 
 
 @pytest.mark.long
