@@ -132,7 +132,9 @@ class Agent:
         if found is None:
             return None
         status, reason = health.check(found)
-        older = {entry.id for entry in found.protocols if entry.version < FINALIZED}
+        # No connection has a later protocol version than the primary, which lists itself too.
+        latest = max((entry.version for entry in found.protocols), default=0)
+        older = {entry.id for entry in found.protocols if entry.version < latest}
         return {
             'text': '%s (%s: %s)' % (summary.state_of(found), health.NAMES[status], reason),
             'serves': restarts.serves(found),
