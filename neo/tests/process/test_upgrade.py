@@ -1,4 +1,4 @@
-"""Rolling upgrades and downgrades with NEO 2.2, and upgrades of stopped clusters of any release."""
+"""Rolling upgrades and downgrades with NEO 2.2 and 2.3, and upgrades of older, stopped clusters."""
 import random
 import re
 import socket
@@ -16,7 +16,7 @@ from ZODB.utils import p64
 
 from ...cluster.ids import tid_at
 from ...cluster.table.cluster_version import TOO_OLD
-from ...protocol.versions import NEO_2_2, PREAMBLE_SIZE, PRESENT
+from ...protocol.versions import NEO_2_2, NEO_2_3, PREAMBLE_SIZE, PRESENT
 from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, Releases
 from .clients import Bank
@@ -85,7 +85,8 @@ def go_back(cluster: Cluster, releases: Releases, daemon: Any, kill: bool = Fals
     assert speaks(daemon) == releases.version
 
 
-@pytest.mark.parametrize('seed, mysql', [(0, None), (1, [1])])
+@pytest.mark.parametrize('releases, seed, mysql', [(NEO_2_2, 0, None), (NEO_2_3, 1, [1])],
+                         indirect=['releases'])
 def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) -> None:
     """There and back, in any order, with clients of both releases: nothing is lost.  With the
     second seed, nodes are killed on the way back."""
@@ -95,7 +96,7 @@ def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) ->
         releases.upgraded.add('client0')
         clients = Bank(cluster, seed)
         clients.wait_transfers(20)
-        assert not cluster.describe().protocols
+        assert bool(cluster.describe().protocols) == (releases.version > NEO_2_2)
         rnd = random.Random(seed)
         for daemon in rnd.sample(cluster.daemons, len(cluster.daemons)):
             upgrade(cluster, releases, daemon)

@@ -67,11 +67,7 @@ class Site:
 
     def migrate(self, manual: Manual, connect: list[str]) -> None:
         """Move the running site into the cluster. `connect` ends with the restart of Zope."""
-        replace = {'var/filestorage/': 'var/'}
-        if manual is not self.lab.manual:       # the previous release's example has no bundles
-            replace['-d 127.0.0.1:10000 -c test'] = manual.quoted(
-                'migration', 'Migration', '-f neo-cluster')
-        command, = self.lab.adapt(manual.block(*MIGRATION), replace)
+        command, = self.lab.adapt(manual.block(*MIGRATION), {'var/filestorage/': 'var/'})
         self.lab.say('zope# %s &' % command)
         migration = self.zope.start(
             'echo $$ >migration.pid; exec env --default-signal %s >migration.log 2>&1' % command)

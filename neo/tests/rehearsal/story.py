@@ -6,10 +6,12 @@ from ..releases import PREVIOUS_COMMIT, PREVIOUS_RELEASE
 from .cache import Failure
 from .lab import Lab
 from .mishaps import neoctl
-from .steps import BACKUP, HOSTS, Site, open_site
+from .steps import BACKUP, HOSTS, INSTALLATION, Site, open_site
 
 LYON = 'ly1', 'ly2', 'ly3'
 SUMMARY = 'neoctl print summary'
+SETTINGS = 'neo-cluster/settings/neo.conf'
+OLDER_APPLICATIONS = 'applications still run an older release'
 # An application that lists only the standby.
 COMMIT_IN_LYON = '''
 import configparser
@@ -84,7 +86,7 @@ def machines(lab: Lab) -> None:
 
 
 def upgrade(lab: Lab) -> None:
-    """Install the previous release by its own manual, upgrade, downgrade, and finalize."""
+    """Upgrade the previous release and return to it, both before and after finalizing."""
     with open_site(lab) as site:
         _install_previous_release(site)
         lab.publish(lab.commit)
@@ -93,14 +95,13 @@ def upgrade(lab: Lab) -> None:
         if release == PREVIOUS_RELEASE:
             raise Failure('tools/install has kept NEO ' + release)
         _expect_release(site, release)
-        site.expect('zope', 'neoctl deploy -n', 'applications still run an older release')
-        site.expect('db1', '! neoctl finalize -y 2>&1', 'NEO 2.2 still runs on')
+        site.expect('zope', 'neoctl deploy -n', OLDER_APPLICATIONS)
         site.follow('upgrades', 'Upgrade with deploy', 1)
         site.expect('zope', '/opt/zope/bin/neoctl --version', release)
-        site.follow('upgrades', 'Downgrade with deploy')
-        _expect_release(site, PREVIOUS_RELEASE)
-        _upgrade_for_good(site)
-        _expect_release(site, release)
+        output = _downgrade_and_upgrade(site, release)
+        _finalize(site, output.splitlines()[-1])
+        # This release has no format of its own, so finalizing does not rule out the previous one.
+        _downgrade_and_upgrade(site, release)
         site.finish()
 
 
@@ -167,31 +168,42 @@ def _renew(site: Site) -> None:
 
 
 def _install_previous_release(site: Site) -> None:
+    """Install it by its own manual, as a cluster that is not finalized."""
     manual = site.lab.manual_of(PREVIOUS_COMMIT)
-    section = 'install', 'Three machines in twelve commands'
     site.lab.publish(PREVIOUS_COMMIT)
     site.create(HOSTS)
-    site.type(manual.block(*section))
-    # That release has links to directories, on which scp fails.
-    site.type(manual.block(*section, 1), {'scp -r': '! scp -r'})
-    site.migrate(manual, manual.block(*section, 2))
+    *prepare, deploy = manual.block(*INSTALLATION)
+    site.type(prepare)
+    site.lab.substitute('cluster-version leaves a new cluster unfinalized, instead of an upgrade')
+    setting = manual.quoted('upgrades', 'New clusters', 'cluster-version')
+    site.on('zope', r"printf '[master]\n%s\n' >> %s" % (setting, SETTINGS))
+    site.type([deploy])
+    site.on('zope', 'sed -i /^cluster-version/d ' + SETTINGS)
+    site.migrate(manual, manual.block(*INSTALLATION, 1))
     site.back_up()
+    site.expect('db1', SUMMARY, 'not finalized')
     _expect_release(site, PREVIOUS_RELEASE)
 
 
-def _upgrade_for_good(site: Site) -> None:
-    last_line = site.on('zope', 'neoctl deploy').splitlines()[-1]
-    finalize = neoctl(advised(last_line, 'run NEO %s, `neoctl finalize`', 'rollout.py'))
+def _downgrade_and_upgrade(site: Site, release: str) -> str:
+    """Return the output of the upgrade. Zope runs `release` throughout."""
+    site.follow('upgrades', 'Downgrade with deploy')
+    _expect_release(site, PREVIOUS_RELEASE)
+    output = site.on('zope', 'neoctl deploy')
+    if OLDER_APPLICATIONS in output:
+        raise Failure('deploy names an application that is already upgraded')
+    site.traffic.check()
+    _expect_release(site, release)
+    return output
+
+
+def _finalize(site: Site, advice: str) -> None:
+    finalize = neoctl(advised(advice, 'run NEO %s, `neoctl finalize`', 'rollout.py'))
     site.back_up()
     site.expect('db1', 'neoctl finalize -n', 'cannot be downgraded')
     site.lab.follow(site.lab.machines['db1'], 'upgrades', 'Finalize',
                     replace={finalize: finalize + ' -y'})
-    checksums = 'sha256sum neo-cluster/*.tar'
-    before = site.zope.run(checksums)
-    refusal = site.on('zope', '! neoctl deploy --downgrade 2>&1')
-    if site.zope.run(checksums) != before:
-        raise Failure('a refused downgrade has changed the bundles')
-    site.on('zope', neoctl(advised(refusal, 'downgraded to NEO 2.2: run `neoctl deploy`')))
+    site.expect('db1', 'neoctl finalize -n', 'already finalized')
 
 
 def _expect_release(site: Site, release: str) -> None:

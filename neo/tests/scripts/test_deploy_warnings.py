@@ -37,8 +37,10 @@ def test_an_older_release_is_refused_whichever_machines_are_named(tmp_path: Path
 
 def test_a_finalized_cluster_is_not_downgraded() -> None:
     assert check_downgrade(described(), None) == []
-    with pytest.raises(UsageError, match='is finalized'):
+    with pytest.raises(UsageError, match='is finalized') as refusal:
         check_downgrade(described(table=described().table._replace(version=NEO_2_3)), None)
+    advice = advised(str(refusal.value), 'downgraded to NEO 2.2: run `neoctl deploy`')
+    assert not parse_setup(advice).downgrade
 
 
 def test_the_state_file_answers_for_a_cluster_that_is_down(tmp_path: Path) -> None:

@@ -22,8 +22,8 @@ RECONNECTING = 1.5 * RECONNECT_DELAY_MAX    # seconds in which clients return to
 NAMED = 3                                   # obstacles of each kind in a refusal
 COLD_BACKUPS = ('A copy of an SQLite file alone is no backup any more: also copy the directory'
                 ' FILE-large beside it')
-PLAN = ('finalizing enables %s. After that, the cluster refuses NEO %s, and cannot be downgraded.'
-        ' %s' % (ENABLES, PREVIOUS, COLD_BACKUPS))
+PLAN = ('finalizing enables %s. After that, the cluster refuses NEO %s, and cannot be downgraded'
+        ' to it. %s' % (ENABLES, PREVIOUS, COLD_BACKUPS))
 DONE = ('the cluster is finalized, and has %s. It refuses NEO %s. %s'
         % (ENABLES, PREVIOUS, COLD_BACKUPS))
 
