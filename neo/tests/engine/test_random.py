@@ -215,7 +215,7 @@ def test_engines_answer_alike(tmp_path, mariadb, name, seed):
                     player.bulk_load()
                 databases[1].engine.release(30)
                 if name == 'rocksdb':
-                    player.commit()     # see TODO: it can't read all that one commit has
+                    player.commit()     # it can't read all that one commit has
             if number % interval == 0:
                 expected, found = map(player.answers, databases)
                 assert found == expected

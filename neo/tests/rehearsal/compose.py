@@ -8,6 +8,7 @@ from .podman import Podman
 
 PAGE = 'containers'
 DIRECTORY = 'deploy/container'
+CONTAINER = 'container_%s_1'    # of a service
 NODES = 'master', 'storage1', 'storage2', 'admin'
 
 
@@ -30,7 +31,7 @@ class Compose:
         return self.type(self.lab.manual.quoted(PAGE, heading, start))
 
     def inspect(self, service: str) -> Any:
-        return self.podman.inspect('container_%s_1' % service)
+        return self.podman.inspect(CONTAINER % service)
 
     def addresses(self, services: Sequence[str]) -> set[tuple[str, str]]:
         return {(service, network['IPAddress']) for service in services
@@ -50,23 +51,8 @@ class Compose:
         wait_until(check)
         self.expect_health('healthy')
 
-    def expect_confined(self) -> None:
-        for node in NODES:
-            pid = self.inspect(node)['State']['Pid']
-            self.run('test $(ps -o uid= %d) = 1000' % pid)
-            self.run('grep "^overlay / overlay ro," /proc/%d/mounts' % pid)
-
     def expect_release(self, release: str) -> None:
         programs = dict.fromkeys(NODES, 'neoctl') | {'plone': '/app/bin/neoctl'}
         for service, program in programs.items():
-            said = self.run('podman exec container_%s_1 %s --version' % (service, program))
+            said = self.run('podman exec %s %s --version' % (CONTAINER % service, program))
             expect(release in said.split(), '%s runs %s' % (service, said))
-
-    def kill(self, service: str) -> None:
-        """Wait for the restart policy too. `podman kill` would turn that off."""
-        pid = self.inspect(service)['State']['Pid']
-        self.lab.say('kill ' + service)
-        expect(pid, service + ' is not running')
-        self.run('kill -KILL %d' % pid)
-        wait_until(lambda: expect(self.inspect(service)['State']['Pid'] not in (0, pid),
-                                  service + ' was not restarted'))

@@ -1,11 +1,11 @@
-"""Builds the images, and runs them with Compose under a Plone site, and then as pods."""
+"""Builds the images, and runs them with Compose under a Plone site."""
 from ... import __version__
+from ..releases import PREVIOUS_COMMIT, PREVIOUS_RELEASE
 from . import plone, plone_image
-from .compose import NODES, PAGE, Compose
+from .compose import CONTAINER, NODES, PAGE, Compose
 from .lab import Lab
 from .mishaps import expect
 from .podman import open_podman
-from .story import PREVIOUS_COMMIT, PREVIOUS_RELEASE
 from .traffic import Traffic
 
 UPGRADE, BACKUP = 'Upgrade the containers', 'Back up the volumes'
@@ -48,13 +48,14 @@ def _try_a_cluster(compose: Compose) -> None:
     compose.expect_ok()
     summary = compose.type(show)
     expect('RUNNING' in summary and 'any 1 storage, no machine' in summary, summary)
-    compose.expect_confined()
+    for node in NODES:
+        compose.podman.expect_confined(CONTAINER % node)
     compose.run(COMMIT % 0)
-    compose.kill('master')
+    compose.podman.kill(CONTAINER % 'master')
     compose.run(COMMIT % 1)
     compose.type('podman-compose stop')
     for node in NODES:
-        expect(compose.inspect(node)['State']['ExitCode'] == 0, node + ' did not stop cleanly')
+        compose.podman.expect_clean_exit(CONTAINER % node)
     compose.type('podman-compose down -v')
 
 
@@ -87,11 +88,11 @@ def _upgrade(compose: Compose, traffic: Traffic) -> None:
 
 def _kill(compose: Compose, traffic: Traffic) -> None:
     for node in NODES:
-        compose.kill(node)
+        compose.podman.kill(CONTAINER % node)
         traffic.check()
         compose.expect_ok()
     with traffic.outage():
-        compose.kill('plone')
+        compose.podman.kill(CONTAINER % 'plone')
 
 
 def _renumber(compose: Compose, traffic: Traffic) -> None:

@@ -7,12 +7,14 @@ from typing import Any
 
 from . import cache
 from .cache import Failure, call
-from .lab import REPOSITORY, Lab
+from .lab import REPOSITORY, Lab, wait_until
 from .machine import Machine
+from .mishaps import expect
 
 SUITE, PYTHON_VERSION = 'trixie', '3.13'
 BASE = 'docker.io/library/debian:13-slim'
-PACKAGES = 'podman podman-compose crun netavark aardvark-dns nftables catatonit git socat curl'
+PACKAGES = ('podman podman-compose crun netavark aardvark-dns nftables catatonit kubectl'
+            ' git make socat curl')
 IMAGE_PACKAGES = 'python3-venv ca-certificates curl'       # what a build can install
 # Podman's default limits may be above what the rehearsal is allowed to set.
 SETTINGS = '''
@@ -83,6 +85,24 @@ class Podman:
 
     def inspect(self, container: str) -> Any:
         return json.loads(self.machine.run('podman container inspect ' + container))[0]
+
+    def expect_confined(self, container: str) -> None:
+        pid = self.inspect(container)['State']['Pid']
+        self.machine.run('test $(ps -o uid= %d) = 1000' % pid)
+        self.machine.run('grep "^overlay / overlay ro," /proc/%d/mounts' % pid)
+
+    def expect_clean_exit(self, container: str) -> None:
+        state = self.inspect(container)['State']
+        expect(not state['Running'] and state['ExitCode'] == 0, container + ' did not stop cleanly')
+
+    def kill(self, container: str) -> None:
+        """Wait for the restart policy too. `podman kill` would turn that off."""
+        pid = self.inspect(container)['State']['Pid']
+        self.lab.say('kill ' + container)
+        expect(pid, container + ' is not running')
+        self.machine.run('kill -KILL %d' % pid)
+        wait_until(lambda: expect(self.inspect(container)['State']['Pid'] not in (0, pid),
+                                  container + ' was not restarted'))
 
 
 @contextmanager

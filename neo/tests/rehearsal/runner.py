@@ -23,6 +23,7 @@ PARTS = {
     'bare-short': 'bare:short',
     'containers': 'containers:rehearse',
     'containers-short': 'containers:short',
+    'pods': 'pods:rehearse',
     'systemd': 'systemd:rehearse',
 }
 ALL = [part for part in PARTS if not part.endswith('short')]     # these repeat other parts
