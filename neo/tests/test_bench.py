@@ -20,8 +20,7 @@ from ZODB.scripts import fstest
 from ..local.process import Process
 from .bench import BENCH
 from .forkserver import Fork
-from .needs import ALL_CASES, need, need_program
-from .servers.seaweedfs import program
+from .needs import ALL_CASES, need_program
 
 pytest.importorskip('ZEO')
 TIMEOUT = 600       # seconds; a round may start dozens of programs, beside three other rounds
@@ -38,10 +37,6 @@ def only_in_test_long(test):
     """For the benchmark of one job.  The job itself has its own tests."""
     test.__test__ = ALL_CASES
     return test
-
-
-def need_s3():
-    need('seaweedfs from conda-forge', program() is not None)
 
 
 def can_link():
@@ -89,77 +84,24 @@ if find_spec('psycopg2'):           # where tools/install-postgresql was run
             'commit': {'NEO', 'RelStorage, PostgreSQL'}}
 
 
-@only_in_test_long
-def test_backups():
-    found = json.loads(bench('--json', '--backup', '1'))
-    assert all(figures['backup (s)'] > 0 and figures['restore (s)'] > 0
-               for figures in (found['neobackup'], found['repozo and cp']))
-
-
-@only_in_test_long
-def test_buckets():
-    need_s3()
-    found = json.loads(bench('--json', '--buckets', '1'))['1 MB']
-    assert all(found[way + ' (ratio)'] > 0 for way in ('upload', 'download'))
-    assert 0 < found['storage writes per blob (KB)'] < 500
-
-
-@only_in_test_long
-def test_backups_in_a_bucket():
-    need_s3()
-    found = json.loads(bench('--json', '--backup-bucket', '1'))
-    found = found['pictures with thumbnails, bucket / directory']
-    assert found['backup'] > 0 and found['restore'] > 0
-
-
-@only_in_test_long
-def test_memory():
-    found = json.loads(bench('--json', '--memory', '255'))
-    assert [row['commits'] for row in found] == [255 * tenth // 10 for tenth in range(11)]
-    assert all(row[name + ' (MB)'] > 5 for row in found for name in ('master', 'storage1', 'admin'))
-
-
 def test_with_tls():
     pytest.importorskip('cryptography')
-    assert figures('--tls', '--', 'commit', 'connections') == {
-        'commit': {'NEO', 'NEO, TLS'}, 'connections': {'NEO', 'NEO, TLS'}}
+    assert figures('--tls', '--', 'commit') == {'commit': {'NEO', 'NEO, TLS'}}
 
 
 def test_against_another_checkout():
     """This one again, by another way."""
     name = BENCH.parents[1].name
-    found = figures('--against', BENCH.parents[1], '--peers', '--', 'replicas', 'connections')
-    assert 'NEO, TLS of ' + name in found.pop('connections')
+    found = figures('--against', BENCH.parents[1], '--peers', '--', 'replicas')
     assert found == {'replicas': {
         'NEO', 'NEO, 2 copies', 'NEO of ' + name, 'NEO, 2 copies of ' + name}}
 
 
 @only_in_test_long
 def test_redundancy():
-    found = json.loads(bench('--redundancy', '--json', '--database', '60'))
-    assert set(found) == {'redundancy', 'replicas', 'concurrent-replicas'}
-    assert len(found['redundancy']) == 6 and all(
-        value > 0 for value in found['redundancy'].values())
-
-
-@only_in_test_long
-def test_packs():
-    found = json.loads(bench('--pack', '1000', '--json', '--peers', 'zeo'))
-    assert {'NEO', 'ZEO'} <= set(found)
-    for measured in found.values():
-        assert measured['pack (s)'] > 0 and measured['commits/s meanwhile'] > 0
-
-
-@only_in_test_long
-def test_the_impact_of_a_backup():
-    found = json.loads(bench('--backup-impact', '4', '--json'))
-    assert len(found) == 8 and all(value > 0 for value in found.values())
-
-
-@only_in_test_long
-def test_maintenance():
-    found = json.loads(bench('--maintenance', '1000', '--json'))['NEO']
-    assert found['neoctl check']['CPU s'] > 0 and found['catch-up of everything']['MB'] > .3
+    found = json.loads(bench('--redundancy', '--json'))
+    assert len(found) == 3
+    assert min(found.values()) > 0
 
 
 def test_the_aged_database_is_valid(modules, tmp_path):
@@ -177,12 +119,6 @@ def test_the_aged_database_is_valid(modules, tmp_path):
 
 
 @only_in_test_long
-def test_rebuilds_and_restores():
-    found = json.loads(bench('--aged', '2000', '--json'))
-    assert len(found) == 6 and all(row['NEO']['MB/s'] > 0 for row in found.values())
-
-
-@only_in_test_long
 def test_growth():
     steps = re.findall(r'^\| (\w+) \| Time \(s\) \| \d+ \| \d+ \| [\d.]+ × \|$',
                        bench('--growth', '2000', '4000'), re.M)
@@ -192,22 +128,8 @@ def test_growth():
 @only_in_test_long
 def test_growth_on_mariadb():
     need_program('mariadbd')
-    pytest.importorskip('relstorage')
-    found = json.loads(bench('--growth', '2000', '--peers', 'neo-mysql', 'relstorage-mysql',
-                             '--json'))['2000']
+    found = json.loads(bench('--growth', '2000', '--peers', 'neo-mysql', '--json'))['2000']
     assert found['rebuild']['mariadb2']['cpu'] > 0
-    assert found['zodbpack']['mariadb']['cpu'] > 0
-
-
-def test_a_table():
-    lines = bench('--table', '--rounds', '1', '--peers', 'zeo', '--', 'commit100',
-                  'catch-up').splitlines()
-    assert lines[:2] == ['| | NEO | ZEO |', '|---|---|---|']
-    assert re.fullmatch(
-        r'\| Commits of 100 objects of 1 KiB, objects/s \| [\d.,]+ \| [\d.,]+ \(× [\d.]+\) \|',
-        lines[2])
-    assert lines[3:6] == ['', '| | NEO, 2 copies |', '|---|---|']
-    assert re.fullmatch(r'\| Catch-up of a storage, MB/s \| [\d.]+ \|', lines[6])
 
 
 def test_the_scaling_table():
@@ -217,8 +139,8 @@ def test_the_scaling_table():
     lines = subprocess.check_output([sys.executable, BENCH, '--quick', '--scaling', '--', row],
                                     text=True, timeout=TIMEOUT).splitlines()
     assert re.match(r'Python [\w.+]+ with(out)? PGO, ', lines[0])
-    assert lines[3] == '| | Storages | NEO | ZEO |'
-    assert re.fullmatch(r'\| [^|]+ \| 1 \| [\d.]+ \| [\d.]+ \(× [\d.]+\) \|', lines[5])
+    assert lines[3].startswith('| | Storages | NEO | ZEO |')
+    assert re.fullmatch(r'\| [^|]+ \| 1 \| [\d.]+ \|( [\d.]+ \(× [\d.]+\) \|)+', lines[5])
     if has_links:
         assert float(re.search(r'links: ([\d.]+) ms', lines[0])[1]) >= 0.25
 
@@ -227,6 +149,12 @@ def scaling(*rows):
     """{(title, storages): {peer: [value]}}"""
     found = json.loads(bench('--scaling', '--json', *rows))['rows']
     return {(row['title'], row['storages']): row['passes'] for row in found}
+
+
+@only_in_test_long
+def test_cold_pages():
+    found = scaling('pages', '--peers')
+    assert found['loads of a cold page, never seen', 3]['NEO'][0] > 0
 
 
 def test_bytes_written_for_blobs():
@@ -251,24 +179,7 @@ def test_a_changed_blob_is_noticed(modules):
 
 if 'NEO_PLONE_VENV' in os.environ:  # the installation takes minutes
     def test_real_plone():
-        assert set(scaling('plone')['Plone, cold page', 3]) == {'NEO', 'ZEO', 'FileStorage'}
-
-
-def test_each_copy_syncs(modules):
-    need_program('cc')
-    from benchmarks.peers import NEO2
-    from benchmarks.scaling_workloads import syncing_storages
-    from benchmarks.surroundings import LoggedSyncs
-    with type('NEO', (LoggedSyncs, NEO2), {})() as peer:
-        assert syncing_storages(peer, lambda count: 3) == [2]
-
-
-@only_in_test_long
-def test_pages_of_an_aged_site(modules):
-    from benchmarks.peers import InProcess
-    from benchmarks.scaling_workloads import pages
-    with InProcess() as peer:
-        assert min(pages('aged')(peer, lambda count: 1)) > 0
+        assert set(scaling('plone')['Plone, cold page', 3]) >= {'NEO', 'ZEO', 'FileStorage'}
 
 
 def test_the_interval_covers_differences_between_clusters(modules):
@@ -322,8 +233,6 @@ def test_a_made_up_site(modules):
     assert 0.44 < sum(abs(step) <= 16 for step in steps) / len(steps) < 0.56
     assert 70 <= len({oid // 16 for oid in oids()}) <= 110
     assert 30 <= len({oid // 64 for oid in oids()}) <= 60
-    site.age()
-    assert len({oid // 64 for oid in oids()}) > 80
 
 
 def test_the_lag_of_a_follower():

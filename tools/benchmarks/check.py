@@ -44,7 +44,7 @@ PARTS: dict[str, Callable[[Any, Scale], list[float]]] = {
     'read': lambda peer, scale: peer.ask('read_parts', oids(peer, scale), 5),
     'prefetch': lambda peer, scale: peer.ask('read_parts', oids(peer, scale), 20, 'named'),
     'site': lambda peer, scale: peer.ask(
-        'read_site', made_once(peer, 'make_site'), 'fresh', 0, *[0] * scale(50)),
+        'read_site', made_once(peer, 'make_site'), *[0] * scale(50)),
     'replicas': lambda peer, scale: peer.ask('commits', scale(1000), 1),
     'catch-up': megabytes}
 QUICK = [*PARTS, 'commit100', 'large', 'concurrent', 'counter', 'pages', 'readers', 'random', 'hot',

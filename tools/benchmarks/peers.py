@@ -340,14 +340,13 @@ class NEO(Peer):
     name = 'NEO'
     storages, replicas = 1, 0
     databases = cluster = tls = None
-    storage_options = ()
     knows_no_check = True
 
     def start(self):
         cluster = self.cluster = Cluster(
             self.root, self.dir, self.storages, self.replicas, DEFAULT_PARTITIONS, 'bench',
             self.host, databases=self.databases, tls=self.tls, on_storage_host=self.on_storage_host,
-            storage_options=('--bind', self.storage_host, *self.storage_options))
+            storage_options=('--bind', self.storage_host))
         self.address = cluster.masters
         cluster.start()
         cluster.wait_running()

@@ -2,9 +2,7 @@
 import math
 import os
 import statistics
-import sys
 import tempfile
-import time
 from collections.abc import Collection
 from typing import Any, Self
 
@@ -55,7 +53,7 @@ class Servers:
               seconds: float = ENOUGH) -> list[float]:
         """Return the figures of one round of one peer.  Raise TooSlow if it takes too long."""
         args = [self.source(scale(workload.file))] if workload.file else []
-        if workload.fresh:
+        if workload.file:
             with kind(self._profiler) as peer:
                 return self._run(workload, peer, seconds, scale, *args)
         peer = self.of(kind)
@@ -94,32 +92,8 @@ def measure(workload: Workload, kinds: list[type[Peer]], servers: Servers,
     return {name: Medians(figures, clusters) for name, figures in found.items()}
 
 
-def measure_within(seconds: float, workload: Workload, kinds: list[type[Peer]], servers: Servers,
-                   options: Any) -> dict[str, Medians]:
-    """Like `measure`, with as many rounds as time allows.  A peer that fails or is too slow has no
-    figures; a fast peer leaves its time to the next."""
-    began = time.monotonic()
-    found: dict[type[Peer], list[list[float]]] = {kind: [] for kind in kinds}
-    for _ in range(options.rounds or workload.rounds):
-        start = time.monotonic()
-        waiting = list(kinds)
-        while waiting:
-            left = max(1, began + seconds - time.monotonic())
-            kind = waiting.pop(0)
-            try:
-                found[kind].append(servers.round(
-                    workload, kind, options.scale, left / (len(waiting) + 1)))
-            except BenchError as e:
-                print(e, file=sys.stderr)
-                kinds = [other for other in kinds if other is not kind]
-        now = time.monotonic()
-        if now + (now - start) > began + seconds:
-            break
-    return {kind.name: Medians(rounds) for kind, rounds in found.items()}
-
-
 def times_as_fast(unit: str, one: float, other: float) -> float:
-    return other / one if unit in ('ms', 's', 'storages', 'bytes', 'attempts') else one / other
+    return other / one if unit in ('ms', 's', 'bytes', 'attempts') else one / other
 
 
 def comparison(unit: str, number: int, ours: Medians, theirs: Medians) -> str:

@@ -19,18 +19,17 @@ from typing import Any, NamedTuple
 
 from . import scaling_workloads as scaled
 from .content import backups, blobs, plone
-from .peers import NEO, ZEO, BenchError, InProcess, Peer, RelStoragePostgreSQL, of_checkout, offers
+from .peers import NEO, ZEO, BenchError, InProcess, Peer, RelStoragePostgreSQL, of_checkout
 from .rounds import Medians, Servers, figure, times_as_fast
-from .surroundings import Distant, LoggedSyncs, SlowDisk
+from .surroundings import Distant
 from .workloads import WORKLOADS, Workload
 
 from neo.local.process import ClusterError
 
 PART = 5                    # a round here is this many times shorter
-RENDERING = 100e-6          # roughly the CPU seconds that Plone needs per loaded object
 Kind = type[Peer]
 PG = RelStoragePostgreSQL
-RIVALS = {PG: 'PG', ZEO: 'ZEO', InProcess: 'FileStorage', backups.Repozo: 'repozo'}
+RIVALS = {ZEO: 'ZEO', PG: 'PG', InProcess: 'FileStorage', backups.Repozo: 'repozo'}
 
 
 class Shape(NamedTuple):
@@ -51,88 +50,61 @@ class Row(NamedTuple):
     limit: float = 90       # seconds for a round of one peer
 
 
-def pages(title: str, *args: Any) -> Workload:
-    return Workload(scaled.pages(*args), 1, (title + ', seen before', 'ms'),
-                    (title + ', never seen', 'ms'))
-
-
 def single(run: Any, title: str, unit: str) -> Workload:
     return Workload(run, 1, (title, unit))
 
 
 def on_plone(workload: Workload, *rivals: Kind) -> Row:
-    return Row(workload, BOTH, (ZEO, *rivals), plone.WithSite, prepare=plone.ZOPE.warm_up)
+    return Row(workload, BOTH, (*SERVERS, *rivals), plone.WithSite, prepare=plone.ZOPE.warm_up)
 
 
-def plone_backup(shapes: tuple[Shape, ...]) -> Row:
-    return Row(backups.BACKUP, shapes, (backups.Repozo,), backups.WithHistory,
-               prepare=plone.ZOPE.history, limit=600)
+def compared(workload: Workload) -> Row:
+    return Row(workload, BOTH, SERVERS)
 
 
-ONE, THREE, REPLICATED = (Shape(1),), (Shape(3),), (Shape(3, 1),)
-BOTH = ONE + REPLICATED
-LOADS = pages('loads of a cold page')
-RANDOM = single(scaled.random_reads(1, 7500), 'cold reads in random order', 'objects/s')
+def over_links(workload: Workload) -> Row:
+    return Row(workload, BOTH, SERVERS, Distant, ', over links')
+
+
+ONE = (Shape(1),)
+BOTH = Shape(1), Shape(3, 1)
+GROWING = Shape(3, 1), Shape(12, 1)
+SERVERS = ZEO, PG
+LOADS = Workload(scaled.pages, 1, ('loads of a cold page, seen before', 'ms'),
+                 ('loads of a cold page, never seen', 'ms'))
+RANDOM = single(scaled.random_reads, 'cold reads in random order', 'objects/s')
 CONSECUTIVE = single(scaled.consecutive_reads, 'cold reads of consecutive oids', 'objects/s')
-LINK = ', over links'
+BESIDE_BLOBS = single(scaled.reads_beside_blobs, 'p99 of reads beside blob uploads', 'ms')
 # Rows that share servers are neighbours, since servers stop after their last row.
 ROWS = {
-    'pages': Row(LOADS, (*ONE, *THREE, Shape(6)), (PG,)),
-    'aged': Row(pages('loads of a cold page, aged site', 'aged'), THREE, (PG,)),
-    'zlib': Row(pages('loads of a cold page, zc.zlibstorage', 'zlib'), THREE, (PG,)),
-    'rendered': Row(pages('cold page with rendering', 'fresh', RENDERING), REPLICATED,
-                    (PG, InProcess)),
-    'consecutive': Row(CONSECUTIVE, BOTH, (PG,)),
-    'random': Row(RANDOM, BOTH, (PG,)),
-    'hot': Row(WORKLOADS['hot'], BOTH, (PG, ZEO)),
-    'commit': Row(WORKLOADS['commit'], BOTH, (ZEO,)),
-    'commit100': Row(WORKLOADS['commit100'], BOTH, (PG, ZEO)),
-    'beside-readers': Row(Workload(
-        scaled.commits_beside_readers, 1, ('commits of 10 objects beside 2 readers', 'commits/s'),
-        ('reads of these 2 readers', 'objects/s')), BOTH, (PG,)),
-    'counter': Row(WORKLOADS['counter'], BOTH, (ZEO,)),
-    'concurrent': Row(WORKLOADS['concurrent'], BOTH, (PG, ZEO)),
-    'random8': Row(single(scaled.random_reads(8, 4000), 'cold reads in random order, 8 processes',
-                          'objects/s'), ONE, (PG,)),
+    'pages': compared(LOADS),
+    'consecutive': compared(CONSECUTIVE),
+    'random': compared(RANDOM),
+    'commit': compared(WORKLOADS['commit']),
+    'commit100': compared(WORKLOADS['commit100']),
+    'concurrent': compared(WORKLOADS['concurrent']),
+    'counter': compared(WORKLOADS['counter']),
+    'blobs-1m': compared(blobs.transfers(1, 200)),
+    'beside-blobs': compared(BESIDE_BLOBS),
+    'link-pages': over_links(LOADS),
+    'link-commit': over_links(WORKLOADS['commit']),
+    'link-counter': over_links(WORKLOADS['counter']),
     'primary': Row(single(scaled.primary_capacity, 'primary with 16 writers and 100 listeners',
                           'commits per CPU second'), ONE),
-    'large': Row(WORKLOADS['large'], BOTH, (PG, ZEO)),
-    'beside-blobs': Row(single(scaled.reads_beside_blobs, 'p99 of reads beside blob uploads', 'ms'),
-                        ONE, (PG,)),
-    'import': Row(WORKLOADS['import'], BOTH, (ZEO,)),
-    'slow-disk': Row(Workload(
-        scaled.reads_beside_commits, 1, ('median read, idle', 'ms'),
-        ('median read beside a committer', 'ms'), ('that committer', 'commits/s')),
-        ONE, (PG,), SlowDisk, ', 5 ms fsync'),
-    'fsyncs': Row(single(scaled.syncing_storages, 'fsyncs for a commit of 10 new objects',
-                         'storages'), (Shape(12, 1),), (), LoggedSyncs),
     'capacity': Row(single(scaled.storage_capacity, 'busiest storage, commits of 10 new objects',
-                           'commits per CPU second'), (*REPLICATED, Shape(12, 1)), (), LoggedSyncs),
-    'link-pages': Row(LOADS, REPLICATED, (PG,), Distant, LINK),
-    'link-consecutive': Row(CONSECUTIVE, ONE, (PG,), Distant, LINK),
-    'link-random': Row(RANDOM, ONE, (PG,), Distant, LINK),
-    'link-commit': Row(WORKLOADS['commit'], BOTH, (PG, ZEO), Distant, LINK),
-    'link-counter': Row(WORKLOADS['counter'], ONE, (ZEO,), Distant, LINK)}
-USUAL = list(ROWS)          # the others run only if they are named
-ROWS |= {
+                           'commits per CPU second'), GROWING),
     'scattered': Row(single(scaled.scattered_capacity, 'busiest storage, edits of 40 objects',
-                            'commits per CPU second'), (*REPLICATED, Shape(12, 1))),
-    'site': Row(LOADS, BOTH, (ZEO,)),
-    'iterate': Row(WORKLOADS['iterate'], BOTH, (ZEO,)),
-    'blobs-10k': Row(WORKLOADS['blobs-10k'], BOTH, (ZEO,)),
-    'blobs-1m': Row(blobs.transfers(1, 400), BOTH, (ZEO,)),
-    'blobs-30m': Row(blobs.transfers(30, 15), BOTH, (ZEO,)),
-    'blobs-256m': Row(blobs.transfers(256, 1), BOTH, (ZEO,)),
+                            'commits per CPU second'), GROWING),
     'plone-pages': on_plone(plone.PAGES, InProcess),
     'plone-edits': on_plone(plone.EDITS),
     'plone-editors': on_plone(plone.EDITORS),
     'plone-files': on_plone(plone.FILES),
-    'plone-backup': plone_backup(ONE),
-    'plone-backup3': plone_backup(REPLICATED)}
+    'plone-backup': Row(backups.BACKUP, ONE, (backups.Repozo,), backups.WithHistory,
+                        prepare=plone.ZOPE.history, limit=600)}
 GROUPS = {
-    'basics': ['site', 'consecutive', 'random', 'hot', 'commit', 'commit100', 'counter', 'iterate',
-               'blobs-10k', 'large'],
-    'blobs': ['blobs-1m', 'blobs-30m', 'blobs-256m'],
+    'basics': ['pages', 'consecutive', 'random', 'commit', 'commit100', 'concurrent', 'counter'],
+    'blobs': ['blobs-1m', 'beside-blobs'],
+    'links': ['link-pages', 'link-commit', 'link-counter'],
     'plone': ['plone-pages', 'plone-edits', 'plone-editors', 'plone-files']}
 
 
@@ -146,9 +118,8 @@ def surrounded(kind: Kind, surroundings: Kind) -> Kind:
 
 
 @cache
-def cluster(shape: Shape, root: Path, readers: int | None) -> Kind:
-    kind = type('NEO', (NEO,), {**shape._asdict(), 'storage_options': (
-        () if readers is None else ('--readers', readers))})
+def cluster(shape: Shape, root: Path) -> Kind:
+    kind = type('NEO', (NEO,), shape._asdict())
     return kind if root is NEO.root else of_checkout(root, kind)
 
 
@@ -157,9 +128,7 @@ def columns(name: str, shape: Shape, options: Any) -> dict[str, Kind]:
     row, found = ROWS[name], {}
     for title, root in ('NEO', NEO.root), ('against', options.against):
         if root:
-            asked = name == 'random8' and options.readers is not None
-            found[title] = cluster(shape, root, options.readers if asked and offers(
-                root, 'neostorage', '--readers') else None)
+            found[title] = cluster(shape, root)
     rivals = row.rivals if options.peers else ()
     found.update({RIVALS[kind]: kind for kind in rivals
                   if kind is not PG or find_spec('psycopg2')})

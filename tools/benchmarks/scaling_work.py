@@ -16,7 +16,6 @@ from ZODB.blob import Blob
 from ZODB.utils import p64
 
 PAUSE = 0.001, 0.005        # seconds between paced reads
-SETTLED = 0.02              # seconds after a commit in which its late fsyncs are counted
 BLOB = 8 << 20              # bytes
 
 
@@ -64,30 +63,6 @@ def read_paced(work: Any, path: str, count: str) -> list[float]:
 
 
 # -- neighbours, which run until they are stopped -----------------------------------------------
-def keep_reading(work: Any, path: str) -> float:
-    """Load random objects, with a new client before its cache serves many of them."""
-    oids = work.saved(path)
-    with ExitStack() as stack:
-        left: list[int] = []
-        client = work
-
-        def step() -> None:
-            nonlocal client
-            if not left:
-                stack.close()
-                client = stack.enter_context(closing(work.another()))
-                client.open()
-                left.extend(random.sample(oids, len(oids) // 2))
-            client.connection._storage.load(p64(left.pop()))
-        return until_stopped(step)
-
-
-def keep_committing(work: Any) -> float:
-    work.open()
-    items = work.add(10)
-    return until_stopped(lambda: work.commit(items))
-
-
 def keep_uploading_blobs(work: Any) -> float:
     work.open()
     item, = work.add(1)
@@ -108,21 +83,6 @@ def keep_listening(work: Any, count: str) -> None:
 
 
 # -- commits ------------------------------------------------------------------------------------
-def add_synced(work: Any, count: str, log: str) -> list[list[int]]:
-    """Commit 10 new objects at a time, and return the pids that synced for each commit."""
-    work.open()
-    work.add(10)
-    time.sleep(SETTLED)
-    found = []
-    with open(log) as file:
-        file.read()
-        for _ in range(int(count)):
-            work.add(10)
-            time.sleep(SETTLED)
-            found.append([int(pid) for pid in file.read().split()])
-    return found
-
-
 def edit_scattered(work: Any, path: str, count: str) -> None:
     """Commit changes of 40 random objects at a time, which are loaded beforehand."""
     oids = work.saved(path)

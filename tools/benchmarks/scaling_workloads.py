@@ -1,11 +1,11 @@
 """The workloads that only `tools/bench --scaling` runs; see workloads.py."""
 from collections.abc import Callable
-from statistics import mean, median
+from statistics import mean
 from typing import Any, TypeVar
 
-from .peers import NEO, BenchError, Peer, family, worked
+from .peers import NEO, BenchError, Peer, worked
 from .site import PAGES
-from .workloads import Run, Scale, made_once, together
+from .workloads import Scale, made_once, together
 
 T = TypeVar('T')
 BATCH = 3                   # pages: two short ones and a long one
@@ -29,27 +29,24 @@ def beside(peer: Peer, neighbours: int, work: tuple[Any, ...],
 
 
 # -- reads --------------------------------------------------------------------------------------
-def pages(variant: str = 'fresh', rendering: float = 0) -> Run:
-    """Return a workload that loads a batch of new pages, and then the previous batch again."""
-    def run(peer: Peer, scale: Scale) -> list[float]:
-        path = made_once(peer, 'make_site', variant)
+def pages(peer: Peer, scale: Scale) -> list[float]:
+    """Load a batch of new pages, and then the previous batch again."""
+    path = made_once(peer, 'make_site')
 
-        def batch(number: int) -> float:
-            if BATCH * (number + 1) > PAGES:
-                raise BenchError('the site has no unseen pages left: use fewer rounds')
-            return 1e3 * mean(peer.ask('read_site', path, variant, rendering,
-                                       *range(BATCH * number, BATCH * (number + 1))))
-        number = next(peer.turns[path])
-        if number == 0:
-            batch(0)
-        unseen = batch(number + 1)
-        return [batch(number), unseen]
-    return run
+    def batch(number: int) -> float:
+        if BATCH * (number + 1) > PAGES:
+            raise BenchError('the site has no unseen pages left: use fewer rounds')
+        return 1e3 * mean(peer.ask('read_site', path, *range(BATCH * number, BATCH * (number + 1))))
+    number = next(peer.turns[path])
+    if number == 0:
+        batch(0)
+    unseen = batch(number + 1)
+    return [batch(number), unseen]
 
 
-def random_reads(processes: int, count: int) -> Run:
-    return lambda peer, scale: [processes * scale(count) / together(
-        peer, processes, 'read_cold', objects(peer, scale), scale(count))]
+def random_reads(peer: Peer, scale: Scale) -> list[float]:
+    count = scale(7500)
+    return [count / together(peer, 1, 'read_cold', objects(peer, scale), count)]
 
 
 def consecutive_reads(peer: Peer, scale: Scale) -> list[float]:
@@ -59,13 +56,6 @@ def consecutive_reads(peer: Peer, scale: Scale) -> list[float]:
     return [count / together(peer, 1, 'read_cold', objects(peer, scale), count, first)]
 
 
-def reads_beside_commits(peer: Peer, scale: Scale) -> list[float]:
-    paced = 'read_paced', objects(peer, scale), scale(750)
-    idle = peer.ask(*paced)
-    busy, (rate,) = beside(peer, 1, ('keep_committing',), lambda: peer.ask(*paced))
-    return [1e3 * median(idle), 1e3 * median(busy), rate]
-
-
 def reads_beside_blobs(peer: Peer, scale: Scale) -> list[float]:
     paced = 'read_paced', objects(peer, scale), scale(2000)
     times, _ = beside(peer, 1, ('keep_uploading_blobs',), lambda: sorted(peer.ask(*paced)))
@@ -73,18 +63,6 @@ def reads_beside_blobs(peer: Peer, scale: Scale) -> list[float]:
 
 
 # -- commits ------------------------------------------------------------------------------------
-def commits_beside_readers(peer: Peer, scale: Scale) -> list[float]:
-    times, rates = beside(peer, 2, ('keep_reading', objects(peer, scale)),
-                          lambda: peer.ask('commits', scale(500), 10))
-    return [len(times) / sum(times), sum(rates)]
-
-
-def syncing_storages(peer: Any, scale: Scale) -> list[float]:
-    commits = peer.ask('add_synced', scale(200), peer.sync_log)
-    storages = [set(family(storage.pid)) for storage in peer.cluster.storages]
-    return [mean(sum(not pids.isdisjoint(synced) for pids in storages) for synced in commits)]
-
-
 def commits_per_cpu_second(peer: Peer, daemons: list[Any], processes: int, commits: int,
                            *work: Any) -> float:
     """Return the commits per CPU second of the busiest of these daemons.  Each process does

@@ -14,7 +14,6 @@ It follows these numbers, which were measured with twelve pages of a small Plone
 - In a short page, 21 % of the loads are of the next oid, and half are within 16 of the previous
   one.  The page touches 70 to 110 blocks of 16 oids, and 30 to 60 blocks of 64.
 """
-from itertools import count
 from random import Random
 
 OBJECTS = 14_000
@@ -36,16 +35,14 @@ LEFT_SIZES = 32, 32, 92, 115, 141, 352, 1021, 1180, 1312, 1504, 2500
 OTHER_SIZES = 25, 51, 108, 124, 201, 258, 326, 388, 396, 790, 1500      # of unrelated objects
 LARGEST = 189, 18_900   # references, bytes
 LIST_SIZE, MAPPING_SIZE = 124, 411
-DAYS = 180              # of an aged site; on each day, objects are …
-EDITED, REPLACED, ADDED = 50, 30, 30
 
 
 class Made:
-    """An object of `size` bytes, last written on `day`.  `references` are object numbers; None is
+    """An object of `size` bytes.  `references` are object numbers; None is
     never loaded.  `oid` counts from the first oid of the site."""
 
     def __init__(self, size: int, references: int) -> None:
-        self.size, self.oid, self.day = size, -1, 0
+        self.size, self.oid = size, -1
         self.references: list[int | None] = [None] * references
 
     def refer(self, random: Random, number: int) -> None:
@@ -88,19 +85,6 @@ class Site:
             self.pages.append([number for position, shared in enumerate(common, 1)
                                for number in (shared, *parts.get(position, ()))])
         self._fill()
-
-    def age(self) -> None:
-        """Apply months of scattered edits and additions, and a pack.  An object that is replaced
-        gets a new oid among those of that day's additions; the pack leaves a gap at the old one."""
-        random, oids = self._random, count(max(self._taken) + 1)
-        for day in range(1, DAYS + 1):
-            for made in random.sample(self.objects, EDITED):
-                made.day = day
-            new = random.sample(self.objects, REPLACED)
-            new += [self.objects[self._unrelated()] for _ in range(ADDED)]
-            random.shuffle(new)
-            for made in new:
-                made.oid, made.day = next(oids), day
 
     # -- references ---------------------------------------------------------------------------
     def _make(self, size: int, references: int) -> int:

@@ -46,23 +46,13 @@ def snapshot(storage: Any) -> Any:
     return instance
 
 
-def wrapped(storage: Any, variant: str) -> Any:
-    if variant == 'zlib':
-        from zc.zlibstorage import ZlibStorage
-        return ZlibStorage(storage)
-    return storage
-
-
-def make_site(work: Any, variant: str = 'fresh') -> list[list[int]]:
-    """Store a `fresh`, `aged` or `zlib` site, and return the oids that each page loads."""
+def make_site(work: Any) -> list[list[int]]:
+    """Store the site, and return the oids that each page loads."""
     site, random = Site(), Random(1)
-    if variant == 'aged':
-        site.age()
-    work.storage = wrapped(work.storage, variant)
     work.open()
     storage = work.connection._storage
     oids = sorted([storage.new_oid() for _ in range(1 + max(made.oid for made in site.objects))])
-    objects = sorted(site.objects, key=lambda made: (made.day, made.oid))
+    objects = sorted(site.objects, key=lambda made: made.oid)
     for start in range(0, len(objects), TRANSACTION):
         transaction = TransactionMetaData()
         storage.tpc_begin(transaction)
@@ -75,27 +65,22 @@ def make_site(work: Any, variant: str = 'fresh') -> list[list[int]]:
     return [[u64(oids[site.objects[number].oid]) for number in page] for page in site.pages]
 
 
-def cold_page(work: Any, oids: list[int], variant: str, rendering: float) -> float:
-    """Return the seconds that a new client takes for these loads, with `rendering` seconds of CPU
-    time after each."""
-    storage = wrapped(work.new_storage(read_only=work.peer == 'FileStorage'), variant)
+def cold_page(work: Any, oids: list[int]) -> float:
+    """Return the seconds that a new client takes for these loads."""
+    storage = work.new_storage()
     instance, keys = snapshot(storage), [p64(oid) for oid in oids]
     gc.collect()
     time.sleep(CONNECTING)
     start = time.perf_counter()
     for oid in keys:
         instance.load(oid)
-        if rendering:
-            end = time.thread_time() + rendering
-            while time.thread_time() < end:
-                pass
     seconds = time.perf_counter() - start
     instance.release()
     storage.close()
     return seconds
 
 
-def read_site(work: Any, path: str, variant: str, rendering: str, *numbers: str) -> list[float]:
+def read_site(work: Any, path: str, *numbers: str) -> list[float]:
     """Return the seconds of each of these pages."""
     pages = work.saved(path)
-    return [cold_page(work, pages[int(number)], variant, float(rendering)) for number in numbers]
+    return [cold_page(work, pages[int(number)]) for number in numbers]

@@ -10,12 +10,8 @@ import gc
 import json
 import os
 import re
-import resource
-import socket
-import ssl
 import sys
 import tempfile
-import threading
 import time
 from functools import partial
 from hashlib import file_digest
@@ -39,12 +35,10 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
 from ZODB.utils import p64, u64
 
-from benchmarks import maintenance_work, scaling_work, site_work
+from benchmarks import scaling_work, site_work
 from benchmarks.content.stopwatch import Stopwatch
-from benchmarks.content.texts import Texts
 
 SIZE = 1024             # of each object
-FOLDER = 100            # small objects, one that refers to the others included
 PAGES = 3
 WARM_UP = 5             # commits that are not counted
 
@@ -54,10 +48,6 @@ class Item(Persistent):
 
     def __init__(self):
         self.data = os.urandom(SIZE)
-
-
-class Folder(Persistent):
-    """Refers to `items`."""
 
 
 class Small(Persistent):
@@ -73,8 +63,6 @@ def open_storage(peer, address, **options):
     if peer.startswith('NEO'):
         if 'not ahead' in peer:
             options['read_ahead'] = False
-        if 'compressing' in peer:
-            options['compress'] = True
         from neo.client.Storage import Storage
         if peer.startswith('NEO, TLS'):
             options.update(certificates())
@@ -134,8 +122,8 @@ class Work:
 
     saved = staticmethod(saved)
 
-    def new_storage(self, **options):
-        return open_storage(self.peer, self.address, **options)
+    def new_storage(self):
+        return open_storage(self.peer, self.address)
 
     def another(self):
         """Return a new client of the same database."""
@@ -182,20 +170,6 @@ class Work:
         for _ in range(int(count)):
             self.commit(items)
         return time.perf_counter()
-
-    def undo(self, objects):
-        """Seconds to undo the last change of so many objects, which are what they were then."""
-        self.open(int(objects) + 10)
-        items = self.add(int(objects))
-        before = [item.data for item in items]
-        self.commit(items)
-        start = time.perf_counter()
-        self.db.undo(self.db.undoInfo(0, 1)[0]['id'], self.manager.get())
-        self.manager.commit()
-        seconds = time.perf_counter() - start
-        self.connection.sync()
-        assert before == [item.data for item in items]
-        return seconds
 
     def fill(self, count):
         """Make objects; gives their oids."""
@@ -345,80 +319,6 @@ class Work:
             spent += time.perf_counter() - start
         return int(count) * (4 << 20) / 1e6 / spent
 
-    def litter(self, count):
-        """Small objects, in folders of FOLDER; nothing refers to every other folder any more."""
-        self.open()
-        root = self.connection.root()
-        for number in range(int(count) // FOLDER):
-            root[number] = folder = Folder()
-            folder.items = [Small(number, i) for i in range(FOLDER - 1)]
-            if number % 10 == 9:
-                self.manager.commit()
-                self.connection.cacheMinimize()
-        for number in range(0, int(count) // FOLDER, 2):
-            del root[number]
-        self.manager.commit()
-
-    def large_blob(self, megabytes):
-        """Commit a blob of that size."""
-        self.open()
-        blob = Blob()
-        with blob.open('w') as file:
-            for _ in range(int(float(megabytes) * 10)):
-                file.write(os.urandom(100_000))
-        self.connection.add(blob)
-        self.manager.commit()
-
-    def steady(self, pause=0):
-        """Commit until a line is read, with `pause` seconds in between.  Return how often."""
-        self.open()
-        items = self.connection.root()['steady'] = self.add(1)
-        self.manager.commit()
-        ended, count = threading.Event(), 0
-        threading.Thread(target=lambda: (sys.stdin.readline(), ended.set())).start()
-        print('"ready"', flush=True)
-        while not ended.wait(float(pause)):
-            self.commit(items)
-            count += 1
-        return count
-
-    def connect(self, count):
-        """New connections to the first master, one after another, as `together`.  Each ends when
-        the master has closed it, after it has taken the certificate, if there is one."""
-        host, _, port = self.address.split()[0].rpartition(':')
-        context = None
-        if self.peer.startswith('NEO, TLS'):
-            given = certificates()
-            context = ssl.create_default_context(cafile=given['ca'])
-            context.load_cert_chain(given['cert'], given['key'])
-        print('"ready"', flush=True)
-        sys.stdin.readline()
-        for _ in range(int(count)):
-            connection = socket.create_connection((host, int(port)))
-            if context:
-                connection = context.wrap_socket(connection, server_hostname=host)
-            with connection:
-                connection.shutdown(socket.SHUT_WR)
-                while connection.recv(1000):
-                    pass
-        return time.perf_counter()
-
-    def pack(self):
-        """(Seconds that a pack takes, those of the processor among them, the highest memory of this
-        process in MB)."""
-        self.open()
-        start, worked = time.perf_counter(), time.process_time()
-        self.db.pack()
-        return (time.perf_counter() - start, time.process_time() - worked,
-                resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1000)
-
-    def iterate(self):
-        """MB/s of all transactions, with their data."""
-        start, size = time.perf_counter(), 0
-        for transaction in self.storage.iterator():
-            size += sum([len(record.data or b'') for record in transaction])
-        return size / 1e6 / (time.perf_counter() - start)
-
     def small(self, count):
         """Transactions of one object each; the first and the last tid."""
         self.open()
@@ -516,22 +416,6 @@ def make_file(path, size):
     db.close()
 
 
-def make_file_with_blobs(path, blob_dir, megabytes):
-    """Each transaction has a MB: 50 objects of text, and a blob that is as large as they are
-    together.  The blob is random, since pictures and documents are compressed already."""
-    texts = Texts('file')
-    lines = [texts.words(10) for _ in range(100_000)]
-    db = ZODB.DB(FileStorage(path, blob_dir=blob_dir), cache_size=100)
-    for _ in range(megabytes):
-        with db.transaction() as connection:
-            folder = Folder()
-            folder.items = [PersistentList([' '.join(texts.random.choices(lines, k=125))])
-                            for _ in range(50)]
-            folder.file = Blob(os.urandom(500_000))
-            connection.add(folder)
-    db.close()
-
-
 def main():
     peer, address = sys.argv[1:]
     for line in iter(sys.stdin.readline, ''):
@@ -539,7 +423,7 @@ def main():
         worker = Work(peer, address, work)
         try:
             function = next((getattr(module, work) for module in (
-                site_work, scaling_work, maintenance_work) if hasattr(module, work)), None)
+                site_work, scaling_work) if hasattr(module, work)), None)
             result = (partial(function, worker) if function else getattr(worker, work))(*args)
         finally:
             worker.close()

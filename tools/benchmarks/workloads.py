@@ -9,8 +9,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .pack import commits
-from .peers import NEO, NEO2, NEOTLS, NEONotAhead, Peer
+from .peers import NEO, NEO2, NEONotAhead, Peer
 from .redundancy import until_complete
 
 Scale = Callable[[int], int]
@@ -53,10 +52,6 @@ def commit_100(peer: Peer, scale: Scale) -> list[float]:
     return [100 * len(times) / sum(times)]
 
 
-def undo(peer: Peer, scale: Scale) -> list[float]:
-    return [peer.ask('undo', scale(10_000))]
-
-
 def large(peer: Peer, scale: Scale) -> list[float]:
     return [peer.ask('large', scale(10))]
 
@@ -71,12 +66,6 @@ def concurrent(peer: Peer, scale: Scale) -> list[float]:
     count, processes = scale(150), 8
     peer.ask('fill', 1)         # create the root, or all would try at once
     return [processes * count / together(peer, processes, 'together', count, 10)]
-
-
-def connections(peer: Peer, scale: Scale) -> list[float]:
-    count, processes = scale(500), 4
-    seconds, meanwhile = commits(peer, lambda: together(peer, processes, 'connect', count))
-    return [processes * count / seconds, meanwhile]
 
 
 # -- reads --------------------------------------------------------------------------------------
@@ -96,7 +85,7 @@ def cold_pages(peer: Peer, scale: Scale) -> list[float]:
 
 def site(peer: Peer, scale: Scale) -> list[float]:
     """Load the same pages in each round; every third one is long."""
-    times = peer.ask('read_site', made_once(peer, 'make_site'), 'fresh', 0, *range(3 * scale(4)))
+    times = peer.ask('read_site', made_once(peer, 'make_site'), *range(3 * scale(4)))
     return [1e3 * statistics.mean(some) for some in (times[0::3] + times[1::3], times[2::3])]
 
 
@@ -116,17 +105,9 @@ def copy_file(peer: Peer, scale: Scale, path: str) -> list[float]:
     return [os.path.getsize(path) / 1e6 / (time.perf_counter() - start)]
 
 
-def copy_and_iterate(peer: Peer, scale: Scale, path: str) -> list[float]:
-    """Copy and iterate through the plain ZODB interface, as ZODB's tools do."""
-    start = time.perf_counter()
-    peer.ask('copy', path)
-    copied = os.path.getsize(path) / 1e6 / (time.perf_counter() - start)
-    return [copied, peer.ask('iterate')]
-
-
 def catch_up(peer: NEO, scale: Scale) -> list[float]:
     """Restart a storage that has missed some data, and time its catch-up."""
-    cluster, objects = peer.cluster, scale(250_000)     # in the table: 50 MB
+    cluster, objects = peer.cluster, scale(250_000)
     assert cluster is not None
     storage = cluster.storages[-1]
     storage.kill()
@@ -147,12 +128,12 @@ def blobs(size: int, count: int) -> Run:
 
 class Workload:
     """`figures` are (title, unit); for times, lower is better.  `file` is the size of a FileStorage
-    to copy.  With `fresh`, each round gets new servers.  `peers` overrides the requested peers."""
+    to copy, into new servers in each round.  `peers` overrides the requested peers."""
 
     def __init__(self, run: Run, rounds: int, *figures: tuple[str, str], file: int | None = None,
-                 fresh: bool = False, peers: tuple[type[Peer], ...] | None = None) -> None:
+                 peers: tuple[type[Peer], ...] | None = None) -> None:
         self.run, self.rounds, self.figures = run, rounds, figures
-        self.file, self.fresh, self.peers = file, fresh or file is not None, peers
+        self.file, self.peers = file, peers
 
 
 WORKLOADS = {
@@ -162,7 +143,6 @@ WORKLOADS = {
     'large': Workload(large, 3, ('commits of an object of 4 MiB', 'MB/s')),
     'concurrent': Workload(concurrent, 5, ('8 processes commit 10 objects each', 'commits/s')),
     'counter': Workload(counters, 3, ('4 processes increment one counter', 'commits/s')),
-    'undo': Workload(undo, 3, ('undo of 10,000 objects of 1 KiB', 's')),
     'pages': Workload(cold_pages, 5, ('a cold page of 300 objects', 'ms')),
     'site': Workload(site, 3, ('a cold page of a site, 300 loads', 'ms'),
                      ('a cold page of a site, 2000 loads', 'ms')),
@@ -175,21 +155,10 @@ WORKLOADS = {
                           ('download of blobs of 10 KiB', 'MB/s')),
     'blobs-1m': Workload(blobs(1 << 20, 40), 3, ('upload of blobs of 1 MiB', 'MB/s'),
                          ('download of blobs of 1 MiB', 'MB/s')),
-    'blobs-256m': Workload(blobs(256 << 20, 1), 1, ('upload of a blob of 256 MiB', 'MB/s'),
-                           ('download of a blob of 256 MiB', 'MB/s'), fresh=True),
     'import': Workload(copy_file, 3, ('import of a FileStorage', 'MB/s'), file=50_000_000),
-    'copy': Workload(copy_and_iterate, 3, ('copyTransactionsFrom', 'MB/s'),
-                     ('iteration of what was copied', 'MB/s'), file=50_000_000),
-    'ahead': Workload(site, 3, ('a cold page of a site, 300 loads', 'ms'),
-                      ('a cold page of a site, 2000 loads', 'ms'),
-                      peers=(NEO, NEONotAhead)),
     'random': Workload(random_reads, 5, ('random reads in a large container', 'objects/s'),
                        peers=(NEO, NEONotAhead)),
-    'connections': Workload(connections, 3, ('new connections to the master', 'per s'),
-                            ('commits meanwhile', 'commits/s'), peers=(NEO, NEOTLS)),
     'replicas': Workload(commit_one, 5, ('commit of one object of 1 KiB, median', 'ms'),
                          ('commit of one object of 1 KiB, p99', 'ms'), peers=(NEO, NEO2)),
-    'concurrent-replicas': Workload(
-        concurrent, 5, ('8 processes commit 10 objects each', 'commits/s'), peers=(NEO, NEO2)),
     'catch-up': Workload(catch_up, 3, ('catch-up of a storage', 'MB/s'), peers=(NEO2,)),
 }

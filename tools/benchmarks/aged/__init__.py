@@ -1,1 +1,1 @@
-"""Benchmarks on a database with a history: `tools/bench --aged` and `--growth`."""
+"""Benchmarks on a database with a history: `tools/bench --growth`."""

@@ -15,8 +15,7 @@ from pathlib import Path
 from ..peers import ROOT, BenchError
 from . import database
 from .meter import Meter
-from .others import new_relstorage, pack_file
-from .steps import Site, new_site
+from .steps import Site, new_site, pack_file
 
 SIZES = [2_000_000, 20_000_000]     # records
 SPACE = 3.2                         # bytes of disk per byte of data
@@ -46,8 +45,6 @@ class Run:
             if not self._step(site, 'import', lambda: site.migrate(path),
                               lambda: site.verify(contents)):
                 return
-            if 'relstorage-mysql' in self._options.peers:
-                self._run_relstorage(path, contents)
             self._step(None, 'pack of FileStorage', lambda: pack_file(path))
             shutil.rmtree(path.parent)
             has_backup = self._step(site, 'backup', lambda: site.backup(backup))
@@ -60,13 +57,6 @@ class Run:
                           lambda: site.verify(contents)):
                 shutil.rmtree(backup)
                 self._step(site, 'pack', site.pack, lambda: site.verify_pack(contents))
-
-    def _run_relstorage(self, path: Path, contents: database.Contents) -> None:
-        with new_relstorage(path.parent, self._options.buffer_pool) as site:
-            if self._step(None, 'zodbconvert', lambda: site.migrate(path),
-                          lambda: site.verify(contents.records)):
-                self._step(None, 'zodbpack', site.pack,
-                           lambda: site.verify(contents.objects - contents.garbage))
 
     def _step(self, site: Site | None, name: str, job: Callable[[], Meter],
               verify: Callable[[], None] | None = None) -> bool:
@@ -110,7 +100,7 @@ def table(runs: list[Run]) -> Iterator[str]:
 
 def growth(options: Namespace) -> None:
     runs = [Run(records, options) for records in options.growth or SIZES]
-    space = SPACE_WITH_MARIADB if {'neo-mysql', 'relstorage-mysql'} & set(options.peers) else SPACE
+    space = SPACE_WITH_MARIADB if 'neo-mysql' in options.peers else SPACE
     needed = space * database.SIZE * max(run.records for run in runs)
     if shutil.disk_usage(tempfile.gettempdir()).free < needed:
         raise BenchError('%s needs %.0f GB of free space. Set TMPDIR to a larger disk' % (

@@ -9,9 +9,9 @@ LOG_PER_POOL = 3 / 4    # as with MariaDB's defaults
 class SmallServer(Server):
     """A server with a buffer pool of `pool` MiB."""
 
-    def __init__(self, directory: Path, pool: int, *options: str) -> None:
+    def __init__(self, directory: Path, pool: int) -> None:
         super().__init__(directory, '--innodb-buffer-pool-size=%dM' % pool,
-                         '--innodb-log-file-size=%dM' % (pool * LOG_PER_POOL), *options)
+                         '--innodb-log-file-size=%dM' % (pool * LOG_PER_POOL))
         self.name = directory.name
 
     def is_purging(self) -> bool:

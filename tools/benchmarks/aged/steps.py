@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
@@ -20,13 +21,14 @@ from .mariadb import Databases
 from .meter import Meter
 
 from neo.client.Storage import Storage
-from neo.protocol.packets import DropStorage
 from neo.protocol.types import NodeState
 
 NAME = 'bench'
 PATIENCE = 3600                         # seconds for a single response
 SHORTEST_POLL, LONGEST_POLL = 0.05, 1.0
 PRECISION = 0.01                        # of elapsed times
+PACK_FILE = '''import sys, time, ZODB.FileStorage, ZODB.serialize
+ZODB.FileStorage.FileStorage(sys.argv[1]).pack(time.time(), ZODB.serialize.referencesf)'''
 
 
 def expect(what: str, found: object, expected: object) -> None:
@@ -66,16 +68,23 @@ def run(meter: Meter, name: str, arguments: list[object], log: Path,
         raise BenchError('%s failed:\n%s' % (name, log.read_text()[-2000:]))
 
 
+def pack_file(path: Path) -> Meter:
+    FileStorage(str(path)).close()      # saves the index, which is no part of a pack
+    script = path.with_name('pack.py')
+    script.write_text(PACK_FILE)
+    meter = Meter()
+    run(meter, 'FileStorage', [script, path], path.with_suffix('.log'))
+    return meter
+
+
 @contextmanager
-def new_site(root: Path, storages: int = 1, profiler: Any = None,
-             pool: int | None = None) -> Iterator['Site']:
-    """Run an empty cluster, with a replica if it has several storages, and delete it afterwards.
+def new_site(root: Path, profiler: Any = None, pool: int | None = None) -> Iterator['Site']:
+    """Run an empty cluster with one storage, and delete it afterwards.
     With `pool`, each storage has a MariaDB server with a buffer pool of so many MiB."""
     with tempfile.TemporaryDirectory(prefix='bench-') as folder, closing(
             Databases(Path(folder), pool)) as databases:
-        replicas = int(storages > 1)
-        with Cluster(root, folder, storages, replicas, DEFAULT_PARTITIONS, NAME,
-                     databases=[databases.add() for _ in range(storages)]) as cluster:
+        with Cluster(root, folder, 1, 0, DEFAULT_PARTITIONS, NAME,
+                     databases=[databases.add()]) as cluster:
             yield Site(root, cluster, databases, profiler)
 
 
@@ -91,9 +100,8 @@ class Site:
             self._profile(daemon.name, daemon)
         self._neoctl('set', 'check-every', 'never')
 
-    def migrate(self, path: Path, *options: object) -> Meter:
-        return self._run('neomigrate', '-s', path, '-d', self._cluster.masters, '-c', NAME,
-                         *options)
+    def migrate(self, path: Path) -> Meter:
+        return self._run('neomigrate', '-s', path, '-d', self._cluster.masters, '-c', NAME)
 
     def backup(self, directory: Path) -> Meter:
         return self._run('neobackup', directory, '-m', self._cluster.masters, '-c', NAME)
@@ -106,21 +114,15 @@ class Site:
         return self._run('neoctl', '-a', self._cluster.admin_port, '-t', PATIENCE, 'pack')
 
     def rebuild(self) -> Meter:
-        """Fill a new storage.  It replaces the last of several, or is the replica of a single one.
-        """
+        """Add a second storage, and replicate everything to it."""
         cluster = self._cluster
-        name = 'storage%d' % (len(cluster.storages) + 1)
-        if len(cluster.storages) > 1:
-            lost = cluster.storages.pop()
-            lost.kill()
-            cluster.ask(DropStorage(self._node(lost.name, NodeState.DOWN)))
+        name = 'storage2'
         new = cluster.daemon('neostorage', name, '--bind', LOOPBACK,
                              '--database', self._databases.add())
         cluster.storages.append(new.start())
         self._profile(name, new)
         self._neoctl('add', self._node(name, NodeState.PENDING))
-        if not cluster.replicas:
-            self._neoctl('set', 'replicas', '1')
+        self._neoctl('set', 'replicas', '1')
         meter = self._begin()
         self._neoctl('tweak')
         meter.restart_clock()           # nearly all time so far was the start of neoctl

@@ -3,6 +3,7 @@ import os
 import resource
 import sys
 import tempfile
+import time
 from contextlib import closing
 from functools import cache
 from pathlib import Path
@@ -10,7 +11,7 @@ from typing import Any
 
 from ZODB.FileStorage import FileStorage
 
-from ..backup import run
+from .. import launch
 from ..peers import BenchError, Peer
 from ..work import digest_history
 from ..workloads import Scale, Workload
@@ -31,6 +32,17 @@ class Repozo(Peer):
 
 class WithHistory(Peer):
     """Servers of their own, since the history is imported into an empty database."""
+
+
+def run(*command: Any) -> float:
+    """Return the seconds of a command and a `sync`, since only neobackup waits for the disk."""
+    os.sync()
+    began = time.perf_counter()
+    done = launch.run(list(map(str, command)), capture_output=True, text=True)
+    if done.returncode:
+        raise BenchError('%s failed:\n%s' % (command[:2], done.stderr[-2000:]))
+    os.sync()
+    return time.perf_counter() - began
 
 
 def size_of(directory: Path) -> int:
@@ -54,7 +66,7 @@ def transfer(peer: Peer, *commands: Command) -> list[float]:
         return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
     before = used()
     with Meter(peer) as meter:
-        seconds = sum(run(*command)[0] for command in commands)
+        seconds = sum(run(*command) for command in commands)
     return meter.transfer(history_size(), seconds, used() - before)
 
 

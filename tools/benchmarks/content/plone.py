@@ -107,7 +107,8 @@ def titles(title: str) -> Titles:
 
 
 def pages(peer: Peer, scale: Scale) -> list[float]:
-    return milliseconds(ZOPE.measure(peer, 'pages', scale(25)))
+    samples = ZOPE.measure(peer, 'pages', scale(25))
+    return milliseconds(samples[0::2]) + milliseconds(samples[1::2])
 
 
 def edits(peer: Peer, scale: Scale) -> list[float]:
@@ -126,7 +127,7 @@ def files(peer: Peer, scale: Scale) -> list[float]:
     return milliseconds(samples[:count]) + milliseconds(samples[count:])
 
 
-PAGES = Workload(pages, 1, *titles('cold page'))
+PAGES = Workload(pages, 1, *titles('cold page'), *titles('warm page'))
 EDITS = Workload(edits, 1, *titles('edit'), ('Plone, edit: its commit', 'ms'))
 EDITORS = Workload(editors, 1, *titles('four editors, per edit'),
                    ('Plone, four editors, per edit', 'attempts'))

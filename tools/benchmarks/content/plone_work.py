@@ -129,6 +129,8 @@ def pages(database: Database, seed: str, count: int) -> None:
         with database.client():
             with measured():
                 page = request(path)
+            with measured():
+                request(path)
             assert rest('GET', path)['text']['data'].encode() in b''.join(page), path
 
 
