@@ -94,8 +94,8 @@ class Pods:
             kubelet.podman.expect_confined('neo-0-' + container['name'])
 
     def refuse_a_stranger(self) -> None:
-        stranger = self._kubelet.create_job('stranger', 'neo-backup', command=COMMITTER, env=[
-            {'name': 'NEO_SECRET_FILE', 'value': ''}, {'name': 'NEO_WAIT_TIMEOUT', 'value': '1s'}])
+        command = ['env', 'NEO_SECRET_FILE=', 'NEO_WAIT_TIMEOUT=1s', *COMMITTER]
+        stranger = self._kubelet.create_job('stranger', 'neo-backup', command=command)
         self._expect_exit(stranger, 1, 'secret')
 
     def kill(self) -> None:
