@@ -55,7 +55,8 @@ def single(run: Any, title: str, unit: str) -> Workload:
 
 
 def on_plone(workload: Workload, *rivals: Kind) -> Row:
-    return Row(workload, BOTH, (*SERVERS, *rivals), plone.WithSite, prepare=plone.ZOPE.warm_up)
+    return Row(workload, BOTH, (*SERVERS, *rivals), plone.WithSite, prepare=plone.ZOPE.warm_up,
+               limit=300)
 
 
 def compared(workload: Workload) -> Row:
