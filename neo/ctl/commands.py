@@ -486,8 +486,8 @@ def _add_changes(commands, add):
                      help='`backup`, or the id of a backup directory or a standby in `print holds`')
     declare(sub, 'history that the holder has not copied')
     sub = add(commands, 'finalize', lambda options: message(Finalize(options.dry_run)),
-              'end an upgrade: enable the formats of this release, and give up the downgrade')
-    declare(sub, 'the ability to downgrade',
+              'end an upgrade: enable the newest formats, and refuse the releases that lack them')
+    declare(sub, 'the ability to downgrade to a release without those formats',
             'only check that it is possible, and show what it enables')
     add(commands, 'shrink', _shrink, 'return unused space of the databases to the file systems,'
         ' in the background. Useful after a pack', HARMLESS)

@@ -378,8 +378,8 @@ def version(description: DescribeCluster.Answer) -> Data | None:
         return None
     text = release = RELEASES[table.version]
     if not is_finalized(table):
-        text += (', not finalized: run `neoctl finalize` once everything runs NEO %s and you need'
-                 ' no downgrade' % CURRENT)
+        text += (', not finalized: run `neoctl finalize` once everything runs NEO %s or later'
+                 ' and you need no downgrade' % CURRENT)
     return {'release': release, 'finalized': is_finalized(table), 'text': text}
 
 

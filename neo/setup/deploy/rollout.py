@@ -214,7 +214,7 @@ class Rollout:
         _name_applications(found, release)
         if is_after_2_2(release.version) and not found['is_finalized']:
             _say('Once all machines and applications run NEO %s, `neoctl finalize` ends the'
-                 ' upgrade. Until then, you can downgrade' % release.version)
+                 ' upgrade. Until then, NEO 2.2 still works' % release.version)
 
 
 def _on_each(machines: list[Connection], action: Callable[[Connection], Any]

@@ -204,7 +204,7 @@ def test_finalize_names_the_holders_of_the_previous_release():
     desk.talk.now += 3 * DAY
     neoctl, refusal = Stepped(desk.talk, desk.storages), desk.refusal(FINALIZE)
     assert 'Backup directory 10.0.0.9:000000b1 has' in refusal and 'Standby lyon has' in refusal
-    neoctl(*advised(refusal, 'make one with NEO %s, or run `neoctl retire %s`'))
+    neoctl(*advised(refusal, 'make one with NEO %s or later, or run `neoctl retire %s`'))
     neoctl(*advised(refusal, 'there first, or `neoctl retire %s`'))
     neoctl(*advised(neoctl('print', 'summary'), 'not finalized: run `neoctl finalize`'))
     assert 'not finalized' not in neoctl('print', 'summary')

@@ -61,8 +61,8 @@ def _refuse_for(older: list[str], absent: list[str], registry: Registry, exempt:
     if absent:
         obstacles.append('A node that is down may still run NEO %s: start or drop %s'
                          % (PREVIOUS, _some(absent)))
-    obstacles += ['Backup directory %s has no backup since the upgrade: make one with NEO %s, or'
-                  ' run `neoctl retire %s` if it is no longer used'
+    obstacles += ['Backup directory %s has no backup since the upgrade: make one with NEO %s or'
+                  ' later, or run `neoctl retire %s` if it is no longer used'
                   % (entry.name or entry.id, CURRENT, registry.argument(entry))
                   for entry in registry.not_upgraded(BACKUP)[:NAMED]]
     # A standby that was just finalized reports that within a moment.
