@@ -64,7 +64,7 @@ services:
       <<: *cluster
       NEO_HTTP: 0.0.0.0:9998
     ports: ["127.0.0.1:9998:9998"]
-    # It holds only temporary files.
+    # It holds temporary files, and any transactions that are rescued after a takeover.
     volumes: ["admin:/var/lib/neo"]
     # Applications can wait for this check: `depends_on: {admin: {condition: service_healthy}}`.
     healthcheck:

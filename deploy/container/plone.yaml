@@ -1,4 +1,4 @@
-# Plone on the cluster of compose.yaml: copy this file to compose.override.yaml.
+# Plone on the cluster of compose.yaml: link compose.override.yaml to this file.
 services:
   plone:
     image: neo-plone

@@ -39,6 +39,9 @@ def test_schema(name: str) -> None:
         assert all(type(value) is str for value in service['environment'].values())
         assert {volume.split(':')[0] for volume in service.get('volumes', ())} <= {
             *compose['volumes']}
+        # Unlike Podman, Docker mounts no temporary directories on a read-only root.
+        if service.get('read_only'):
+            assert service['volumes'][0].endswith(':' + service['environment']['TMPDIR'])
     # One service builds the image, from files that exist.
     build, = [service['build'] for service in compose['services'].values() if 'build' in service]
     context = DEPLOY / 'container' / build['context']

@@ -65,8 +65,10 @@ def _start_previous_release(compose: Compose) -> None:
     compose.run('git reset --hard ' + PREVIOUS_COMMIT)
     lab.substitute("NEO 2.3's health check, which podman-compose misquotes, becomes `true`")
     compose.run("sed -i 's/test: .*urlopen.*/test: \"true\"/' compose.yaml")
+    lab.substitute("NEO 2.3 starts with today's commands, since podman-compose fails on its `-f`")
     compose.follow('Plone')
     compose.run('git restore compose.yaml')
+    compose.run("sed -i '1i # The operator has changed this file.' compose.yaml")
     compose.expect_release(PREVIOUS_RELEASE)
     compose.run(PROXY.format(port=plone.PORT, address=lab.address(compose.machine.name)))
     compose.run('curl --fail --retry 240 --retry-delay 1 --retry-all-errors http://127.0.0.1:%d'
@@ -76,11 +78,10 @@ def _start_previous_release(compose: Compose) -> None:
 
 
 def _upgrade(compose: Compose, traffic: Traffic) -> None:
-    *build, restart = compose.lab.manual.block(PAGE, UPGRADE)
+    *build, restart, show = compose.lab.manual.block(PAGE, UPGRADE)
     compose.type(*build)
-    compose.run('cp plone.yaml compose.override.yaml')      # the other steps test today's file
     with traffic.outage():
-        compose.type(restart)
+        compose.type(restart, show)
     compose.expect_release(__version__)
     compose.expect_ok()
     compose.follow_quoted(UPGRADE, 'podman-compose exec')
@@ -115,13 +116,17 @@ def _stop_and_start(compose: Compose, traffic: Traffic) -> None:
         compose.type('podman-compose up -d')
         expect(compose.addresses(NODES) != before, 'the nodes have kept their addresses')
         compose.lab.substitute('the commands of podman-restart.service stand for a reboot')
-        for key in 'ExecStop', 'ExecStart':
-            compose.type(compose.run('sed -n s/^%s=//p %s' % (key, RESTART_UNIT)).strip())
+        compose.type(compose.run('sed -n s/^ExecStop=//p ' + RESTART_UNIT).strip())
+        expect(not compose.run('podman ps --quiet'), 'a container is still running')
+        compose.type(compose.run('sed -n s/^ExecStart=//p ' + RESTART_UNIT).strip())
 
 
 def _back_up_and_restore(compose: Compose, traffic: Traffic) -> None:
+    compose.follow_quoted(BACKUP, 'install')
     compose.follow(BACKUP)
     traffic.check()
+    cached = compose.run('podman exec %s find /data/neo-blobs -size +1M' % (CONTAINER % 'plone'))
+    expect(cached, "Plone's volume has no cached blob")
     with traffic.without_edits(), traffic.outage():
         compose.follow(BACKUP)
         # Plone keeps its volume, with the blobs that it has cached from the lost cluster.

@@ -38,7 +38,7 @@ CREATE_SITE = ('podman-compose exec -T --user plone plone /app/bin/python - <<EN
 
 def provide(podman: Podman) -> None:
     lab = podman.lab
-    lab.substitute(NAME + ' is a debootstrap tree with Plone from PyPI, without the entry script')
+    lab.substitute(NAME + " is a debootstrap tree with the other parts' Plone, and no entry script")
     source = lab.machine('plone-image', plone.layers(lab))
     source.run('supervisorctl stop zope' + LAYOUT)
     podman.import_image(NAME, source.path('/'), "--change 'CMD %s'" % START, wheels=cache.wheels())

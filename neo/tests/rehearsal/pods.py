@@ -96,7 +96,7 @@ class Pods:
     def refuse_a_stranger(self) -> None:
         command = ['env', 'NEO_SECRET_FILE=', 'NEO_WAIT_TIMEOUT=1s', *COMMITTER]
         stranger = self._kubelet.create_job('stranger', 'neo-backup', command=command)
-        self._expect_exit(stranger, 1, 'secret')
+        self._expect_exit(stranger, 1, 'uses a secret, but this node has none')
 
     def kill(self) -> None:
         for container in self._kubelet.containers:
