@@ -72,3 +72,17 @@ def test_an_upgrade_finds_the_files_of_2_1(tmp_path: Path) -> None:
         service = new['services'][name]
         assert service['volumes'] == old['services'][name]['volumes'][1:]
         assert service['environment']['NEO_' + key] in old_settings
+
+
+@pytest.mark.parametrize('name', ['compose.yaml', 'plone.yaml'])
+def test_ports_are_published_only_on_loopback(name: str) -> None:
+    services = load(name)['services'].values()
+    ports = [port for service in services for port in service.get('ports', ())]
+    assert {port.split(':')[0] for port in ports} == {'127.0.0.1'}
+
+
+def test_the_blob_cache_stays_out_of_the_original_blobs() -> None:
+    settings = dict(line.split('=') for line in instructions(PLONE, 'ENV'))
+    cache, originals = Path(settings['NEO_BLOB_DIR']), Path('/data/blobstorage')
+    assert not cache.is_relative_to(originals)
+    assert not originals.is_relative_to(cache)

@@ -1,6 +1,7 @@
 """deploy/kubernetes. The rehearsal runs its pods."""
 import pytest
 
+from ... import __version__
 from ..forkserver import ROOT
 from .manifests import resources
 
@@ -42,3 +43,33 @@ def test_what_schemas_cannot_check() -> None:
     assert '--uid %d ' % user in (DEPLOY / 'container/Containerfile').read_text()
     assert pod['containers'][-1]['readinessProbe']['initialDelaySeconds'] > DNS_CACHE_SECONDS
     assert found['CronJob/neo-restore']['spec']['suspend']
+
+
+def test_a_drain_keeps_a_copy_of_the_data() -> None:
+    found = resources(DEPLOY)
+    stateful = found['StatefulSet']['spec']
+    _, master, storage = stateful['template']['spec']['containers']
+    settings = {it['name']: it.get('value') for it in master['env'] + storage['env']}
+    claim, = stateful['volumeClaimTemplates']
+    for container, key in (master, 'NEO_STATE'), (storage, 'NEO_DATABASE'):
+        mounts = {it['name']: it['mountPath'] for it in container['volumeMounts']}
+        assert settings[key].startswith(mounts[claim['metadata']['name']] + '/')
+    assert found['PodDisruptionBudget']['spec']['maxUnavailable'] <= int(settings['NEO_REPLICAS'])
+    assert storage['readinessProbe']['httpGet']['path'] == '/up-to-date'
+
+
+def test_no_node_is_restarted_because_others_are_down() -> None:
+    pod = resources(DEPLOY)['StatefulSet']['spec']['template']['spec']
+    assert {it['livenessProbe']['httpGet']['path'] for it in pod['containers']} == {'/live'}
+
+
+def test_the_nodes_require_a_secret() -> None:
+    assert resources(DEPLOY)['ConfigMap']['data']['NEO_SECRET_FILE']
+
+
+def test_all_pods_run_this_release() -> None:
+    found = resources(DEPLOY)
+    jobs = [it['spec']['jobTemplate'] for it in found.values() if it['kind'] == 'CronJob']
+    for owner in found['StatefulSet'], *jobs:
+        for container in owner['spec']['template']['spec']['containers']:
+            assert container['image'].endswith('/neo:' + __version__)
