@@ -64,6 +64,14 @@ def lacks_backup(description: restarts.Description) -> bool:
     return bool(description.last_tid) and not is_recent
 
 
+def older_applications(description: restarts.Description) -> list[str]:
+    # No connection has a later protocol version than the primary, which lists itself too.
+    latest = max((entry.version for entry in description.protocols), default=0)
+    older = {entry.id for entry in description.protocols if entry.version < latest}
+    return [restarts.label(node) for node in description.nodes
+            if node.kind == NodeKind.CLIENT and node.id in older]
+
+
 class Agent:
     """Each public method is a request."""
 
@@ -132,9 +140,6 @@ class Agent:
         if found is None:
             return None
         status, reason = health.check(found)
-        # No connection has a later protocol version than the primary, which lists itself too.
-        latest = max((entry.version for entry in found.protocols), default=0)
-        older = {entry.id for entry in found.protocols if entry.version < latest}
         return {
             'text': '%s (%s: %s)' % (summary.state_of(found), health.NAMES[status], reason),
             'serves': restarts.serves(found),
@@ -143,8 +148,7 @@ class Agent:
             'is_finalized': version_of(found.table) == FINALIZED,
             'primary': [host for host in self._bundle.layout.hosts
                         if found.primary in [node.id for node in restarts.nodes_of(found, host)]],
-            'older': [restarts.label(node)
-                      for node in found.nodes if node.kind == NodeKind.CLIENT and node.id in older]}
+            'older': older_applications(found)}
 
     def prepare(self) -> None:
         self._machine.prepare()

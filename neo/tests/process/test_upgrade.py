@@ -17,6 +17,7 @@ from ZODB.utils import p64
 from ...cluster.ids import tid_at
 from ...cluster.table.cluster_version import TOO_OLD
 from ...protocol.versions import NEO_2_2, NEO_2_3, PREAMBLE_SIZE, PRESENT
+from ...setup.deploy.agent import older_applications
 from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, Releases
 from .clients import Bank
@@ -108,6 +109,7 @@ def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) ->
         wait_for(lambda: versions(cluster) == {
             'M': {PRESENT}, 'S': {PRESENT}, 'A': {PRESENT}, 'C': {releases.version, PRESENT}},
             'the primary tells which clients are older')
+        assert older_applications(cluster.describe())
         for daemon in rnd.sample(cluster.daemons, len(cluster.daemons)):
             go_back(cluster, releases, daemon, kill=bool(seed))
             clients.wait_everybody()
