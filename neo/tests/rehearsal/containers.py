@@ -125,8 +125,9 @@ def _back_up_and_restore(compose: Compose, traffic: Traffic) -> None:
     compose.follow_quoted(BACKUP, 'install')
     compose.follow(BACKUP)
     traffic.check()
-    cached = compose.run('podman exec %s find /data/neo-blobs -size +1M' % (CONTAINER % 'plone'))
-    expect(cached, "Plone's volume has no cached blob")
+    in_container = compose.lab.manual.block(PAGE, BACKUP)[0].partition('neobackup')[0]
+    checked = compose.type(in_container + compose.lab.manual.quoted(PAGE, BACKUP, 'neobackup'))
+    expect('equals cluster' in checked, checked)
     with traffic.without_edits(), traffic.outage():
         compose.follow(BACKUP)
         # Plone keeps its volume, with the blobs that it has cached from the lost cluster.
