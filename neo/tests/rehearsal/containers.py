@@ -78,6 +78,8 @@ def _start_previous_release(compose: Compose) -> None:
 
 
 def _upgrade(compose: Compose, traffic: Traffic) -> None:
+    compose.follow_quoted(BACKUP, 'install')
+    compose.follow(BACKUP)
     *build, restart, show = compose.lab.manual.block(PAGE, UPGRADE)
     compose.type(*build)
     with traffic.outage():
@@ -122,7 +124,6 @@ def _stop_and_start(compose: Compose, traffic: Traffic) -> None:
 
 
 def _back_up_and_restore(compose: Compose, traffic: Traffic) -> None:
-    compose.follow_quoted(BACKUP, 'install')
     compose.follow(BACKUP)
     traffic.check()
     in_container = compose.lab.manual.block(PAGE, BACKUP)[0].partition('neobackup')[0]
