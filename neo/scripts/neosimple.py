@@ -91,6 +91,7 @@ def self_test(cluster, tls):
     """Commit an object with one storage, and read it back with another."""
     import transaction
     import ZODB
+    from ZODB.POSException import ConflictError
 
     from ..client.Storage import Storage
 
@@ -108,7 +109,12 @@ def self_test(cluster, tls):
         manager.commit()
         return count
 
-    count = connected(write)
+    try:
+        count = connected(write)
+    except ConflictError:
+        # Another attempt could make the application's next commit fail.
+        say('the self-test was skipped: an application is already changing the root object')
+        return
     found = connected(lambda root, manager: root.get('neosimple'))
     if found != count:
         raise ClusterError('%r was committed, but %r was read back' % (count, found))

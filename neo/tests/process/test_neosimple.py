@@ -5,9 +5,14 @@ import signal
 import socket
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 
 import pytest
+import ZODB
+from ZODB.POSException import ConflictError
 
+from ...client.Storage import Storage
 from ...local.cluster import LocalCluster
 from ...local.ports import preferred
 from ...scripts import neosimple
@@ -213,6 +218,21 @@ def test_the_executables_run_from_a_checkout(tmp_path):
         done = subprocess.run([sys.executable, path, '--version'], cwd=tmp_path, text=True,
                               capture_output=True, timeout=TIMEOUT)
         assert done.returncode == 0 and done.stdout.startswith(name), done.stderr
+
+
+def test_the_self_test_gives_way_to_an_application(tmp_path, capsys):
+    def is_skipped():
+        self_test = pool.submit(neosimple.self_test, cluster, {})
+        while not self_test.done():
+            with suppress(ConflictError), db.transaction() as connection:
+                connection.root.greeting = 'hello'
+        self_test.result()
+        output, errors = capsys.readouterr()
+        return 'the self-test was skipped' in errors and not output
+
+    with LocalCluster(tmp_path, storages=1, spawn=Fork) as cluster, ThreadPoolExecutor(1) as pool:
+        with closing(ZODB.DB(Storage(cluster.masters, cluster.name))) as db:
+            wait_for(is_skipped, 'the self-test meets a conflict')
 
 
 OPEN = """if True:

@@ -85,10 +85,12 @@ def _run_cluster(lab: Lab, machine: Machine, command: str) -> None:
         'cd neo; exec setsid unshare --net sh -ec "python3 ../loopback.py;'
         ' echo \\$\\$ >../make.pid; exec env --default-signal %s" >../make.log 2>&1' % command)
     summary = BESIDE_THE_CLUSTER + lab.manual.quoted(*SECTION, '.venv/bin/neoctl')
-    wait_until(lambda: make.poll() is not None or machine.run(summary + ' | grep RUNNING'))
+    # The state is RUNNING earlier, while the self-test still changes the root object.
+    wait_until(lambda: make.poll() is not None or machine.run('grep "Ctrl-C stops" make.log'))
     if make.poll() is not None:
         raise Failure('`%s` has exited:\n%s' % (command, machine.run('cat make.log')))
-    lab.type(machine, [BESIDE_THE_CLUSTER + '.venv/bin/python ../example.py', summary])
+    lab.type(machine, [BESIDE_THE_CLUSTER + '.venv/bin/python ../example.py',
+                       summary + ' | grep RUNNING'])
     machine.run('kill -INT -- -$(cat make.pid)')        # as Ctrl-C does
     make.communicate(timeout=60)
     lab.type(machine, ['cat make.log'])
