@@ -30,12 +30,13 @@ ALL = [part for part in PARTS if not part.endswith('short')]     # these repeat 
 LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/{zope,neobackup}*.log'
 
 
-def rehearse(part: str, lab: Lab, hold: bool) -> bool:
+def rehearse(part: str, lab: Lab, hold: bool) -> Exception | None:
+    """Run a part, and return its error if it fails."""
     module, function = PARTS[part].split(':')
     try:
         getattr(import_module('.' + module, __package__), function)(lab)
-        return True
-    except Exception:
+        return None
+    except Exception as error:
         running = [machine for machine in lab.machines.values() if machine.pid]
         for machine in running:
             print('---- logs of %s\n%s' % (machine.name, machine.attempt(LOGS)[1]))
@@ -45,7 +46,7 @@ def rehearse(part: str, lab: Lab, hold: bool) -> bool:
                 print('%s: nsenter --all --target %d' % (machine.name, machine.pid))
             print('Press Enter to remove the machines', flush=True)
             sys.stdin.readline()
-        return False
+        return error
 
 
 def main() -> int:
@@ -65,15 +66,17 @@ def main() -> int:
         print('==== %s' % part, flush=True)
         began = time.monotonic()
         with open_lab(options.commit) as lab:
-            passed = rehearse(part, lab, options.hold)
+            error = rehearse(part, lab, options.hold)
             lab.manual.used = used = used | lab.manual.used
             forgotten = lab.manual.unused('install', before='Network')   # the part on bundles
-        results.append((part, passed, time.monotonic() - began))
+        results.append((part, error, time.monotonic() - began))
         substitutions += lab.substitutions
     print('==== substitutions', *dict.fromkeys(substitutions), '==== results', sep='\n')
-    for part, passed, seconds in results:
-        print('%-10s %s in %d s' % (part, 'passed' if passed else 'FAILED', seconds))
-    if not all(passed for _, passed, _ in results):
+    for part, error, seconds in results:
+        print('%-10s %s in %d s' % (part, 'FAILED' if error else 'passed', seconds))
+        if error:
+            print(*str(error).splitlines()[-5:], sep='\n')
+    if any(error for _, error, _ in results):
         return 1
     if forgotten and not options.parts:
         print('no part runs these sections of docs/install.md: ' + ', '.join(forgotten))
