@@ -11,7 +11,7 @@ from ZODB.utils import load_current, p64, z64
 
 from ...client.exception import NEOStorageError
 from ...cluster.table.partition_table import PartitionTable
-from ...protocol.limits import FREE_SPACE_RESERVE, MiB
+from ...protocol.limits import FREE_SPACE_RESERVE, SPACE_BACK, MiB
 from ..daemons import Cluster, wait_for
 from ..full_disk import SmallDisk
 
@@ -115,7 +115,7 @@ def test_writes_go_on_without_a_full_disk_and_it_comes_back(cluster, disk):
     assert re.search('trouble .*disk full: clients write to the other copies', said), said
 
     # Room for what it has missed is not enough: it would be full again at once.
-    disk.resize(FREE_SPACE_RESERVE + 100 * MiB)
+    disk.resize(FREE_SPACE_RESERVE + SPACE_BACK)
     check(client, done)
     assert letters(cluster) == ['O', 'U']
     disk.resize(FREE_SPACE_RESERVE + 400 * MiB)
