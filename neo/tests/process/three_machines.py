@@ -25,12 +25,14 @@ class ThreeMachines(Cluster):
         admins[0].arguments += ['--http', '127.0.0.1:0']
 
     def start_in_order(self) -> None:
+        """Until one master has won the first election, each numbers the nodes as they reach it."""
         self.start(self.master_daemons)
         for number, (storage, _, _) in enumerate(self.on.values(), 1):
             storage.start()
-            self.wait_log(storage, 'as S%d' % number)
+            for master in self.master_daemons:
+                self.wait_log(master, 'S%d (%s,' % (number, storage.name))
         for number, (_, _, admin) in enumerate(self.on.values(), 1):
             admin.start()
+            self.wait_running()         # the first admin node may have joined a loser
             self.wait_log(admin, 'as A%d' % number)
-        self.wait_running()
         self.url = re.findall(r'http://[\d.:]+/', self.on['db1'][2].log())[-1]

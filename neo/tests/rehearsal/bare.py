@@ -114,7 +114,8 @@ def _set_up_all_tests(lab: Lab, machine: Machine) -> None:
     tests = ' '.join('neo/tests/' + name for name in [*TESTS, S3_TESTS])
     lab.say('%s# make test-all' % machine.name)
     machine.run('cd neo; CI=true make .venv/.installed-test', SETUP_TIMEOUT)
-    output = machine.run("cd neo; make test-all JOBS=1 ARGS='%s'" % tests)
+    # pytest cuts the errors in its summary to the width of the terminal.
+    output = machine.run("cd neo; COLUMNS=200 make test-all JOBS=1 ARGS='%s'" % tests)
     print(output, flush=True)
     last_line = output.splitlines()[-1]
     if not (last_line.startswith('SKIPPED') and 'from conda-forge' in last_line):
