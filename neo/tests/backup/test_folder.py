@@ -22,6 +22,7 @@ from neo.protocol.limits import MiB
 
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
+from ..ports import closed_port
 from .sites import Site, address, fails, succeeds
 
 DAY = 86400
@@ -340,4 +341,5 @@ def test_extents_do_not_pile_up_and_are_optional(site: Site) -> None:
     ('F -m h:1 -c c --at 0x1 --object 0x1', 'an option of --restore'), ('F --keep 2m', 'weeks'),
     ('--list F', 'there is no backup in'), ('--check F/nothing', 'No such file')])
 def test_what_is_refused(tmp_path: Path, typed: str, said: str) -> None:
-    assert said in fails(*typed.replace('F', str(tmp_path)).replace('h:1', '127.0.0.1:1').split())
+    typed = typed.replace('F', str(tmp_path)).replace('h:1', str(closed_port()))
+    assert said in fails(*typed.split())

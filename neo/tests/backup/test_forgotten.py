@@ -26,6 +26,7 @@ from ..bucket_faults import away, denied, error
 from ..buckets import new_prefix
 from ..daemons import Cluster, wait_for
 from ..former import Releases
+from ..ports import closed_port
 from ..process.test_blob_commands import Operator
 from .sites import address, fails, run, succeeds
 from .test_buckets import Store
@@ -188,7 +189,8 @@ def test_what_counts_as_gone(site: Operator, store: Store) -> None:
     site.ctl('set', 'blob-store', 'cluster')
     forget = 'blobs', 'forget', url_of(store.client.bucket)
     store.requests.clear()
-    assert 'does not use that' in site.ctl(*forget, '--endpoint', 'http://127.0.0.1:1', status=1)
+    elsewhere = 'http://%s' % closed_port()
+    assert 'does not use that' in site.ctl(*forget, '--endpoint', elsewhere, status=1)
     store.inject(denied, 'GET', '/owner')
     assert 'is readable' in site.ctl(*forget, '--force', status=1)
     store.inject(denied)

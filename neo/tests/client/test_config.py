@@ -14,6 +14,7 @@ from ...client.exception import ClusterRefused, ClusterUnavailable, NEOStorageEr
 from ...client.Storage import Storage
 from ...client.uri import resolve
 from ..daemons import Cluster
+from ..ports import closed_port
 
 
 @pytest.fixture
@@ -62,9 +63,10 @@ def test_mistakes_in_the_other_site(text, said):
 
 
 def test_the_order_of_the_sites_does_not_matter():
-    for names in ('paris', 'lyon'), ('lyon', 'paris'):
-        storage = resolve('neo://%s@127.0.0.1:1?other_name=%s&other_masters=127.0.0.1:2,127.0.0.1:3'
-                          '&read_only_fallback=1&wait=0' % names)[0]()
+    for name, other in ('paris', 'lyon'), ('lyon', 'paris'):
+        uri = 'neo://%s@%s?other_name=%s&other_masters=%s,%s&read_only_fallback=1&wait=0' % (
+            name, closed_port(), other, closed_port(1), closed_port(2))
+        storage = resolve(uri)[0]()
         assert storage.sortKey() == storage.getName() == 'lyon+paris'
         assert not storage.isReadOnly()
         storage.close()
@@ -160,7 +162,7 @@ def test_a_name_with_marks():
 def test_what_is_no_number(option, value, unit):
     said = '%s must be a number of %s, not %r' % (option, unit, value)
     with pytest.raises(ValueError, match=said):
-        Storage('127.0.0.1:1', 'test', **{option: value})
+        Storage(str(closed_port()), 'test', **{option: value})
 
 
 def test_texts_as_booleans(nobody):
@@ -189,7 +191,7 @@ def test_texts_as_booleans(nobody):
     (dict(compress='gzip'), ValueError)])
 def test_refused_options(options, error):
     with pytest.raises(error):
-        Storage(**{'master_nodes': '127.0.0.1:1', 'name': 'test', **options})
+        Storage(**{'master_nodes': str(closed_port()), 'name': 'test', **options})
 
 
 def test_nobody_is_there(nobody):

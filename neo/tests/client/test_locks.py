@@ -9,6 +9,7 @@ from ...client.packing.pack import Packer
 from ...client.session.threads import ThreadAccess, ThreadRestoring
 from ...client.session.delivery import Delivery
 from ..alarms import alarms
+from ..ports import closed_address
 
 
 class Interrupted(BaseException):
@@ -35,7 +36,7 @@ def is_free(lock):
 
 def new_access():
     """Nobody listens there."""
-    return ThreadAccess(lambda: Client(random.Random(1), 'test', [('127.0.0.1', 1)]), None)
+    return ThreadAccess(lambda: Client(random.Random(1), 'test', [closed_address()]), None)
 
 
 def take_again_and_again(lock):

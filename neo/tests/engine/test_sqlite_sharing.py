@@ -21,6 +21,7 @@ from neo.storage.engine.sqlite.sqlite_files import left_behind
 
 from .. import former
 from ..full_disk import SmallDisk
+from ..ports import closed_port
 from .reader import reader
 from .samples import add, break_page, record
 
@@ -91,8 +92,8 @@ def test_an_older_release_is_refused_before_it_rewrites_the_log(
     with reader(engine) as other:
         os.utime('%s-wal' % path, (1, 1))
         old = Process('old', 'neo.scripts.neostorage', [
-            '--cluster=test', '--masters=127.0.0.1:1', '--bind=127.0.0.1:0', '--database=%s' % path
-        ], tmp_path, releases).start()
+            '--cluster=test', '--masters=%s' % closed_port(), '--bind=127.0.0.1:0',
+            '--database=%s' % path], tmp_path, releases).start()
         assert old.wait(60) == 1
         assert 'is used by another process' in old.log()
         assert os.path.getmtime('%s-wal' % path) == 1

@@ -27,6 +27,7 @@ from ..bucket_faults import FaultyStore, Hold, denied
 from ..buckets import new_prefix, running, server
 from ..daemons import Cluster, wait_for
 from ..forkserver import ROOT
+from ..ports import closed_port
 from ..servers.minio import NO_DELETE, MinIO
 from ..servers.s3_server import ADMINISTRATOR
 from ..servers.seaweedfs import SeaweedFS
@@ -213,7 +214,7 @@ def test_a_site_with_a_standby(machines: Machines) -> None:
     machines.job()
     machines.replace()
     with machines.conf.open('a') as conf:
-        conf.write('upstream-cluster = lyon\nupstream-masters = 127.0.0.1:1\n')
+        conf.write('upstream-cluster = lyon\nupstream-masters = %s\n' % closed_port())
     assert 'other site does not answer' in machines.job('--restore', status=NEEDS_OPERATOR)
     assert not machines.contents()
 

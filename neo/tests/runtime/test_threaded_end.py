@@ -9,6 +9,7 @@ from neo.client.core.operation import Operation
 from neo.local.ports import Port
 from neo.runtime.threads.threaded import ThreadedNode
 
+from ..ports import closed_address
 from .peer import until
 from .threads import (ERRORS, Closed, Lost, hears, in_threads, invalidate, join, load,
                       running_threads)
@@ -45,7 +46,7 @@ def test_close_with_threads_blocked(server, tiny_switches):
 
 
 def test_close_before_the_first_call():
-    client = ThreadedNode(Core(('127.0.0.1', 1)), **ERRORS)
+    client = ThreadedNode(Core(closed_address()), **ERRORS)
     client.close()
     with pytest.raises(Closed):
         load(client, 1)

@@ -10,6 +10,7 @@ from neo.runtime.ask import NoAnswer
 from neo.scripts import neoctl
 
 from ..ctl.test_show import description
+from ..ports import closed_address
 from ..runtime.toys import Toy, running
 
 
@@ -59,7 +60,7 @@ def test_of_several_admin_nodes_one_is_asked_that_can_answer(
             return ''.join(capsys.readouterr())
         assert said('20', mute, lost, good) == 'done\\x1b[2J\n'
         assert said('20', lost) == said('20', mute, lost) == 'neoctl: nobody leads\n'
-        assert said('.2', mute, ('127.0.0.1', 1)).count('no answer within 0.2 s') == 1
+        assert said('.2', mute, closed_address()).count('no answer within 0.2 s') == 1
 
 
 class Busy(Admin):

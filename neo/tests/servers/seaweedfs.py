@@ -5,6 +5,7 @@ from collections.abc import MutableMapping
 from contextlib import suppress
 from typing import Any
 
+from ..ports import closed_port
 from .s3_server import ADMINISTRATOR, S3Server
 
 ACCESS_KEY, SECRET_KEY = ADMINISTRATOR
@@ -18,7 +19,7 @@ def isolate_aws(environment: MutableMapping[str, str]) -> None:
         AWS_ACCESS_KEY_ID=ACCESS_KEY, AWS_SECRET_ACCESS_KEY=SECRET_KEY,
         AWS_DEFAULT_REGION='us-east-1', AWS_EC2_METADATA_DISABLED='true',
         AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull, BOTO_CONFIG=os.devnull,
-        AWS_ENDPOINT_URL='http://127.0.0.1:1')      # where nothing listens
+        AWS_ENDPOINT_URL='http://%s' % closed_port())
 
 
 class SeaweedFS(S3Server):

@@ -26,6 +26,7 @@ from ..alarms import before_line
 from ..daemons import Cluster, wait_for
 from ..forkserver import ROOT
 from ..full_disk import SmallDisk
+from ..ports import closed_port
 from .calls import commit, in_child, result, soon
 
 OBJECTS = 200
@@ -310,7 +311,7 @@ def test_nothing_can_be_written(cluster: Cluster, tmp_path: Path,
 @pytest.mark.parametrize('name', ['../zope', 5])
 def test_a_bad_name(name: Any) -> None:
     with pytest.raises(ValueError, match='client must be'):
-        Storage('127.0.0.1:1', 'test', client=name, wait=False)
+        Storage(str(closed_port()), 'test', client=name, wait=False)
 
 
 # -- the format -----------------------------------------------------------------------------------
