@@ -165,6 +165,18 @@ class Module:
         rewriter = Rewriter(self.file)
         self.tree = ast.fix_missing_locations(rewriter.visit(ast.parse(self.path.read_text())))
         self.mutants = dict(sorted(rewriter.lines.items(), key=lambda item: item[1]))
+        if 'functions' in entry:
+            self._limit_to(entry['functions'])
+
+    def _limit_to(self, functions: list[str]) -> None:
+        kept = {}
+        for function in functions:
+            found = {name: line for name, line in self.mutants.items()
+                     if name.startswith((function + ':', function + '.'))}
+            if not found:
+                raise ValueError('%s: %s has no mutants' % (self.file, function))
+            kept.update(found)
+        self.mutants = kept
 
     def owns(self, test_file: str) -> bool:
         return any(Path(test_file).is_relative_to(path) for path in self.tests)
