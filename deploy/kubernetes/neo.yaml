@@ -68,7 +68,7 @@ spec:
       # The containers of a pod share its ports.  `kubectl exec` uses the first one.
       containers:
         - name: admin
-          image: &image registry.example.com/neo:2.4
+          image: &image registry.example.com/neo:2.5
           command: [neoadmin]
           envFrom:
             - configMapRef: {name: neo}

@@ -22,6 +22,7 @@ NEO_2_0, NEO_2_1 = 1, 2
 # By protocol version, which each release has raised by one.
 COMMITS = dict(enumerate(releases.COMMITS.values(), NEO_2_0))
 assert COMMITS[NEO_2_3] == releases.COMMITS['2.3']
+PREVIOUS = max(COMMITS)
 shared_directory: Path | None = None    # of all workers of a test run; set by conftest.py
 
 

@@ -72,4 +72,4 @@ def test_all_pods_run_this_release() -> None:
     jobs = [it['spec']['jobTemplate'] for it in found.values() if it['kind'] == 'CronJob']
     for owner in found['StatefulSet'], *jobs:
         for container in owner['spec']['template']['spec']['containers']:
-            assert container['image'].endswith('/neo:' + __version__)
+            assert container['image'].endswith('/neo:' + __version__.partition('.dev')[0])

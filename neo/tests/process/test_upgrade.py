@@ -1,4 +1,4 @@
-"""Rolling upgrades and downgrades with NEO 2.2 and 2.3, and upgrades of older, stopped clusters."""
+"""Rolling upgrades and downgrades from NEO 2.2 on, and upgrades of older, stopped clusters."""
 import random
 import re
 import socket
@@ -19,7 +19,7 @@ from ...cluster.table.cluster_version import TOO_OLD
 from ...protocol.versions import NEO_2_2, NEO_2_3, PREAMBLE_SIZE, PRESENT
 from ...setup.deploy.agent import older_applications
 from ..daemons import Cluster, wait_for
-from ..former import NEO_2_0, NEO_2_1, Releases
+from ..former import NEO_2_0, NEO_2_1, PREVIOUS, Releases
 from .clients import Bank
 from .copies import check_copies, stop, wait_complete
 from .test_hand_over import committing, get_on
@@ -86,8 +86,9 @@ def go_back(cluster: Cluster, releases: Releases, daemon: Any, kill: bool = Fals
     assert speaks(daemon) == releases.version
 
 
-@pytest.mark.parametrize('releases, seed, mysql', [(NEO_2_2, 0, None), (NEO_2_3, 1, [1])],
-                         indirect=['releases'])
+@pytest.mark.parametrize('releases, seed, mysql', [
+    (NEO_2_2, 0, None), (NEO_2_3, 1, [1]), (PREVIOUS, 0, None), (PREVIOUS, 1, [1]),
+], indirect=['releases'])
 def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) -> None:
     """There and back, in any order, with clients of both releases: nothing is lost.  With the
     second seed, nodes are killed on the way back."""

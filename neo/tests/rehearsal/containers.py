@@ -63,11 +63,7 @@ def _start_previous_release(compose: Compose) -> None:
     lab = compose.lab
     plone_image.provide(compose.podman)
     compose.run('git reset --hard ' + PREVIOUS_COMMIT)
-    lab.substitute("NEO 2.3's health check, which podman-compose misquotes, becomes `true`")
-    compose.run("sed -i 's/test: .*urlopen.*/test: \"true\"/' compose.yaml")
-    lab.substitute("NEO 2.3 starts with today's commands, since podman-compose fails on its `-f`")
     compose.follow('Plone')
-    compose.run('git restore compose.yaml')
     compose.run("sed -i '1i # The operator has changed this file.' compose.yaml")
     compose.expect_release(PREVIOUS_RELEASE)
     compose.run(PROXY.format(port=plone.PORT, address=lab.address(compose.machine.name)))
