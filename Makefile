@@ -7,6 +7,7 @@
 # make check-workflows    actionlint on .github/workflows; micromamba installs it
 # make test-python PYTHON=3.14    every test with another interpreter: a version, or its path
 # make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
+# make release-check    all that a release must pass, as root; it takes hours, and resumes
 # make docs   the manual as a site with search: open build/docs/index.html
 # make dist   a wheel and an sdist in dist/
 # make image  the container image `neo`; ENGINE=docker builds it without Podman
@@ -27,8 +28,8 @@ export PIP_NO_CACHE_DIR = 1
 # Each process would compile each module again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-all test-long test-python rehearsal check lint types check-workflows \
-    install docs dist image clean
+.PHONY: run test test-all test-long test-python rehearsal release-check check lint types \
+    check-workflows install docs dist image clean
 
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
@@ -49,6 +50,9 @@ test-python:
 
 rehearsal: $(VENV)/.installed-test
 	$(VENV)/bin/python tools/rehearsal $(PARTS)
+
+release-check:
+	tools/release-check $(PARTS)
 
 check: $(VENV)/.installed-check
 	$(VENV)/bin/python tools/check

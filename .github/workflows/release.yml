@@ -9,7 +9,27 @@ permissions:
   contents: read
 
 jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    # tests.yml explains this set-up.
+    container:
+      image: debian:12
+      options: --privileged --init --shm-size 2g
+    steps:
+      - run: apt-get update
+      - run: apt-get install -y --no-install-recommends ca-certificates git make python3-venv
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: make release-check
+
   build:
+    needs: check
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
