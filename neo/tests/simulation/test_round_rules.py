@@ -15,8 +15,7 @@ from neo.protocol.packets import PinStandby, SetBlobStore
 from neo.protocol.types import PinnedStandby
 from neo.simulation.inventory import Thread
 
-from .test_disturbed_rounds import (DELETING, GRACE, LEFT, MARKING, OTHER, SEALING, Scene,
-                                    store_the_content)
+from .deletion_scene import DELETING, GRACE, LEFT, MARKING, OTHER, SEALING, Scene, store_the_content
 
 
 @pytest.fixture
