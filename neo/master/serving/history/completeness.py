@@ -34,7 +34,7 @@ class Completeness:
         """Return the last tid that applications see."""
         table = self._tables.in_force
         last = self._transactions.last_told
-        if table is None or table.whole is None:
+        if table.whole is None:
             return last
         return int(min(table.whole, last))
 
