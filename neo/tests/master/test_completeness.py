@@ -4,32 +4,26 @@ from typing import Any
 import pytest
 
 from neo.protocol import packets
-from neo.protocol.types import NO_PACK, ClusterState, HoldKind, Imported, Incomplete, Lag, Upstream
+from neo.protocol.types import NO_PACK, HoldKind, Imported, Incomplete
 
-from .timed import DAY, Timed
+from .branching import PARIS, Branching
+from .conversation import running
+from .timed import DAY
 
-PARIS = Upstream('paris', b'p' * 16, b'h' * 16, None, None)
+DRILL = packets.Drill(False, False)
+TAKEOVER = packets.Takeover(False)
+RESUME = packets.ResumePolicies(False, None)
 ACCEPT = packets.ResumePolicies(False, None, True)
 
 
-def report_of(site: Timed) -> Any:
-    return site.ask(site.client, packets.DescribeSite()).report
+def incomplete_standby() -> Branching:
+    site = Branching()
+    site.follow()
+    site.upstream_reports(incomplete=Incomplete.RESTORE)
+    return site
 
 
-def follow(site: Timed) -> None:
-    site.admin.say(packets.SetClusterState(ClusterState.STARTING_BACKUP))
-    assert site.ask(site.client, packets.Follow(Lag(0, 0, False, ''))).appointed
-    site.ask(site.client, packets.SetUpstream(PARIS, site.last, None, NO_PACK, ''))
-
-
-def upstream_reports(site: Timed, **differences: Any) -> None:
-    """Without `differences`, the upstream is complete and has the same transactions."""
-    report = report_of(site)._replace(cluster_id=PARIS.cluster_id, history=PARIS.history,
-                                      upstream=None, incomplete=Incomplete.NO)
-    site.ask(site.client, packets.RelaySite(report._replace(**differences), ''))
-
-
-def interrupt_migration(site: Timed) -> None:
+def interrupt_migration(site: Branching) -> None:
     site.ask(site.client, packets.ReportMigration(False))
     site.write(imposed=(Imported(site.last + 1, (0,)),))
 
@@ -38,34 +32,34 @@ def interrupt_migration(site: Timed) -> None:
     {'history': b'x' * 16}, {'last_tid': 0}, {'incomplete': None, 'is_importing': True}],
     ids=['another timeline', 'before the restore', 'a restore under NEO 2.3'])
 def test_reports_that_leave_a_standby_incomplete(report: dict[str, Any]) -> None:
-    site = Timed()
-    follow(site)
-    upstream_reports(site, incomplete=Incomplete.RESTORE)
-    upstream_reports(site, **report)
-    assert report_of(site).incomplete == Incomplete.UPSTREAM
-    upstream_reports(site)
-    assert report_of(site).incomplete == Incomplete.NO
+    site = Branching()
+    site.follow()
+    site.upstream_reports(incomplete=Incomplete.RESTORE)
+    site.upstream_reports(**report)
+    assert site.reason() == Incomplete.UPSTREAM
+    site.upstream_reports()
+    assert site.reason() == Incomplete.NO
 
 
 def test_half_of_a_restore_stays_incomplete_as_a_standby() -> None:
-    site = Timed()
-    site.ask(site.client, packets.AdoptFacts(0, 0, 0, True))
-    follow(site)
-    assert report_of(site).incomplete == Incomplete.FIRST_COPY
-    upstream_reports(site, last_tid=site.last + 1)
-    assert report_of(site).incomplete == Incomplete.FIRST_COPY
+    site = Branching()
+    site.mark_restore(True)
+    site.follow()
+    assert site.reason() == Incomplete.FIRST_COPY
+    site.upstream_reports(last_tid=site.last + 1)
+    assert site.reason() == Incomplete.FIRST_COPY
 
 
 def test_the_data_of_a_running_import_cannot_be_accepted() -> None:
-    site = Timed()
+    site = Branching()
     interrupt_migration(site)
     site.ask(site.client, packets.HoldHistory(HoldKind.IMPORT, 0, 0))
     assert 'still running' in site.refusal(site.admin, ACCEPT)
-    assert report_of(site).incomplete == Incomplete.MIGRATION
+    assert site.reason() == Incomplete.MIGRATION
 
 
 def test_an_automatic_pack_waits_for_an_interrupted_migration() -> None:
-    site = Timed()
+    site = Branching()
     interrupt_migration(site)
     site.order(packets.SetPolicy('keep-history', 0))
     site.run(60)
@@ -76,7 +70,7 @@ def test_an_automatic_pack_waits_for_an_interrupted_migration() -> None:
 
 
 def test_a_collection_waits_for_an_interrupted_migration() -> None:
-    site = Timed()
+    site = Branching()
     site.ask(site.client, packets.OrderPack(site.last, 0))
     interrupt_migration(site)
     site.admin.heard.clear()
@@ -87,3 +81,156 @@ def test_a_collection_waits_for_an_interrupted_migration() -> None:
     site.order(ACCEPT)
     site.run(60)
     assert site.admin.hears(packets.Collect)
+
+
+def test_a_restore_counts_while_either_of_its_tables_is_pending() -> None:
+    site = Branching()
+    for restoring in True, False:
+        site.client.say(packets.AdoptFacts(0, 0, 0, restoring))
+        assert site.reason() == Incomplete.RESTORE
+        site.settle()
+    assert site.reason() == Incomplete.NO
+
+
+def test_packs_and_deletions_wait_for_a_restore() -> None:
+    site = Branching()
+    site.mark_restore(True)
+    assert 'complete it first' in site.refusal(site.admin, RESUME)
+    assert 'could not resume' in site.refusal(site.client, packets.OrderPack(site.last, 0))
+    site.mark_restore(False)
+    site.order(RESUME)
+    site.ask(site.client, packets.OrderPack(site.last, 0))
+    assert site.table.packed == site.last
+
+
+def test_a_new_cluster_is_complete() -> None:
+    talk, _ = running()
+    client = talk.client()
+    client.say(packets.DescribeSite())
+    assert client.take(packets.DescribeSite.Answer)[0].report.incomplete == Incomplete.NO
+
+
+def test_an_emptied_cluster_is_incomplete_until_its_first_transaction() -> None:
+    site = Branching()
+    site.order(packets.Truncate(0))
+    assert site.reason() == Incomplete.EMPTIED
+    site.write()
+    assert site.reason() == Incomplete.NO
+
+
+# -- a standby ------------------------------------------------------------------------------------
+def test_the_first_copy_ends_at_the_first_reported_tid_even_if_the_standby_still_lags() -> None:
+    site = Branching()
+    site.follow(keep=0, upstream_last=10)
+    assert site.reason() == Incomplete.FIRST_COPY
+    site.upstream_reports(last_tid=20)
+    site.upstream_reports(last_tid=30)
+    site.copy(10)
+    assert site.reason() == Incomplete.FIRST_COPY
+    site.copy(20)
+    assert site.reason() == Incomplete.NO
+
+
+def test_the_first_copy_of_an_empty_upstream_begins_with_its_first_transaction() -> None:
+    site = Branching()
+    site.follow(keep=0, upstream_last=10)
+    site.upstream_reports(last_tid=0)
+    assert site.reason() == Incomplete.EMPTIED
+    site.copy(10)
+    assert site.reason() == Incomplete.FIRST_COPY
+
+
+def test_hidden_transactions_do_not_complete_the_first_copy() -> None:
+    site = incomplete_standby()
+    hiding = PARIS._replace(whole=site.first)
+    site.ask(site.client, packets.SetUpstream(hiding, site.last, None, NO_PACK, ''))
+    site.upstream_reports(last_tid=site.last)
+    assert site.reason() == Incomplete.FIRST_COPY
+
+
+def test_an_upstream_with_neo_2_3_is_complete_unless_it_imports() -> None:
+    site = incomplete_standby()
+    site.upstream_reports(incomplete=None, is_importing=False)
+    assert site.reason() == Incomplete.NO
+
+
+def test_a_completed_standby_stays_complete_when_it_repeats_a_truncation() -> None:
+    site = incomplete_standby()
+    site.upstream_reports()
+    site.follow(keep=site.first)
+    assert site.reason() == Incomplete.NO
+
+
+def test_an_incomplete_standby_stays_incomplete_when_it_repeats_a_truncation() -> None:
+    site = incomplete_standby()
+    site.follow(keep=site.first)
+    assert site.reason() == Incomplete.UPSTREAM
+
+
+def test_transactions_that_are_being_removed_do_not_complete_the_first_copy() -> None:
+    site = Branching()
+    site.follow()
+    site.begin_to_follow(keep=0, upstream_last=site.last)
+    site.upstream_reports()
+    site.settle()
+    assert site.reason() == Incomplete.FIRST_COPY
+
+
+def test_a_report_counts_only_once_the_standby_role_is_committed() -> None:
+    site = Branching()
+    site.mark_restore(True)
+    site.begin_to_follow()
+    site.upstream_reports()
+    site.settle()
+    assert site.reason() == Incomplete.FIRST_COPY
+
+
+# -- promotions -----------------------------------------------------------------------------------
+def test_a_complete_standby_is_promoted_without_a_mark() -> None:
+    site = Branching()
+    site.follow()
+    site.order(TAKEOVER)
+    assert site.reason() == Incomplete.NO
+
+
+def test_incomplete_data_is_not_packed_after_a_promotion() -> None:
+    site = incomplete_standby()
+    site.order(TAKEOVER)
+    assert site.reason() == Incomplete.PROMOTED
+    refusal = site.refusal(site.client, packets.OrderPack(site.last, 0))
+    assert refusal.startswith('the data is incomplete, because the cluster was promoted')
+
+
+def test_a_client_may_wait_for_a_pack_while_the_data_is_incomplete() -> None:
+    site = incomplete_standby()
+    site.order(TAKEOVER)
+    assert site.ask(site.client, packets.OrderPack(0, 0)).removed == 0
+
+
+@pytest.mark.parametrize('promotion, reason', [
+    (TAKEOVER, Incomplete.NO), (DRILL, Incomplete.UPSTREAM)], ids=['takeover', 'drill'])
+def test_accepted_data_completes_a_later_standby_except_after_a_drill(
+        promotion: Any, reason: Incomplete) -> None:
+    site = incomplete_standby()
+    site.order(promotion)
+    site.order(ACCEPT)
+    site.follow()
+    assert site.reason() == reason
+
+
+def test_a_restore_replaces_the_marks_of_an_incomplete_drill() -> None:
+    site = incomplete_standby()
+    site.order(DRILL)
+    site.mark_restore(True)
+    assert site.reason() == Incomplete.RESTORE
+    site.mark_restore(False)
+    site.follow()
+    assert site.reason() == Incomplete.NO
+
+
+def test_a_takeover_does_not_hide_an_unfinished_restore() -> None:
+    site = incomplete_standby()
+    site.order(DRILL)
+    site.mark_restore(True)
+    site.order(TAKEOVER)
+    assert site.reason() == Incomplete.RESTORE
