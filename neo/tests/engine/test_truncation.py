@@ -2,6 +2,7 @@
 import pytest
 
 from neo.protocol.types import MAX_ID, RowTid
+from neo.storage.engine.interface import BrokenData
 
 from .samples import add, all_records, clean, everything, lock, metadata, record
 
@@ -121,3 +122,27 @@ def test_the_last_one_up_to_a_tid(engine):
     engine.truncate(31, 40)
     assert [engine.last_tid(tid) for tid in (9, 10, 29, 30, 45, 50, MAX_ID)] == [
         0, 10, 20, 30, 30, 50, 50]
+
+
+@pytest.mark.parametrize('first', [21, 31])
+def test_a_truncation_absorbs_an_earlier_one_that_is_not_cleaned_yet(database, first):
+    engine = database.engine
+    fill(engine)
+    engine.truncate(31, 40)
+    engine.truncate(first, 50)
+    engine.commit()
+    engine = database.reopen()
+    assert engine.current(1) == engine.last_tid() == first - 1
+    clean(engine)
+    assert engine.current(1) == engine.last_tid() == first - 1
+
+
+@pytest.mark.parametrize('database', ['sqlite'], indirect=True)
+def test_a_cached_chain_of_undos_does_not_lead_through_removed_revisions(engine):
+    add(engine, 1, 1, [metadata(1)], [record(1)])
+    for tid in range(2, 10):
+        add(engine, tid, tid, [metadata(1)], [record(1, None, data_tid=tid - 1)])
+    assert engine.load(1, MAX_ID)
+    engine.truncate(5, 5)
+    with pytest.raises(BrokenData):
+        engine.load(1, MAX_ID)
