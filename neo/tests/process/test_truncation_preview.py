@@ -1,0 +1,143 @@
+"""What `neoctl truncate` says that it would remove."""
+import pty
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from neo.cluster.ids import moment, tid_at, tid_text
+from neo.ctl.show import Nothing
+from neo.procedures.truncation import Survey, as_options, loss_of, masters
+from neo.protocol.types import ClusterState
+
+from ..daemons import DEADLINE, Cluster, wait_for
+
+FIRST, SECOND, LAST = TIDS = [tid_at(1e9 + second) for second in range(3)]
+
+
+@pytest.fixture(scope='module')
+def cluster() -> Iterator[Cluster]:
+    with Cluster(admin=True) as cluster:
+        transactions = [(tid, ' ', b'', b'', b'', [(0, b'root', None)]) for tid in TIDS]
+        list(cluster.client().import_transactions([transactions]))
+        cluster.wait_running()
+        yield cluster
+
+
+@pytest.fixture
+def description(cluster: Cluster) -> Any:
+    def from_primary() -> Any:
+        found = cluster.describe()
+        return found if found.last_tid == LAST else None
+    return wait_for(from_primary, 'the admin node reports the last transaction')
+
+
+def changed(description: Any, **changes: Any) -> Any:
+    values = dict(zip(description.fields, description.values()))
+    return type(description)(**values | changes)
+
+
+def packed(description: Any, tid: int) -> Any:
+    return changed(description, table=description.table._replace(packed=tid))
+
+
+def survey(description: Any, tid: int, most: int | None = None) -> Survey:
+    return Survey(description, tid, DEADLINE, {}, most)
+
+
+def loss(description: Any, tid: int) -> str:
+    return loss_of(description, tid, DEADLINE, {})
+
+
+def test_only_masters_with_an_address_are_listed(cluster: Cluster, description: Any) -> None:
+    unknown = [node._replace(address=None) for node in description.nodes]
+    assert masters(changed(description, nodes=[*description.nodes, *unknown])) == cluster.masters
+
+
+@pytest.mark.parametrize('state', [
+    {'primary': None}, {'nodes': ()}, {'table': None, 'state': ClusterState.RECOVERING}])
+def test_the_preview_does_not_wait_for_a_cluster_that_may_never_serve(
+        description: Any, state: dict[str, Any]) -> None:
+    with pytest.raises(Nothing, match='nodes are missing'):
+        survey(changed(description, reason='nodes are missing', **state), 0)
+
+
+@pytest.mark.parametrize('state', [{'table': None}, {'state': ClusterState.RECOVERING}])
+def test_the_preview_tries_a_cluster_that_is_about_to_serve(
+        description: Any, state: dict[str, Any]) -> None:
+    assert survey(changed(description, **state), 0).number == 3
+
+
+def test_the_transactions_after_the_tid_are_counted(description: Any) -> None:
+    found = survey(description, FIRST)
+    assert found.lines() == [
+        '2 transactions would be removed, from %s to %s' % (tid_text(SECOND), tid_text(LAST))]
+    assert found.data() == {'transactions': 2,
+                            'first_tid': '%#018x' % SECOND, 'first_time': moment(SECOND),
+                            'last_tid': '%#018x' % LAST, 'last_time': moment(LAST)}
+
+
+def test_the_count_has_a_limit(description: Any) -> None:
+    assert survey(description, 0, most=2).amount() == 'more than 2 transactions'
+
+
+def test_nothing_follows_the_last_transaction(description: Any) -> None:
+    found = survey(description, LAST)
+    assert found.lines() == [
+        'nothing would be removed: there is no transaction after ' + tid_text(LAST)]
+    assert not any(found.data().values())
+
+
+def test_an_empty_cluster_has_nothing_to_remove() -> None:
+    with Cluster(admin=True) as cluster:
+        cluster.wait_running()
+        description = cluster.describe()
+        assert survey(description, FIRST).number == 0
+        assert survey(description, 0).lines() == [
+            'nothing would be removed: there is no transaction']
+
+
+def test_a_tid_before_the_first_transaction_is_refused(description: Any) -> None:
+    with pytest.raises(Nothing, match='everything would be removed'):
+        survey(description, FIRST - 1)
+
+
+def test_a_tid_in_packed_history_is_refused(description: Any) -> None:
+    description = packed(description, SECOND)
+    assert survey(description, SECOND).number == 1
+    assert survey(description, 0).number == 3
+    with pytest.raises(Nothing, match='no longer exists'):
+        survey(description, FIRST)
+
+
+def test_consent_is_needed_unless_the_primary_will_remove_nothing(description: Any) -> None:
+    description = packed(description, SECOND)
+    assert loss(description, 0).startswith('all data will be permanently removed.')
+    assert loss(description, FIRST) == ''
+    assert loss(description, SECOND) == (
+        'all transactions after %s will be permanently removed. The last transaction is %s.'
+        % (tid_text(SECOND), tid_text(LAST)))
+    assert loss(description, LAST) == ''
+
+
+@pytest.mark.parametrize('state', [
+    {'state': ClusterState.RECOVERING}, {'protocols': ()}, {'table': None}])
+def test_consent_is_needed_if_the_last_transaction_is_unknown(
+        description: Any, state: dict[str, Any]) -> None:
+    unknown = changed(description, last_tid=0, **state)
+    assert loss(unknown, 0) == 'all data will be permanently removed.'
+
+
+def test_a_terminal_shows_the_count_and_how_to_make_a_copy(description: Any) -> None:
+    screen, device = pty.openpty()
+    with open(screen), open(device, 'w') as terminal, pytest.MonkeyPatch.context() as streams:
+        for name in 'stdin', 'stdout', 'stderr':
+            streams.setattr(sys, name, terminal)
+        text = loss(description, FIRST)
+    assert '2 transactions would be removed' in text
+    assert 'neomigrate -s' in text
+
+
+def test_the_copy_gets_the_credentials_that_are_in_use() -> None:
+    assert as_options({'ca': None, 'secret_file': 'secret'}) == ['--secret-file', 'secret']
