@@ -1,10 +1,12 @@
 """Which files lead to which moments, and which moment is restored."""
 import pytest
 
-from neo.backup.store.branches import Branch, Span, branches_of, choose
+from neo.backup.store.branches import Branch, OrLatest, Span, branches_of, by_survey, choose
 from neo.backup.store.errors import BackupError
-from neo.backup.store.file_format import Extent, Hole, Name, Summary
+from neo.backup.store.file_format import (DISCARDED, LOST_BLOB, LOST_RECORD, Extent, Hole, Loss,
+                                          Name, Omitted, Summary)
 from neo.cluster.ids import tid_text
+from neo.cluster.table.facts import Facts
 from neo.scripts.backup_options import points
 
 from .handmade import summary
@@ -115,3 +117,101 @@ def test_a_refusal_names_the_nearest_moments() -> None:
 def test_dates_of_repozo(date: str, expected: str) -> None:
     found = branches(summary(0, points('2020-02-03 23:00')[1]))
     assert choose(found, points(date))[1] == points('2020-02-03 ' + expected)[1]
+
+
+def test_a_date_that_begins_with_the_last_transaction_is_not_after_the_backup() -> None:
+    found = branches(summary(0, 30), summary(0, 20, 2, 2))
+    assert chosen(found, OrLatest(30, 40)) == (1, 30)
+    assert chosen(found, OrLatest(31, 40)) == (2, 20)
+
+
+def test_a_single_transaction_can_be_restored() -> None:
+    assert chosen(branches(summary(0, 1)), (1, 1)) == (1, 1)
+
+
+def test_a_hole_can_begin_with_the_last_transaction() -> None:
+    branch, = branches(summary(0, 10, holes=(Hole(10, 20, True),)))
+    assert branch.latest() == 9
+
+
+def test_only_a_hole_from_the_start_may_lack_transactions() -> None:
+    branch, = branches(summary(0, 20, holes=(Hole(0, 5, True), Hole(8, 12, True))))
+    assert branch.absent == 5
+
+
+def test_a_branch_does_not_need_the_file_that_follows_its_fork() -> None:
+    shared = summary(0, 10)
+    own = summary(10, 30, 2, parent=1, fork=10)
+    _, branch = branches(shared, summary(10, 20), own)
+    assert branch.chain == [(shared, 10), (own, 30)]
+
+
+def test_a_rewrite_cannot_follow_a_file_that_an_earlier_rewrite_has_replaced() -> None:
+    originals = [summary(0, 10), summary(10, 20)]
+    earlier = summary(0, 10, name=Name(1, 1, 0, 10, 1), omitted=Omitted(((1, 3),), survey=1))
+    later = summary(10, 20, name=Name(1, 1, 10, 20, 2), omitted=Omitted(survey=2, before=3))
+    assert by_survey([earlier, later]) == [0, 3]
+    assert branches(*originals, later)[0].files == originals
+    assert branches(*originals, earlier, later)[0].files == [earlier, later]
+
+
+@pytest.mark.parametrize('leftover', [summary(0, 20, 2, 2), Extent(2, 2, 20)],
+                         ids=['file', 'extent'])
+def test_a_discarded_branch_counts_only_if_it_has_grown_since(leftover: Summary | Extent) -> None:
+    assert len(branches(summary(0, 10), leftover, Extent(DISCARDED, 2, 20))) == 1
+    assert len(branches(summary(0, 10), leftover, Extent(DISCARDED, 2, 19))) == 2
+
+
+def test_a_point_has_the_losses_up_to_it() -> None:
+    record = Loss(5, LOST_RECORD, 1)
+    branch, = branches(summary(0, 10, losses=(record, Loss(6, LOST_BLOB, 2))))
+    assert branch.losses(5) == [record]
+    assert branch.lost_records() == {5: [1]}
+
+
+def test_placeholders_are_recognized_after_files_without_facts() -> None:
+    facts = Facts(placeholders=True)
+    branch, = branches(summary(0, 10), summary(10, 20, facts=facts))
+    assert branch.has_placeholders
+
+
+# -- incomplete data ------------------------------------------------------------------------------
+def marked(file: Summary, after: int = 0) -> Summary:
+    return file._replace(complete=False, incomplete_after=after)
+
+
+@pytest.mark.parametrize('files', [
+    [summary(0, 10), marked(summary(10, 20), 10)], [marked(summary(0, 20), 10)]],
+    ids=['separate', 'merged'])
+def test_the_latest_point_is_the_last_one_with_complete_data(files: list[Summary]) -> None:
+    branch, = branches(*files)
+    assert chosen([branch], None) == (1, 10)
+    assert not branch.is_incomplete_at(10)
+    assert branch.is_incomplete_at(11)
+
+
+def test_incomplete_data_is_chosen_only_if_there_is_no_other() -> None:
+    half = marked(summary(0, 20, 2, 2))
+    found = branches(summary(0, 10), half)
+    assert chosen(found, None) == (1, 10)
+    assert chosen(found, (5, 5)) == (1, 5)
+    assert chosen(found, (15, 15)) == (2, 15)
+    assert chosen(branches(half), None) == (2, 20)
+
+
+def test_a_later_file_completes_incomplete_data() -> None:
+    found = branches(summary(0, 10), marked(summary(0, 20, 2, 2)), summary(20, 30, 2, 2))
+    assert chosen(found, None) == (2, 30)
+    assert not found[1].is_incomplete_at(20)
+
+
+def test_an_older_branch_does_not_stand_in_for_one_that_a_lost_file_may_have_completed() -> None:
+    found = branches(summary(0, 10), marked(summary(0, 20, 2, 2)), Extent(2, 2, 30))
+    assert 'damaged or missing' in refusal(found, None)
+
+
+def test_an_older_branch_does_not_stand_in_for_one_that_was_once_completed() -> None:
+    """The file that completed it was missing when the last one was written."""
+    found = branches(summary(0, 10), marked(summary(0, 20, 2, 2)), summary(20, 20, 2, 2),
+                     marked(summary(20, 30, 2, 2)))
+    assert choose(found, None)[0].number == 2

@@ -124,3 +124,16 @@ def test_a_chore_removes_large_files_in_steps_and_leaves_no_damage(folder: Direc
     assert on_disk(folder) == {*old[:2], new}
     list(folder.remove_in_steps(old[:2]))
     assert on_disk(folder) == {new}
+
+
+def test_a_mark_of_incomplete_data_counts_until_a_backup_is_completed(folder: Directory) -> None:
+    add(folder, summary(0, 1, complete=False, incomplete_after=0))
+    assert folder.ends_incomplete
+    add(folder, summary(0, 1, 2, 2))
+    assert not folder.ends_incomplete
+    add(folder, summary(1, 2, 2, 2, complete=False, incomplete_after=1))
+    assert folder.ends_incomplete
+    add(folder, summary(2, 3, 2, 2))
+    assert not folder.ends_incomplete
+    add(folder, summary(0, 1, 3, 3, complete=False, incomplete_after=0))
+    assert folder.ends_incomplete
