@@ -331,6 +331,14 @@ def test_a_damaged_file_of_transactions(machines: Machines, deletes: bool) -> No
     machines.job()
 
 
+def test_the_job_fails_if_neobackup_refuses_to_restore(machines: Machines) -> None:
+    machines.application().commit({0: b'root 1'}, {1: b'a blob'})
+    machines.job()
+    machines.damage(r'/blobs/../', deletes=True)
+    machines.replace()
+    assert 'has not finished' in machines.restore(status=1)
+
+
 @pytest.mark.long
 def test_damage_does_not_lead_to_the_backup_of_an_earlier_cluster(machines: Machines) -> None:
     machines.application().commit({0: b'earlier'})

@@ -1,0 +1,55 @@
+"""`neoctl restore` succeeds only if its job has.  For the job, see process/test_site_restore.py."""
+import tempfile
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from ...configuration.conf_syntax import UsageError
+from ...scripts import neoctl
+from ...setup.deploy.restore import _with_consent
+from ...setup.install import bucket_backup
+from ...setup.install.bucket_backup import COMMAND, NEEDS_OPERATOR, RESULT
+from ..needs import need_root
+
+
+def restore(attempt: Callable[[list[str]], str | None], *arguments: str) -> None:
+    _with_consent(attempt, neoctl.parser().parse_args(['restore', '-y', *arguments]), 'test')
+
+
+def test_it_succeeds_once_the_risk_is_accepted() -> None:
+    risks = ['1 transaction is removed', None]
+    restore(lambda _: risks.pop(0))
+    assert not risks
+
+
+def test_it_fails_if_the_risk_has_changed_since_it_was_accepted() -> None:
+    risks = ['1 transaction is removed', '2 transactions are removed']
+    with pytest.raises(UsageError, match='has changed meanwhile'):
+        restore(lambda _: risks.pop(0))
+
+
+@pytest.fixture
+def job() -> Iterator[Path]:
+    """An empty program that the nodes' user can run."""
+    need_root()
+    with tempfile.TemporaryDirectory(dir='/tmp') as directory:
+        path = Path(directory, 'job')
+        path.touch()
+        path.chmod(0o755)
+        path.parent.chmod(0o755)
+        yield path
+
+
+@pytest.mark.parametrize('script, error', [
+    ('echo %sapplications are connected >&2; exit 1' % RESULT, '^applications are connected$'),
+    ('echo %sa risk >&2; exit %d' % (RESULT, NEEDS_OPERATOR), 'has changed meanwhile'),
+    ('exit 2', 'has exited with status 2'),
+    ('kill -9 $$', 'has exited with status -9'),
+], ids=['refused', 'needs consent again', 'failed silently', 'killed'])
+def test_it_fails_unless_the_job_exits_with_0(job: Path, script: str, error: str) -> None:
+    job.write_text('#!/bin/sh\n%s\n' % script)
+    attempt = partial(bucket_backup.restore, {COMMAND: [str(job), 's3://backups/site']})
+    with pytest.raises(UsageError, match=error):
+        restore(attempt, '--dry-run')   # so that even a bug restarts no service of this machine
