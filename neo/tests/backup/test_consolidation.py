@@ -5,7 +5,6 @@ import shutil
 import time
 from pathlib import Path
 from random import Random
-from typing import Any
 
 import pytest
 from ZODB.POSException import UndoError
@@ -14,18 +13,18 @@ from neo.backup.retention.consolidation import consolidate
 from neo.backup.retention.merging import LONG_GRACE, remove_merged
 from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.preview import Preview
-from neo.backup.source.source import State
 from neo.backup.store.directory import Directory
-from neo.backup.store.entries import RECORD, REMOVED, TRANSACTION, Entry
+from neo.backup.store.entries import RECORD, TRANSACTION
 from neo.backup.store.errors import BackupError, Damaged
-from neo.backup.store.file_format import Hole, Name
-from neo.cluster.ids import tid_at, tid_text, utc
+from neo.backup.store.file_format import Hole
+from neo.cluster.ids import tid_text, utc
 from neo.cluster.table.facts import Facts
 from neo.protocol.limits import MiB
 
 from ..full_disk import SmallDisk
 from .handmade import add, begun, corrupt, entries_of, on_disk, path_of, summary
 from .media import on_both_media
+from .nights import DAY, FORK, START, night, objects, run, state_on, tid
 from .sites import KEEP, Site, address, fails, succeeds
 from .test_expiry import in_format_1, to_format_1
 from .test_facts import facts_of, undoable
@@ -174,47 +173,6 @@ def test_the_end_of_a_truncated_branch_expires(site: Site) -> None:
 
 
 # -- handmade files, one for each day ----------------------------------------------------------
-DAY = 86400
-START = 1e9
-
-
-def tid(day: float) -> int:
-    return tid_at(START + day * DAY) if day else 0
-
-
-def night(folder: Directory, day: int, records: dict[int, Any], packed: int = 0, after: int = -1,
-          **fields: Any) -> Name:
-    """Add the backup of one transaction.  A number stands for so many random bytes."""
-    entries: list[Entry] = [begun(tid(day)), *[
-        (RECORD, oid, os.urandom(data) if isinstance(data, int) else data, None)
-        for oid, data in records.items()]]
-    return add(folder, summary(
-        tid(day - 1 if after < 0 else after), tid(day), first=tid(day), transactions=1,
-        began=START + day * DAY, time=START + day * DAY, packed=tid(packed),
-        facts=Facts(tid(packed), pruned=tid(packed)), **fields), entries)
-
-
-def state_on(day: int, by_tids: int | None = None) -> State:
-    return State(START + day * DAY, b'cluster', b'history', None, tid(by_tids or day), (), 0, 0)
-
-
-def run(folder: Directory, day: int, by_tids: int | None = None, removes: bool = True) -> int:
-    """Run the chores of `--keep 10d` once, and return the number of their steps."""
-    steps = len(list(consolidate(folder, state_on(day, by_tids), 10 * DAY, lambda _: None)))
-    if removes:
-        list(remove_merged(folder, time.time() + LONG_GRACE + 1))
-    return steps
-
-
-def objects(folder: Directory, number: int = -1, point: int = 0) -> dict[int, bytes]:
-    branch, found = folder.branches[number], {}
-    assert point or not branch.problem
-    for entry in entries_of(folder, branch.chain, point or branch.last):
-        if entry[0] != TRANSACTION:
-            found[entry[1]] = None if entry[0] == REMOVED else entry[2]
-    return {oid: data for oid, data in found.items() if data is not None}
-
-
 def test_one_wrong_clock_expires_nothing(folder: Directory) -> None:
     night(folder, 1, {1: 1000})
     night(folder, 2, {1: 1000}, packed=2)
@@ -352,9 +310,6 @@ def test_a_corrupt_old_file_is_noticed(folder: Directory) -> None:
     with pytest.raises(Damaged):
         run(folder, 12)
     assert folder.branches[0].problem and len(on_disk(folder)) == 2
-
-
-FORK: dict[str, Any] = dict(after=1, branch=2, parent=1, fork=tid(1), history=b'later')
 
 
 def test_a_branch_that_begins_meanwhile_keeps_what_it_continues_from(folder: Directory) -> None:

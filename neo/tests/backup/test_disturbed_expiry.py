@@ -22,10 +22,9 @@ from neo.tests.servers.mariadb import in_memory
 
 from ..daemons import DEADLINE
 from .handmade import add, on_disk, path_of, summary
-from .test_consolidation import DAY, FORK, night, objects, state_on, tid
+from .nights import FORK, KEEP, night, objects, state_on, tid
 from .test_sweep import entries, left, replace_a_full_backup
 
-KEEP = 10 * DAY
 Chore = Iterator[None]
 Start = Callable[[Directory], Chore]    # fills a directory, and returns a chore that has work there
 

@@ -20,10 +20,8 @@ from neo.protocol.limits import MiB
 from neo.protocol.types import CHUNKS, Encoding, Record
 
 from .handmade import add, begun, entries_of, summary
-from .test_consolidation import DAY, FORK, night, run, state_on, tid
+from .nights import FORK, KEEP, night, run, state_on, tid
 from .test_sweep import replace_a_full_backup
-
-KEEP = 10 * DAY
 
 
 def horizon_on(folder: Directory, day: int) -> Horizon:
