@@ -75,7 +75,7 @@ class Survey:
             ids.append(entry[1])
             sizes.append(_size(entry))
             blobs.append(entry[6] if entry[0] >= STORED_BLOB else 0)
-            if role > PRUNABLE and _data(entry) is not None:
+            if _data(entry) is not None:
                 self._note_stored(entry)
         superseded = bytearray(len(roles))
         records = gain = of_blobs = traces = 0
@@ -112,13 +112,11 @@ class Survey:
                 self._stored.set(oid, True)
 
     def _entries(self, name: Name) -> Iterator[tuple[int, Entry]]:
-        """Yield the entries of a file with their roles."""
+        """Yield the entries of a file with their roles.  The role of a CHUNK means nothing."""
         facts, limit = self._facts, self._limits[name]
         with_data = without = OTHER
         for entry in self._directory.file_entries(name):
-            if entry[0] == CHUNK:
-                yield OTHER, entry
-            elif entry[0] not in STARTS:
+            if entry[0] not in STARTS:
                 yield without if _data(entry) is None else with_data, entry
             else:
                 tid, (status, _, description) = entry[1], entry[-5:-2]
@@ -165,7 +163,7 @@ class Survey:
 
 
 def _data(entry: Entry) -> bytes | None:
-    """Return the data of any kind of record; None for a deletion, or if it was removed."""
+    """Return the data of any kind of record; None for a deletion, and for other entries."""
     data: bytes | None = (entry[4] if entry[0] >= STORED else
                           entry[2] if entry[0] in (RECORD, BLOB) else None)
     return data
