@@ -56,15 +56,15 @@ def expired_branches(directory: Directory, current: Branch, state: State,
 def find_horizon(directory: Directory, current: Branch, state: State, keep: float) -> Horizon:
     """Return the latest horizon whose packs are part of every branch that would offer a point."""
     expired = expired_branches(directory, current, state, keep)
-    others = [(shared(branch, current), branch) for branch in directory.branches
-              if branch is not current]
+    related = [(shared(branch, current), branch) for branch in directory.branches
+               if branch.copy == current.copy]
     chain = _old_links(current, state, keep)
     while chain:
         known = [facts_of(file) for file, last in chain if file.name.last == last]
         packed = max(facts.packed for facts in known)
         facts = Facts(packed, max(facts.collected for facts in known),
                       pruned=min(packed, max(facts.pruned for facts in known))).up_to(chain[-1][1])
-        forks = [fork for fork, branch in others if fork < facts.whole_from
+        forks = [fork for fork, branch in related if fork < facts.whole_from
                  and (branch not in expired or facts.whole_from <= branch.end)]
         if not forks:
             return Horizon(chain, facts)
