@@ -16,7 +16,7 @@ from .horizon import (age, consolidated, facts_of, find_horizon, is_due, longest
 from .merging import doubled
 from .old_full_backups import expired_copies, replaced_for
 from .survey import Survey
-from .unused_contents import Named, is_in_doubt
+from .unused_contents import Named
 
 
 def expiring(directory: Directory, state: State, keep: float) -> list[str]:
@@ -69,13 +69,13 @@ class Preview:
     def _older_copies(self, current: Branch) -> Iterator[str]:
         directory = self._directory
         expired = expired_copies(directory, self._state, self._keep)
+        self._gone.update(name for branch in expired for name in branch.names)
         last_branches = {branch.copy: branch for branch in directory.branches
                          if branch.copy != current.copy}
         for copy, branch in last_branches.items():
             seconds = replaced_for(directory, copy, self._state)
             if branch in expired:
                 deque(check_no_loss(directory, branch, current, self._state), 0)
-                self._gone.update(name for old in expired if old.copy == copy for name in old.names)
                 yield 'would remove full backup %d, which ends with %s' % (
                     copy, tid_text(branch.last))
             elif seconds is None:
@@ -120,17 +120,15 @@ class Preview:
         self._gone.update(file.name for file in files)
         if any(file.blobs for file in files):
             for entry in entries:
-                if entry is not None and entry[0] == STORED_BLOB and entry[7]:
+                if entry is not None and entry[0] >= STORED_BLOB:
                     self._named.add(self._directory.contents.name(entry[7]))
 
     def _unnamed(self) -> int:
         """Return the bytes of the contents that a sweep would remove."""
         directory = self._directory
-        if is_in_doubt(directory):
-            doubtful = [name for branch in directory.branches if branch.problem
-                        for name in branch.names]
-            if not self._gone.issuperset([*directory.damaged, *doubtful]):
-                return 0
+        # Damaged files that no branch needs are removed before the sweep, so they do not stop it.
+        if any(branch.problem for branch in directory.branches):
+            return 0
         used = {file.name for branch in directory.branches for file in branch.files}
         deque(self._named.add_files(directory, used - self._gone), 0)
         return sum(size for name, size in directory.contents.sizes() if name not in self._named)
