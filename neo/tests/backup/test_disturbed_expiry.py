@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from neo.backup.retention.consolidation import consolidate
-from neo.backup.retention.merging import MANY, merge, remove_merged
+from neo.backup.retention.merging import MANY, remove_merged, try_to_merge
 from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.store.directory import Directory
@@ -55,7 +55,7 @@ def cutting(folder: Directory) -> Chore:
 def merging(folder: Directory) -> Chore:
     for after in range(MANY):
         add(folder, summary(after, after + 1))
-    return merge(folder)
+    return try_to_merge(folder, None, print)
 
 
 def removing_rewritten(folder: Directory) -> Chore:
@@ -235,3 +235,14 @@ def test_a_content_is_used_again() -> None:
         add(folder, summary(1, 2, 2, 2), entries(b'old'))
         list(chore)
         assert left(folder) == {b'old', b'shared', b'new'}
+
+
+def test_a_full_disk_during_a_merge_is_only_a_warning(folder: Directory) -> None:
+    merging(folder)
+    warnings: list[str] = []
+    chore = try_to_merge(folder, None, warnings.append)
+    with during_fsync(chore, OSError(errno.ENOSPC, 'No space left on device')):
+        before = on_disk(folder)
+    list(chore)
+    assert warnings == ['cannot merge files: No space left on device']
+    assert on_disk(folder) == before

@@ -1,10 +1,12 @@
 """Which files are merged, and when the merged ones and old extents are removed."""
 import os
 import time
+from math import inf
 
 import pytest
 
 from neo.backup.medium.local import LocalFile
+from neo.backup.retention import merging
 from neo.backup.retention.merging import (GRACE, MANY, PARTS, SMALL, SOME, merge, read_merged,
                                           remove_merged, remove_old_extents)
 from neo.backup.store.directory import Directory
@@ -139,3 +141,111 @@ def test_the_last_extent_of_each_branch_stays(folder: Directory) -> None:
         remove_old_extents(folder, time.time() + seconds)
         folder.refresh()
         assert folder.extents == left
+
+
+def test_the_number_of_a_discarded_branch_is_not_used_again(folder: Directory) -> None:
+    add(folder, summary(0, 1))
+    add(folder, summary(0, 1, 2, 2))
+    folder.discard(2)
+    remove_old_extents(folder, inf)
+    assert folder.next_number() == 3
+
+
+def test_a_rewritten_file_ends_a_batch_and_is_not_merged(folder: Directory) -> None:
+    append(folder, SOME)
+    add(folder, summary(SOME, SOME + 1, level=1, name=Name(1, 1, SOME, SOME + 1, rewrite=1)))
+    assert merged(folder) == [(0, SOME, 1)]
+
+
+def test_merged_files_wait_for_the_small_ones_after_them(folder: Directory) -> None:
+    append(folder, SOME, level=1)
+    append(folder, 1)
+    assert merged(folder) == []
+
+
+def test_few_files_are_merged_once_they_have_enough_bytes(
+        folder: Directory, monkeypatch: pytest.MonkeyPatch) -> None:
+    append(folder, 2)
+    monkeypatch.setattr(merging, 'LARGE', folder.size(on_disk(folder)))
+    assert merged(folder) == [(0, 2, 1)]
+
+
+def test_a_file_at_the_size_limit_is_not_small(folder: Directory,
+                                               monkeypatch: pytest.MonkeyPatch) -> None:
+    append(folder, SOME)
+    large = add(folder, summary(SOME, SOME + 1), [begun(SOME + 1), (CHUNK, os.urandom(1000))])
+    monkeypatch.setattr(merging, 'SMALL', folder.size([large]))
+    assert merged(folder) == [(0, SOME, 1)]
+
+
+@pytest.mark.parametrize('rewrite, expected', [(0, []), (1, [(2, 4, 1)])])
+def test_merged_bytes_that_exist_twice_postpone_a_merge_but_rewritten_ones_do_not(
+        folder: Directory, monkeypatch: pytest.MonkeyPatch, rewrite: int,
+        expected: list[object]) -> None:
+    append(folder, 4)
+    replacement = add(folder, summary(0, 2, level=1, name=Name(1, 1, 0, 2, rewrite)))
+    monkeypatch.setattr(merging, 'MANY', 2)
+    monkeypatch.setattr(merging, 'DOUBLED', folder.size([replacement]))
+    assert merged(folder) == expected
+
+
+def test_a_merged_file_begins_with_its_first_transaction(
+        folder: Directory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(merging, 'MANY', 2)
+    add(folder, summary(0, 1, first=0), [])
+    add(folder, summary(1, 2))
+    assert merged(folder) == [(0, 2, 1)]
+    assert folder.branches[0].spans() == [(2, 2)]
+
+
+def test_damage_during_a_merge_is_only_a_warning(folder: Directory,
+                                                 monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(merging, 'MANY', 2)
+    append(folder, 2)
+    corrupt(folder, min(on_disk(folder)))
+    warnings: list[str] = []
+    list(merging.try_to_merge(folder, None, warnings.append))
+    assert 'is damaged' in warnings[0]
+
+
+def test_a_file_that_reaches_beyond_a_merged_one_is_not_replaced(folder: Directory) -> None:
+    add(folder, summary(0, 2, level=1))
+    overlapping = add(folder, summary(1, 3))
+    add(folder, summary(2, 3))
+    assert list(remove_merged(folder, inf)) == []
+    folder.refresh()
+    assert list(remove_merged(folder, inf)) == []
+    assert overlapping in on_disk(folder)
+
+
+@pytest.mark.parametrize('rewrite, grace', [(0, GRACE), (1, merging.LONG_GRACE)])
+def test_replaced_files_stay_for_an_off_site_copy(folder: Directory, rewrite: int,
+                                                  grace: float) -> None:
+    append(folder, 2)
+    replacement = add(folder, summary(0, 2, level=1, name=Name(1, 1, 0, 2, rewrite)))
+    written = folder.stat(replacement).time
+    list(remove_merged(folder, written + grace - 1))
+    assert len(on_disk(folder)) == 3
+    list(remove_merged(folder, written + grace + 1))
+    assert on_disk(folder) == {replacement}
+
+
+def test_a_removal_that_a_reader_has_postponed_is_not_forgotten(folder: Directory) -> None:
+    name, _ = doubled(folder)
+    folder.refresh()
+    with Directory(folder.path).reading():
+        list(remove_merged(folder, inf))
+    list(remove_merged(folder, inf))
+    assert on_disk(folder) == {name}
+
+
+def test_a_merged_file_that_disappears_meanwhile_is_skipped(folder: Directory) -> None:
+    first, _ = doubled(folder)
+    small = {add(folder, summary(after, after + 1)) for after in (2, 3)}
+    second = add(folder, summary(2, 4, level=1))
+    chore = remove_merged(folder, inf)
+    next(chore)
+    path_of(folder, second).unlink()
+    folder.refresh()
+    list(chore)
+    assert on_disk(folder) == {first, *small}

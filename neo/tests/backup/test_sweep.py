@@ -113,3 +113,49 @@ def test_another_process_reuses_a_content_in_the_last_of_many_turns(
         folder.refresh()
     list(chore)
     assert b'old' in left(folder)
+
+
+def test_a_sweep_continues_after_the_turn_of_another_process(folder: Directory) -> None:
+    replace_a_full_backup(folder)
+    chore = sweep(folder, print)
+    next(chore)
+    folder.turns += 1
+    list(chore)
+    assert left(folder) == {b'shared', b'new'}
+
+
+def test_even_a_damaged_file_that_no_branch_needs_stops_a_sweep(folder: Directory) -> None:
+    new = replace_a_full_backup(folder)
+    path_of(folder, new._replace(rewrite=1)).touch()
+    list(sweep(folder, print))
+    assert not folder.branches[0].problem
+    assert b'old' in left(folder)
+
+
+def test_a_backup_without_blobs_is_not_read(folder: Directory) -> None:
+    old = add(folder, summary(0, 1))
+    add(folder, summary(0, 1, 2, 2))
+    folder.remove([old])
+    assert list(sweep(folder, print)) == []
+    assert not folder.unswept
+
+
+def test_a_sweep_that_finds_nothing_is_silent_and_waits_for_no_reader(folder: Directory) -> None:
+    old = add(folder, summary(0, 1), entries(b'shared'))
+    add(folder, summary(0, 1, 2, 2), entries(b'shared'))
+    folder.remove([old])
+    messages: list[str] = []
+    with Directory(folder.path).reading():
+        list(sweep(folder, messages.append))
+    assert not folder.unswept
+    assert messages == []
+
+
+def test_a_directory_is_swept_one_content_at_a_time(folder: Directory) -> None:
+    old = add(folder, summary(0, 1), entries(b'old', b'shared', b'new'))
+    add(folder, summary(0, 1, 2, 2))
+    folder.remove([old])
+    messages: list[str] = []
+    remaining = [len(left(folder)) for _ in sweep(folder, messages.append)]
+    assert remaining[-3:] == [3, 2, 1]
+    assert messages == ['removed 3 old blobs, 0.0 MB']
