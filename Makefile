@@ -43,7 +43,7 @@ test-all: $(VENV)/.installed-test
 	$(PYTEST) -n $(or $(JOBS),5) $(ARGS)
 
 test-long: $(VENV)/.installed-test
-	NEO_TEST_CASES=all $(PYTEST) -n $(or $(JOBS),5) -m long $(ARGS)
+	NEO_TEST_CASES=all $(PYTEST) -n $(or $(JOBS),5) -m 'long or release' $(ARGS)
 
 test-python:
 	tools/test-python $(PYTHON) $(ARGS)

@@ -26,7 +26,7 @@ jobs:
 
   test-all:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 60
     # The tests install Debian's packages, mount disks, make networks and orphan processes.
     container:
       image: debian:12
@@ -44,4 +44,4 @@ jobs:
         with:
           init-shell: none
       - run: make check-workflows
-      - run: make test-all
+      - run: make test-all ARGS=--gate

@@ -49,6 +49,8 @@ def pytest_addoption(parser):
                      help='write the traces of neo/tests/conversations anew')
     parser.addoption('--quick', action='store_true',
                      help='run the tests of `make test`: those that need only Python')
+    parser.addoption('--gate', action='store_true',
+                     help='run the tests of .ci/run: leave out those of `make release-check`')
     parser.addoption('--after-quick', action='store_true',
                      help='leave out the tests that have passed in the last run with --quick')
 

@@ -15,7 +15,7 @@ from ..local.process import ROOT, Child
 from ..protocol.versions import NEO_2_2, NEO_2_3
 from . import releases
 from .forkserver import Fork, ForkServer
-from .needs import need
+from .needs import OLD_PROCESSES, need
 from .temporary import TEMPORARY
 
 NEO_2_0, NEO_2_1 = 1, 2
@@ -88,6 +88,8 @@ class Releases:
     others of an older one: `version`, unless `versions` has their name."""
 
     def __init__(self, version: int = NEO_2_1) -> None:
+        if version < PREVIOUS:
+            need(OLD_PROCESSES)
         need_history()
         self.version = version
         self.upgraded: set[str] = set()

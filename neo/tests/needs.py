@@ -10,7 +10,10 @@ from importlib.machinery import PathFinder
 
 # Real or simulated.  These tests take long, so `make test` runs only those marked `essential`.
 CLUSTER = 'a whole cluster'
-# Some long tests try only a sample of their cases, except in `make test-long`.
+# .ci/run leaves the tests with these needs to `make release-check`.
+RELEASE_CHECK = 'the release check'
+OLD_PROCESSES = 'processes of a release before the previous one'    # unless marked `formats`
+# Some long tests try only a sample of their cases, unless this is set.
 ALL_CASES = os.environ.get('NEO_TEST_CASES') == 'all'
 
 # Set by selection.py.  The tools that use the same helpers report missing programs themselves.

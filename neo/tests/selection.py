@@ -1,7 +1,8 @@
-"""The pytest plugin that divides the tests between `make test` and `make test-all`.
+"""The pytest plugin that divides the tests between `make test`, .ci/run and the release check.
 
 With --quick, a test is deselected as soon as it declares a need (needs.py) or imports one of
 PACKAGES, whether or not this machine has it.  So `make test` runs the same tests everywhere.
+With --gate, only the needs RELEASE_CHECK and OLD_PROCESSES deselect a test.
 """
 import os
 import sys
@@ -20,7 +21,7 @@ PACKAGES = {
     'zodbupdate', 'zodbverify'}
 # Layers whose clusters do not all come from a helper that declares the need.
 WHOLE_CLUSTERS = 'advice', 'process', 'simulation'
-LEFT_OUT = 'left to `make test-all`: '
+LEFT_OUT = 'left to a longer run: '
 PASSED = 'neo/passed_quick'             # a key of pytest's cache
 
 
@@ -41,14 +42,22 @@ class Selection:
     def __init__(self, config):
         self._config = config
         self._is_quick = config.getoption('quick')
+        self._is_gate = config.getoption('gate')
         self._is_essential = False      # the running test
+        self._is_about_formats = False
         needs.on_need = self._on_need
         sys.meta_path.insert(0, self)
 
     # -- needs ------------------------------------------------------------------------------------
+    def _leaves_out(self, what):
+        if self._is_quick:
+            return not (self._is_essential and what == needs.CLUSTER)
+        if what == needs.OLD_PROCESSES:
+            return self._is_gate and not self._is_about_formats
+        return self._is_gate and what == needs.RELEASE_CHECK
+
     def _on_need(self, what, present):
-        is_allowed = self._is_essential and what == needs.CLUSTER
-        if self._is_quick and not is_allowed:
+        if self._leaves_out(what):
             pytest.skip(LEFT_OUT + what, allow_module_level=True)
         if not present:
             pytest.skip('needs %s: run `make test-all`' % what,
@@ -62,7 +71,12 @@ class Selection:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item):
         is_long = item.get_closest_marker('long') is not None
-        self._is_essential = item.get_closest_marker('essential') is not None and not is_long
+        is_for_release = item.get_closest_marker('release') is not None
+        is_essential = item.get_closest_marker('essential') is not None
+        self._is_essential = is_essential and not (is_long or is_for_release)
+        self._is_about_formats = item.get_closest_marker('formats') is not None
+        if is_for_release:
+            needs.need(needs.RELEASE_CHECK)
         if is_long:
             needs.need('time')
         if item.path.parent.name in WHOLE_CLUSTERS:

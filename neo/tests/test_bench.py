@@ -24,7 +24,7 @@ from .needs import ALL_CASES, need_program
 
 pytest.importorskip('ZEO')
 TIMEOUT = 600       # seconds; a round may start dozens of programs, beside three other rounds
-pytestmark = [pytest.mark.long, pytest.mark.timeout(TIMEOUT + 60)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(TIMEOUT + 60)]
 
 
 @pytest.fixture

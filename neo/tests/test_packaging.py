@@ -104,7 +104,7 @@ def test_workflow_tests_each_supported_python() -> None:
     assert 'python: %s\n' % supported in (ROOT / '.github/workflows/tests.yml').read_text()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_no_link_to_a_directory(tmp_path: Path) -> None:
     """`scp -r` fails on them.  A checkout also has the virtual environment of `make run`."""
     subprocess.run([ROOT / 'tools/make-venv', tmp_path / 'venv'], check=True,

@@ -24,6 +24,19 @@ def test_essential(): need(CLUSTER)
 @pytest.mark.long
 def test_long(): pass
 '''
+SLOW_TESTS = '''
+import pytest
+from neo.tests.needs import OLD_PROCESSES, RELEASE_CHECK, need
+
+@pytest.mark.release
+def test_release(): pass
+
+@pytest.mark.formats
+def test_format(): need(OLD_PROCESSES)
+
+def test_old(): need(OLD_PROCESSES)
+def test_store(): need(RELEASE_CHECK)
+'''
 
 
 @pytest.fixture
@@ -55,6 +68,16 @@ def test_the_second_run_has_the_rest(run):
 
     status, output = run(ci='true')
     assert (status, named('FAILED', output)) == (1, {'missing'})
+
+
+def test_the_gate_leaves_out_only_what_belongs_to_the_release_check(run, tmp_path):
+    (tmp_path / 'test_slow.py').write_text(SLOW_TESTS)
+    _, output = run('--gate', ci='true')
+    assert named('PASSED', output) == {'plain', 'program', 'cluster', 'essential', 'long', 'format'}
+    assert named('FAILED', output) == {'missing'}
+
+    status, output = run('test_slow.py')
+    assert (status, named('PASSED', output)) == (0, {'release', 'format', 'old', 'store'})
 
 
 def test_a_layer_of_clusters_has_only_its_essential_tests_in_a_quick_run(run, tmp_path):

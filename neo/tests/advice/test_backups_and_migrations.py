@@ -94,6 +94,7 @@ def test_seeding_over_other_data(site: Site, other: Cluster) -> None:
     wait_for(lambda: data_in(other) == site.contents(), 'it has the same data')
 
 
+@pytest.mark.release
 def test_a_restore_over_unfinished_seeding(site: Site, other: Cluster) -> None:
     use_bucket(site.cluster)
     site.commit({}, {2: b'in the bucket'})

@@ -62,6 +62,7 @@ def problem(site: Operator) -> str:
     return ''.join(it.problem for it in site.cluster.describe().policies if it.name == 'blob-grace')
 
 
+@pytest.mark.release
 def test_a_missing_object(site: Operator, store: BucketClient) -> None:
     key, = objects(store.bucket, BLOBS)
     store.delete([key])
@@ -102,6 +103,7 @@ def test_the_owner_object(site: Operator, store: BucketClient, mishap: str) -> N
     assert ownership.read(store) == owner and download(site) == CONTENT
 
 
+@pytest.mark.release
 def test_a_prefix_that_another_cluster_owns(site: Operator, store: BucketClient) -> None:
     owner = ownership.read(store)
     assert owner
@@ -169,6 +171,7 @@ def test_a_restore_into_a_cluster_without_a_bucket(site: Operator, heir: Operato
     assert contents(heir.cluster.client(), site.OIDS) == site.contents()
 
 
+@pytest.mark.release
 def test_too_many_prefixes(site: Operator) -> None:
     first = site.settings().current
     fillers = [use_bucket(site.cluster) for _ in range(MAX_BUCKETS - 2)]

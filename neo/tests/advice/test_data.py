@@ -82,7 +82,7 @@ def test_lost_metadata_is_repaired_from_the_other_copies(tmp_path):
             assert database.execute('SELECT count(*) FROM trans').fetchone() == (len(tids),)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_neosimple_has_more_storages_than_before(tmp_path, capsys):
     def neoctl(*words):
         assert main(['-a', admin, *words]) == 0

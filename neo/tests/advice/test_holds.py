@@ -292,6 +292,7 @@ def test_a_backup_of_a_standby_holds_the_upstream_for_its_own_limit(sites):
     assert are_packed_to(sites, sites.a.tids[-1], 14)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('standby_limit', [DAY])
 def test_backups_hold_across_switchovers_and_the_sites_do_not_hold_each_other(sites):
     held = back_up_site(sites.a, sites.a.tids[-1])

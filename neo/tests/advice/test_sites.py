@@ -195,6 +195,7 @@ def test_the_other_site_becomes_a_standby_during_the_rescue(pair: Pair) -> None:
     pair.check(pair.a)
 
 
+@pytest.mark.release
 def test_a_site_that_is_not_finalized(pair: Pair) -> None:
     pair.run_for(5)
     pair.lyon('finalize')

@@ -66,6 +66,7 @@ class ByHand(Zope):
         cluster.others.append(self.process)
 
 
+@pytest.mark.release
 def test_both_serve_the_same(cluster: Cluster) -> None:
     built = Built(cluster, 'built').start().wait()
     built.post('manage_addProduct/OFSP/manage_addFolder', id='shared')

@@ -11,6 +11,7 @@ from ..needs import need_package
 from ..zodb.reading import reader_of
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('order', ['first', 'after'])
 @pytest.mark.parametrize('library', ['gevent', 'eventlet'])
 def test_greenlets(library: str, order: str) -> None:

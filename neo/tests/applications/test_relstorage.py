@@ -1,4 +1,5 @@
 """The suites of RelStorage that can do with any storage: its zodbconvert, and recovery."""
+import pytest
 from relstorage.tests import TestCase, test_zodbconvert
 from relstorage.tests.RecoveryStorage import UndoableRecoveryStorage
 from ZODB.tests.StorageTestBase import StorageTestBase
@@ -49,6 +50,7 @@ class TestToFile(Convert):
     ours = 'source',
 
 
+@pytest.mark.release
 class TestToAnotherCluster(Convert):
     __test__ = True
     ours = 'source', 'destination'
@@ -64,5 +66,6 @@ class TestRecovery(ClusterTest, TestCase, StorageTestBase, UndoableRecoveryStora
         self._dst = self.new_cluster().client()
 
 
+@pytest.mark.release
 class TestReplicatedRecovery(Replicated, TestRecovery):
     pass

@@ -28,6 +28,7 @@ class OnCluster:
             ''' % (self.cluster.masters, self.cluster.name)
 
 
+@pytest.mark.release
 @named_for_unittest
 class TestServer(OnCluster, testZEO.FullGenericTests):
 

@@ -119,6 +119,7 @@ def test_the_pack_button(zopes):
     assert other.get('packed/text') == 'after'
 
 
+@pytest.mark.release
 def test_with_certificates(tmp_path):
     make_certificates(tmp_path / 'certificates', [NODE, CLIENT])
     node, client = [files(tmp_path / 'certificates', role) for role in (NODE, CLIENT)]

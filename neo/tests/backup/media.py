@@ -16,7 +16,7 @@ from ..servers.seaweedfs import ACCESS_KEY, SECRET_KEY
 
 # For a test with the fixture `site` or `single`.
 on_both_media = pytest.mark.parametrize(
-    'kind_of_medium', ['directory', pytest.param('bucket', marks=pytest.mark.long)])
+    'kind_of_medium', ['directory', pytest.param('bucket', marks=pytest.mark.release)])
 
 
 class Prefix:

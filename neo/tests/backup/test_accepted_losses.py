@@ -27,6 +27,7 @@ HARMS = {
     'missing metadata': ('DELETE FROM trans', 'TRUE', 'the metadata')}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('harm', HARMS)
 def test_life_continues_after_a_loss(single: Site, harm: str, tmp_path: Path) -> None:
     site = single

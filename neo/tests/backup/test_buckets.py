@@ -123,6 +123,7 @@ def test_refused_credentials_do_not_make_a_blob_irreplaceable(single: Site, stor
     assert current(site).copy == 1 and site.restored() == site.contents()
 
 
+@pytest.mark.release
 def test_lost_blobs_are_backed_up_and_restored_on_request(single: Site, store: Store) -> None:
     site, client = single, store.client
     site.commit({0: b'root'}, {1: b'saved'})

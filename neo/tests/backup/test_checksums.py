@@ -41,7 +41,7 @@ def test_records_keep_their_checksums(upgraded: Cluster, tmp_path: Path) -> None
         assert stored(other) == stored(upgraded)
 
 
-@pytest.mark.parametrize('has_checkpoint', [pytest.param(True, marks=pytest.mark.long), False])
+@pytest.mark.parametrize('has_checkpoint', [pytest.param(True, marks=pytest.mark.release), False])
 def test_a_restore_that_began_with_old_checksums_ends_so(
         single: Site, upgraded: Cluster, has_checkpoint: bool) -> None:
     for oid in range(1, 12 if has_checkpoint else 2):

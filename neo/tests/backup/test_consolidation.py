@@ -377,6 +377,7 @@ def offered(folder: Directory, timelines: dict[int, Timeline]) -> set[tuple[int,
     return found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('seed', range(int(os.environ.get('NEO_BACKUP_SEEDS', 3))))
 def test_random_branches_and_packs(folder: Directory, tmp_path: Path, seed: int) -> None:
     """A branch may also begin below a pack, as when a standby that lags is promoted."""

@@ -175,6 +175,7 @@ def test_all_damage(subject: Subject) -> None:
     try_cases(subject, list(subject.cases())[::STRIDE])
 
 
+@pytest.mark.release
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize('kind', KINDS)
 def test_each_file_is_damaged(subject: Subject) -> None:

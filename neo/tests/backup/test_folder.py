@@ -183,6 +183,7 @@ def test_an_unfinished_full_backup_stays_if_the_old_one_cannot_continue(site: Si
         assert not copying.spare_copies(copying.read_state())
 
 
+@pytest.mark.release
 def test_a_large_transaction_takes_little_memory(site: Site) -> None:
     site.commit({0: b'root', 3: b'deleted', 4: b'before'})
     records = {oid: b'%8d' % oid * (MiB // 16) for oid in range(68, 3, -1)}
@@ -203,6 +204,7 @@ def test_a_large_transaction_takes_little_memory(site: Site) -> None:
     assert site.contents() == then
 
 
+@pytest.mark.release
 def test_small_files_are_merged_and_removed_later(site: Site) -> None:
     source, states = Source('test', site.cluster.client()), {}
     with Directory(str(site.folder)).writing() as folder:

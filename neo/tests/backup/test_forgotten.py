@@ -73,6 +73,7 @@ def files(storage: Any) -> dict[int, bytes]:
     return found
 
 
+@pytest.mark.release
 def test_a_lost_store_is_replaced_at_another_address(site: Operator, store: Store) -> None:
     """The manual's "The bucket is lost"."""
     site.commit({0: b'root'}, {1: b'older'})
@@ -112,6 +113,7 @@ def test_a_lost_store_is_replaced_at_another_address(site: Operator, store: Stor
     assert site.cluster.client().load(p64(4))[0] == b'later' and not store.requests
 
 
+@pytest.mark.release
 def test_a_retired_bucket_does_not_stop_referencing_backups(site: Operator, store: Store) -> None:
     """The manual's "Retire a prefix", without waiting."""
     first = site.commit({0: b'root 1'}, {1: b'older'})
@@ -138,7 +140,7 @@ def test_a_retired_bucket_does_not_stop_referencing_backups(site: Operator, stor
     assert site.restored('--at', hex(first), *copy)[1][2] == b'older' and not store.requests
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_prefix_that_the_cluster_has_dropped_may_vanish(site: Operator, store: Store) -> None:
     site.commit({0: b'root 1'}, {1: b'moved'})
     site.back_up('--reference-blobs')
@@ -206,7 +208,7 @@ def test_what_counts_as_gone(site: Operator, store: Store) -> None:
 
 
 @pytest.mark.parametrize('status, code, path', [
-    (400, 'ExpiredToken', ''), pytest.param(500, 'InternalError', '', marks=pytest.mark.long),
+    (400, 'ExpiredToken', ''), pytest.param(500, 'InternalError', '', marks=pytest.mark.release),
     (400, 'KMS.NotFoundException', '/blobs/')])
 def test_a_store_that_answers_is_gone_only_by_force(site: Operator, store: Store, status: int,
                                                     code: str, path: str) -> None:

@@ -24,6 +24,8 @@ from .handmade import Format1Writer, add, entries_of, summary
 from .sites import Site, address, contents, succeeds
 from .test_contents import begun, blob
 
+pytestmark = pytest.mark.formats
+
 
 def formats(folder: Path, key: bytes | None = None) -> list[int]:
     with Directory(str(folder), key).reading() as directory:

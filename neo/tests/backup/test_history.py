@@ -264,6 +264,7 @@ def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
     assert site.restored('--at', hex(lost)) == then
 
 
+@pytest.mark.release
 @on_both_media
 def test_a_restore_into_the_same_cluster(site: Site) -> None:
     early = site.commit({0: b'one'}, {1: b'blob'})

@@ -36,7 +36,6 @@ from .sites import STRIDE, Site
 KEEP = 1e-6                     # seconds
 ALL = 10 ** 6                   # requests
 JOBS = 'backup', 'expiry', 'reader'
-long = pytest.mark.long
 Filter = Callable[[Exchange], bool]
 
 
@@ -261,7 +260,7 @@ def test_a_backup_reuses_a_blob_that_the_sweep_has_found_unused(world: World) ->
     assert changes == (backup.count('PUT', reused), backup.count('DELETE', '/blobs/'))
 
 
-@long
+@pytest.mark.release
 @pytest.mark.parametrize('first, second, is_counted, start, stride', [
     ('reader', 'expiry', is_any, 0, 1),
     ('reader', 'backup', is_any, 0, 3),
@@ -285,7 +284,7 @@ def test_a_job_begins_at_each_request_of_another(
             break
 
 
-@long
+@pytest.mark.release
 @pytest.mark.parametrize('seed', [0, 1, 9, 11][::STRIDE])
 def test_random_schedules(world: World, seed: int) -> None:
     random = Random(seed)
@@ -296,7 +295,7 @@ def test_random_schedules(world: World, seed: int) -> None:
     world.finish()
 
 
-@long
+@pytest.mark.release
 @pytest.mark.parametrize('job', ['backup', 'expiry'])
 def test_a_job_is_killed_before_each_change(world: World, job: str) -> None:
     for change in count(0, STRIDE):
@@ -315,7 +314,7 @@ def test_a_job_is_killed_before_each_change(world: World, job: str) -> None:
         assert world.has_expired()
 
 
-@long
+@pytest.mark.release
 @pytest.mark.parametrize('first, second', [('expiry', 'backup'), ('backup', 'expiry')])
 def test_a_job_is_suspended_beyond_its_lease_at_each_change(
         world: World, first: str, second: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -228,7 +228,7 @@ def test_a_full_backup_that_lacks_a_live_object_is_not_kept(single: Site) -> Non
     assert copies_after_expiry(site, 91) == {3} and site.restored()[1][1] == PICKLE
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_full_backup_that_lacks_an_object_is_discarded_without_deleting(single: Site) -> None:
     site = single
     with FaultyStore(server().endpoint) as proxy:

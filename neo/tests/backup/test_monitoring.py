@@ -89,6 +89,7 @@ def test_only_a_backup_of_the_present_data_counts(watched: Site) -> None:
     assert_lasts(cluster)
 
 
+@pytest.mark.release
 def test_a_migration_is_reported_until_it_ends_and_then_needs_a_backup(watched: Site) -> None:
     site, cluster = watched, watched.cluster
     site.back_up()

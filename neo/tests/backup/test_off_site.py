@@ -94,7 +94,7 @@ def test_only_the_backup_uses_its_profile(single: Site, store: Store, proxy: Fau
     assert site.restored() == expected
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_backups_and_blobs_never_overlap(single: Site, proxy: FaultyStore) -> None:
     """They name the store by different addresses."""
     site, top = single, new_prefix()
@@ -126,7 +126,7 @@ def test_backups_and_blobs_never_overlap(single: Site, proxy: FaultyStore) -> No
     assert 'keeps its blobs' in fails(site.folder, *address(site.cluster))
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_backup_inside_another_keeps_its_files(single: Site) -> None:
     site, outer = single, in_bucket()
     site.commit({0: b'root'}, {1: b'blob'})
@@ -202,7 +202,7 @@ def test_the_backup_of_an_earlier_release_continues_in_a_bucket(tmp_path: Path,
         assert site.restored() == site.contents()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_hold_and_pin_belong_to_the_backup_and_not_to_its_copies(
         single: Site, store: Store, proxy: FaultyStore) -> None:
     site, cluster = single, single.cluster
@@ -251,7 +251,7 @@ def test_follow_collects_commits_and_saves_them_when_it_is_stopped(
     assert site.restored() == site.contents()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_follow_outlasts_outages_and_reports_only_what_is_saved(
         single: Site, proxy: FaultyStore) -> None:
     site, saved, follower = single, 0, None
@@ -287,7 +287,7 @@ def test_follow_fails_if_it_is_stopped_with_unsaved_commits(single: Site, proxy:
     assert follower.wait() == INTERRUPTED and 'may not be saved' in follower.log()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_follow_is_stopped_during_a_long_turn_of_an_expiry(single: Site,
                                                            proxy: FaultyStore) -> None:
     first = single.commit({0: b'root'})

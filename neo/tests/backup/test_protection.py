@@ -147,6 +147,7 @@ def test_a_full_backup_of_another_timeline_expires_only_with_the_cluster(single:
     assert 'removed 3 old files' in later(*command, *address(single.cluster))
 
 
+@pytest.mark.release
 def test_another_cluster_writes_nothing(single: Site) -> None:
     bucket, keys = new_prefix(), list[tuple[Any, ...]]()
     for digit in '01':
@@ -189,7 +190,7 @@ def test_backups_need_no_deletion_and_restores_no_writing(single: Site) -> None:
         assert 'would not wait' in succeeds('--restore', *place, *address(single.cluster))
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_the_policies_of_the_manual_with_object_lock(single: Site) -> None:
     store = running(MinIO)
     bucket = Bucket(bytes(8), store.new_locked_bucket(), 'test', store.endpoint)
@@ -228,7 +229,7 @@ def test_the_policies_of_the_manual_with_object_lock(single: Site) -> None:
     assert single.restored() == single.contents()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_follow_outlasts_an_expiry_and_the_loss_of_its_lease(
         single: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     bucket = new_prefix()

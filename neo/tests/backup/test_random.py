@@ -139,6 +139,7 @@ class Model:
         return branches
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('seed', range(int(os.environ.get('NEO_BACKUP_SEEDS', 3))))
 def test_all_that_is_offered_is_what_was(site: Site, seed: int) -> None:
     rnd = Random(seed)

@@ -158,6 +158,7 @@ def test_the_name_of_a_pin_returns_while_old_files_need_it(single: Site) -> None
     assert pin.exists()
 
 
+@pytest.mark.release
 def test_a_bucket_is_searched_by_listings_and_repaired_without_deleting(single: Site) -> None:
     site, bucket, name = single, new_prefix(), sha256(b'0').hexdigest()
     with FaultyStore(bucket.endpoint) as store, closing(BucketClient(bucket)) as client:

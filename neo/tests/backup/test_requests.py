@@ -77,8 +77,8 @@ def blobs_in(folder: Directory) -> list[bytes]:
             if entry[0] == CHUNK]
 
 
-@pytest.mark.parametrize('choice', [pytest.param('--include-blobs', marks=pytest.mark.long),
-                                    '--reference-blobs'])
+@pytest.mark.release
+@pytest.mark.parametrize('choice', ['--include-blobs', '--reference-blobs'])
 def test_a_night_costs_no_more_requests_as_the_backup_ages(
         single: Site, store: FaultyStore, medium: BucketMedium, choice: str) -> None:
     bucket = use_bucket(single.cluster, new_prefix()._replace(endpoint=store.endpoint), above=10)
@@ -155,6 +155,7 @@ def test_the_catalog_is_disposable_and_hides_no_change(
         assert not folder.intact and sorted(folder.damaged) == names[1:]
 
 
+@pytest.mark.release
 def test_the_catalog_has_pages_that_are_used_again(store: FaultyStore,
                                                    medium: BucketMedium) -> None:
     def add_files(folder: Directory, tids: range, blobs: int = MANY) -> list[Name]:
@@ -253,7 +254,7 @@ def test_damage_that_is_read_ahead_shows_only_where_it_is_needed(medium: BucketM
     assert [entry[1] for entry in entries if entry[0] == CHUNK] == numbered(3)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('count, size, room', [(48, MiB, MiB), (1, PIECE + 40 * MiB, PIECE + MiB)])
 def test_a_transaction_or_a_blob_may_exceed_the_local_space(single: Site, count: int, size: int,
                                                             room: int) -> None:

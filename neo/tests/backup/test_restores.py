@@ -125,6 +125,7 @@ def test_a_standby_gets_the_metadata_of_packed_transactions(site: Site, other: C
         restore(site, other, for_standby=True)
 
 
+@pytest.mark.release
 def test_resuming_reads_only_what_is_left(site: Site, other: Cluster) -> None:
     for oid in range(1, 12):
         site.commit({0: b'root'}, {oid: os.urandom(MiB)})
@@ -197,6 +198,7 @@ def test_a_resumed_restore_deletes_what_a_pack_has_removed(site: Site, other: Cl
     assert 1 not in site.contents()
 
 
+@pytest.mark.release
 @on_both_media
 def test_a_branch_may_mix_both_formats(site: Site, other: Cluster) -> None:
     for oid in range(1, 5):
@@ -240,6 +242,7 @@ def test_a_restore_survives_a_restart_of_the_cluster(site: Site, other: Cluster)
     assert stored(other) == stored(site.cluster)
 
 
+@pytest.mark.release
 def test_blobs_go_where_the_destination_wants_them(site: Site, other: Cluster) -> None:
     def in_bucket() -> list[int]:
         return [it.oid for it in stored(other)[1]

@@ -62,6 +62,7 @@ def test_a_backup_is_retired_with_its_pin(single: Site, store: Store) -> None:
     assert not holds(cluster) and single.contents()[1][2] == b'blob'
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('is_owner', [False, True])
 def test_a_standby_and_its_backup_are_retired(single: Site, store: Store, is_owner: bool) -> None:
     paris, folder = single.cluster, single.directory / 'of-lyon'

@@ -110,6 +110,7 @@ def test_each_loss_is_listed_and_the_rest_is_restored(single: Site, spare: Clust
         assert destination.files() == {1: b'intact', 2: None, 3: None, 4: b'beside'}
 
 
+@pytest.mark.release
 def test_the_bucket_stands_in_for_damaged_files(single: Site, store: Store, spare: Cluster) -> None:
     site, blobs = single, {1: b'intact', 2: LARGE, 3: b'missing'}
     first = site.commit({0: b'root'}, blobs)
@@ -171,7 +172,7 @@ def test_a_store_that_is_gone_is_asked_once(single: Site, store: Store) -> None:
 
 
 @pytest.mark.parametrize('fault', [
-    'missing', 'mistyped', 'denied', pytest.param('expired', marks=pytest.mark.long)])
+    'missing', 'mistyped', 'denied', pytest.param('expired', marks=pytest.mark.release)])
 def test_wrong_credentials_are_no_loss(single: Site, store: Store, fault: str,
                                        monkeypatch: pytest.MonkeyPatch) -> None:
     site = single
@@ -197,6 +198,7 @@ def test_wrong_credentials_are_no_loss(single: Site, store: Store, fault: str,
     assert corrected.files() == {1: b'included', 2: b'referenced'}
 
 
+@pytest.mark.release
 def test_a_corrupt_object_is_not_reused(single: Site, store: Store) -> None:
     site, blobs = single, {1: LARGE[:MiB]}
     site.commit({0: b'root'}, blobs)
@@ -225,7 +227,7 @@ def test_a_corrupt_object_is_not_reused(single: Site, store: Store) -> None:
     assert destination.files() == blobs
 
 
-@pytest.mark.parametrize('options', [[], pytest.param(['--no-history'], marks=pytest.mark.long)])
+@pytest.mark.parametrize('options', [[], pytest.param(['--no-history'], marks=pytest.mark.release)])
 def test_a_migration_trusts_no_corrupt_object(single: Site, store: Store,
                                               options: list[str]) -> None:
     site, cluster, content = single, single.cluster, LARGE[:MiB]
@@ -328,7 +330,8 @@ def test_the_damaged_length_of_an_index_hides_no_frame(single: Site) -> None:
     assert 'is damaged after byte' in fails(*Destination(site).command)
 
 
-@pytest.mark.parametrize('format', [pytest.param(1, marks=pytest.mark.long), 2])
+@pytest.mark.release
+@pytest.mark.parametrize('format', [1, 2])
 def test_the_latest_intact_point_is_named(single: Site, spare: Cluster, format: int) -> None:
     site = single
     site.commit({0: b'root'}, {1: b'blob'})
@@ -374,7 +377,7 @@ def test_a_restore_that_has_passed_the_intact_point(single: Site, spare: Cluster
     assert destination.last() == first
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('has_bucket', [False, True])
 def test_a_cluster_with_lost_blobs_is_fully_usable(single: Site, has_bucket: bool) -> None:
     site = single
@@ -409,7 +412,7 @@ def test_a_cluster_with_lost_blobs_is_fully_usable(single: Site, has_bucket: boo
     assert again.files() == files(site.storage) == left
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_losses_before_the_checkpoint_are_listed(single: Site, store: Store,
                                                  spare: Cluster) -> None:
     """The store has an outage in the middle, and then turns out to be gone."""
@@ -444,7 +447,7 @@ def test_a_restore_that_compares_all_data(single: Site, spare: Cluster) -> None:
     assert destination.files() == {1: b'intact', 2: None, 3: b'beside'}
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_standby_is_seeded_once_the_backup_is_repaired(single: Site) -> None:
     site = single
     site.commit({0: b'root'}, {1: LARGE})
@@ -463,7 +466,7 @@ def test_a_standby_is_seeded_once_the_backup_is_repaired(single: Site) -> None:
         assert stored(lyon) == stored(site.cluster)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_damaged_backup_in_a_bucket(single: Site, store: Store, spare: Cluster) -> None:
     site, prefix = single, new_prefix()
     tid = site.commit({0: b'root'}, {1: LARGE, 2: b'lost'})

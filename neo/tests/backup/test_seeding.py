@@ -129,6 +129,7 @@ def test_the_upstream_has_pruned_past_the_backup(site: Site, lyon: Cluster) -> N
     check_same(site, lyon, exactly=False)
 
 
+@pytest.mark.release
 @on_both_media
 def test_references_are_kept_and_pinned(site: Site, lyon: Cluster) -> None:
     bucket = use_bucket(site.cluster)

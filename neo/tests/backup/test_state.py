@@ -48,6 +48,7 @@ def neomigrate(*arguments: Any) -> tuple[int, str]:
     return done.returncode, done.stderr + done.stdout
 
 
+@pytest.mark.release
 def test_restores(site: Site) -> None:
     middle = history(site)
     expected, last = site.contents(), u64(site.storage.lastTransaction())

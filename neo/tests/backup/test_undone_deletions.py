@@ -40,6 +40,7 @@ def migrate(*arguments: Any) -> None:
     assert status == 0, errors
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('packed', [1, 3])
 def test_copies_after_a_pack(site: Site, tmp_path: Path, packed: int) -> None:
     """The pack ends before the undo, or after it."""

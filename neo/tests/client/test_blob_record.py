@@ -49,12 +49,13 @@ def test_any_bytes(data: bytes) -> None:
     check(data)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @given(ANYTHING)
 def test_any_value(value: Any) -> None:
     check(msgpack.packb(value))
 
 
+@pytest.mark.long
 @given(st.integers(0, 4), ANYTHING)
 def test_any_field(place: int, value: Any) -> None:
     fields = msgpack.unpackb(stored())

@@ -173,6 +173,7 @@ def mend(original, tmp_path_factory):
     source.close()
 
 
+@pytest.mark.long
 @RECORDS
 def test_a_broken_record_is_replaced(path, mend, oid, column, value):
     change(path, 'UPDATE obj SET %s = ? WHERE oid = ? AND tid = 30' % column, value, oid)
@@ -282,7 +283,7 @@ def flipped(rnd, page):
     return bytes(page)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('damage', [zeros_or_noise, flipped])
 def test_a_broken_page(path, damage):
     """Whichever it is: what is read is right or BrokenData, or the storage does not start

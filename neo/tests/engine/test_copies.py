@@ -179,6 +179,7 @@ def test_what_was_removed_can_be_copied_again(databases):
     assert target.measure()[0] == source.measure()[0]
 
 
+@pytest.mark.long
 def test_data_that_are_where_it_is_pointed_to_are_there_once(databases):
     source, target = databases(), databases()
     data = bytes(1 << 20)

@@ -115,9 +115,9 @@ def main(directory: str, fault: str, settings: str, restarts: str) -> None:
 
 
 @pytest.mark.parametrize('fault, settings, restarts', [
-    ('LOSSY_STOP', '', 0), ('LOSSY_FAIL', '', 1),
-    *[pytest.param(*case, marks=pytest.mark.long) for case in [
-        ('LOSSY_FAIL', '', 0), ('LOSSY_STOP', 'synchronous=NORMAL', 1)]]])
+    ('LOSSY_STOP', '', 0),
+    *[pytest.param(*case, marks=pytest.mark.release) for case in [
+        ('LOSSY_FAIL', '', 1), ('LOSSY_FAIL', '', 0), ('LOSSY_STOP', 'synchronous=NORMAL', 1)]]])
 def test_nothing_is_lost_and_nothing_leaks(tmp_path: Path, fault: str, settings: str,
                                            restarts: int) -> None:
     """The power fails at once, or after the next process has written too."""

@@ -321,6 +321,7 @@ def test_an_engine_that_is_not_there(server):
         MysqlEngine(server.new_database(), 'RocksDB')
 
 
+@pytest.mark.release
 def test_tables_keep_their_engine():
     """And it is the settings of that one that are looked at."""
     with MariaDB(*ROCKSDB) as server:

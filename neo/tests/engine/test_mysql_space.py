@@ -102,6 +102,7 @@ def test_a_lock_does_not_meet_a_full_disk(engine: Any, small: Any, count: int, s
     assert len(all_records(engine)[0]) == count
 
 
+@pytest.mark.release
 def test_a_pack_makes_room(engine: Any, small: Any) -> None:
     """Inside the files: the disk is as full as before."""
     last = fill(engine)
@@ -113,6 +114,7 @@ def test_a_pack_makes_room(engine: Any, small: Any) -> None:
     assert left - small.disk.free() < SPACE_BACK + AHEAD
 
 
+@pytest.mark.release
 def test_both_are_killed_on_a_full_disk(engine: Any, small: Any, database: str) -> None:
     last = fill(engine)
     before = everything(engine)
@@ -145,6 +147,7 @@ def test_no_server_ends_by_large_data(engine: Any, small: Any, database: str) ->
 
 
 # -- servers of other machines --------------------------------------------------------------------
+@pytest.mark.release
 def test_a_server_that_tells_its_space(tmp_path: Any) -> None:
     """By its plugin, to users with the right for it."""
     need('the MariaDB plugin disks.so', (PLUGINS / 'disks.so').exists())
@@ -160,6 +163,7 @@ def test_a_server_that_tells_its_space(tmp_path: Any) -> None:
         engine.close()
 
 
+@pytest.mark.release
 def test_a_disk_that_is_not_seen_is_probed(tmp_path: Any, monkeypatch: Any) -> None:
     # On a slow machine, another probe would be due, and notice the full disk in time.
     monkeypatch.setattr('neo.storage.engine.mysql.mysql_space.STALE', 3600)
@@ -183,6 +187,7 @@ def test_a_disk_that_is_not_seen_is_probed(tmp_path: Any, monkeypatch: Any) -> N
         engine.close()
 
 
+@pytest.mark.release
 def test_probes_notice_what_others_take_and_give(tmp_path: Any) -> None:
     with SmallServer(tmp_path, Elsewhere, '--skip-log-bin') as small:
         address = parse(small.database(4 * FULL))

@@ -209,6 +209,7 @@ def test_packing_what_has_changed_equals_a_full_scan(databases, seed):
             full.load(oid, MAX_ID) for oid in range(9)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('seed', range(20))
 def test_a_pass_in_tid_order_changes_nothing_in_the_result(tmp_path, seed):
     rnd, part = random.Random(seed), (Placement(3), (0, 2))

@@ -51,6 +51,7 @@ def prepare(engine: Any, order: RewriteOrder = ORDER) -> Any:
     return rewrite
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('seed', range(12))
 def test_the_result_is_that_of_a_scan(tmp_path: Path, seed: int) -> None:
     rnd, part, oids = Random(seed), (Placement(3), (0, 2)), range(16)

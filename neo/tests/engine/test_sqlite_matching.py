@@ -248,6 +248,7 @@ def work(engine: Any, rnd: random.Random, partitions: int) -> None:
         engine.commit()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('seed', range(SEEDS))
 def test_no_interrupted_checkpoint_is_refused(seed: int) -> None:
     """With more partitions, the lock journal has several pages, and then rows that overflow."""

@@ -23,6 +23,7 @@ SLOW = {'drill', 'lose_site', 'back_up_standby_twice', 'abandon_connection', 'co
         *PARTIAL.split(), *[name for name, operation in OPERATIONS.items() if operation.load]}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('seed', [1, 2])
 def test_life(seed: int, tmp_path: Path) -> None:
     with closing(Life(seed, tmp_path, print, OPERATIONS.keys() - SLOW)) as life:
@@ -66,6 +67,7 @@ def test_oracle_notices_what_the_model_was_not_told(life: Life) -> None:
         life.check()
 
 
+@pytest.mark.release
 def test_a_standby_that_was_packed_in_a_trial_waits_for_the_operator(life: Life) -> None:
     site, standby, before = life.live, life.other, life.live.head
     life.serve(Request.add)
@@ -82,6 +84,7 @@ def test_a_standby_that_was_packed_in_a_trial_waits_for_the_operator(life: Life)
     assert life.offered_by(standby) is before
 
 
+@pytest.mark.release
 def test_an_application_can_write_as_soon_as_its_standby_serves(life: Life) -> None:
     """A takeover disconnects the client, whose partition table still says read-only."""
     life.do('follow')
@@ -96,6 +99,7 @@ def test_an_application_can_write_as_soon_as_its_standby_serves(life: Life) -> N
         assert not storage.isReadOnly()
 
 
+@pytest.mark.release
 def test_an_application_of_both_sites_follows_a_manual_failover(life: Life) -> None:
     for name in 'follow', 'roam':
         life.do(name)
@@ -106,6 +110,7 @@ def test_an_application_of_both_sites_follows_a_manual_failover(life: Life) -> N
     life.check()
 
 
+@pytest.mark.release
 def test_a_forced_start_just_after_a_restore_keeps_it(life: Life) -> None:
     site, head, path = life.live, life.live.head, life.directory / 'backup'
     life.must('neobackup', path, *site.address)
@@ -140,7 +145,7 @@ def test_requests_survive_killed_and_stopped_readers(life: Life) -> None:
         life.check()
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('backup', ['back_up', 'back_up_off_site'])
 def test_backups_outlive_damage(life: Life, backup: str) -> None:
     for name in backup, *['blob', 'damage_backup', 'pack', 'damage_backup'] * 2, 'restore':
@@ -148,7 +153,7 @@ def test_backups_outlive_damage(life: Life, backup: str) -> None:
         life.check()
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('names', [
     'drill', 'lose_site resume', 'lose_all_copies', 'back_up_standby_twice', 'abandon_connection',
     'store_unreadable_garbage', 'back_up retire_backup retire_standby'])

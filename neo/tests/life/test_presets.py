@@ -29,17 +29,20 @@ def _lived(name: str, directory: Path) -> Iterator[Life]:
         yield life
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('name', ['faults', 'packs', 'forced'])
 def test_preset(name: str, tmp_path: Path) -> None:
     with _lived(name, tmp_path) as life:
         assert any(version.is_concurrent for version in life.live.head.history())
 
 
+@pytest.mark.release
 def test_policies_restore_the_redundancy_without_a_command(tmp_path: Path) -> None:
     with _lived('unattended', tmp_path) as life:
         assert count_logged(life.live, 'has replaced')
 
 
+@pytest.mark.release
 def test_oracle_notices_a_lost_commit_of_a_client(tmp_path: Path) -> None:
     with closing(Life(1, tmp_path, print, preset=PRESETS['faults'])) as life:
         life.begin()

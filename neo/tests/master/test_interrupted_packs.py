@@ -108,6 +108,7 @@ def truncation_begins(pack: Procedure) -> Steps:
         yield FOREVER
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', [
     backup_begins, backup_is_reported, backup_disconnects, standby_reports, snapshot_opens,
     silent_client_returns, import_begins, batch_is_imported, restore_begins,
@@ -252,6 +253,7 @@ STOP_ANY_WORKER = [import_is_announced, batch_is_imported, restore_begins, clien
                    other_site_takes_over, term_ends]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', [
     *STOP_ANY_WORKER, collections_are_turned_off, garbage_is_kept, all_history_is_kept])
 def test_a_garbage_collection_stops(event: Event) -> None:

@@ -191,11 +191,13 @@ STOP_ANY_MOVE = [*STOP_ANY_REMOVAL, new_copy_is_lost, new_copy_misses_a_commit,
                  transaction_stays_open, departing_copy_becomes_the_reference]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', [*STOP_ANY_MOVE, more_replicas_are_wanted])
 def test_a_tweak_stops(event: Event) -> None:
     interrupt_each_step(Tweak, event)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', [*STOP_ANY_MOVE, drop_is_cancelled])
 def test_a_drop_stops(event: Event) -> None:
     interrupt_each_step(Drop, event)
@@ -207,6 +209,7 @@ def test_the_removal_of_surplus_copies_stops(event: Event) -> None:
     interrupt_each_step(FewerReplicas, event)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', [
     *STOP_ANY_REMOVAL, new_copy_is_lost, new_copy_misses_a_commit, old_disk_returns,
     old_disk_is_in_maintenance, new_disk_is_in_maintenance, rebuilds_are_turned_off, cluster_stops])
@@ -214,6 +217,7 @@ def test_a_replaced_disk_does_not_retire(event: Event) -> None:
     interrupt_each_step(Replacement, event)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', [remaining_copy_is_lost, remaining_copy_is_corrupt])
 def test_the_removal_of_rebuilt_copies_stops(event: Event) -> None:
     interrupt_each_step(RebuiltCopies, event)
@@ -224,6 +228,7 @@ def test_rebuilt_copies_are_not_released_during_a_maintenance(storage: str) -> N
     interrupt_each_step(Release, lambda removal: maintain(removal, storage))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', [
     remaining_copy_is_lost, remaining_copy_is_drained, new_copy_is_lost, more_replicas_are_wanted,
     rebuilds_are_turned_off])

@@ -130,6 +130,7 @@ def standby_would_collect(grant: Grant) -> Steps:
     return grant.reports(collects=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', [
     transaction_stays_open, commit_is_finishing, client_leaves_while_finishing,
     standby_misses_a_commit, pack_is_running, standby_misses_a_pack, standby_misses_a_policy,

@@ -76,6 +76,7 @@ def cluster():
         yield cluster.wait_running()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('name', ['odd', 'packed'])
 def test_everything(files, name):
     source = files / (name + '.fs')
@@ -132,6 +133,7 @@ def wait_for_progress(cluster, process):
         storage.close()
 
 
+@pytest.mark.release
 def test_interrupted_and_resumed(files, cluster):
     source = files / 'many.fs'
     process = command(*into(cluster, source))
@@ -160,6 +162,7 @@ def test_killed_and_resumed(files, cluster):
     assert past(open_storage(cluster)) == past_of_file(source)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('name', ['storage1', 'master'])
 def test_cluster_killed_meanwhile(files, cluster, name):
     """It waits for the cluster, and goes on."""

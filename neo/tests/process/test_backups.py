@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 from textwrap import dedent
 
+import pytest
 import ZODB
 
 from neo.cluster.ids import moment
@@ -16,6 +17,7 @@ from ..pages import DOCS, text
 from .test_tls import files
 
 
+@pytest.mark.release
 def test_the_commands(tmp_path: Path) -> None:
     tls = files(tmp_path, 'node')
     for typed in 'init', 'node node':

@@ -112,6 +112,7 @@ def ignores_md5(exchange: faults.Exchange) -> None:
         exchange.status, exchange.answer = 200, b''
 
 
+@pytest.mark.release
 def test_a_store_that_cannot_be_used_changes_nothing(site: Operator, store: faults.FaultyStore,
                                                      monkeypatch: pytest.MonkeyPatch) -> None:
     bucket = new_prefix()._replace(endpoint=store.endpoint)
@@ -247,6 +248,7 @@ def during(store: faults.FaultyStore, method: str, path: str, command: Callable[
         return result.result()
 
 
+@pytest.mark.release
 def test_a_move_yields_to_applications_and_resumes(site: Operator,
                                                    store: faults.FaultyStore) -> None:
     site.commit({0: b'root 1 3 4'}, {oid: b'blob %d' % oid for oid in range(1, 6)})
@@ -273,6 +275,7 @@ def test_a_move_yields_to_applications_and_resumes(site: Operator,
     assert site.blobs() == {1: b'rewritten', 3: b'blob 3', 4: b'blob 4'}
 
 
+@pytest.mark.release
 def test_check_finds_what_is_missing_or_damaged(site: Operator, store: faults.FaultyStore,
                                                 monkeypatch: pytest.MonkeyPatch) -> None:
     bucket = new_prefix()._replace(endpoint=store.endpoint)
@@ -323,6 +326,7 @@ def copy_prefix(old: Bucket, new: Bucket) -> None:
             copy.put(key, source.get(key))
 
 
+@pytest.mark.release
 def test_a_prefix_that_is_set_before_it_is_copied(site: Operator) -> None:
     old, early, copy = [new_prefix() for _ in range(3)]
     site.use(old, '--above', '0')
@@ -342,6 +346,7 @@ def test_a_prefix_that_is_set_before_it_is_copied(site: Operator) -> None:
     site.ctl('blobs', 'check', '--contents')
 
 
+@pytest.mark.release
 def test_a_copy_of_a_prefix_takes_its_place(site: Operator) -> None:
     old, new = new_prefix(), new_prefix()
     site.use(old, '--above', '0')

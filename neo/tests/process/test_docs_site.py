@@ -9,6 +9,7 @@ from ..pages import DOCS
 from .browser import Browser
 
 
+@pytest.mark.release
 def test_the_search_finds_an_emergency(tmp_path: Path) -> None:
     pytest.importorskip('sphinx')
     site = tmp_path / 'site'

@@ -26,6 +26,7 @@ def summary(cluster: Any) -> str:
     return cluster.ctl('print', 'summary')[0]
 
 
+@pytest.mark.release
 def test_the_last_copy_refuses_stores_and_serves_reads_and_packs(small: Any) -> None:
     with Cluster(databases=[small.database(ROOM)], admin=True) as cluster:
         db = ZODB.DB(cluster.client())
@@ -63,6 +64,7 @@ def test_the_last_copy_refuses_stores_and_serves_reads_and_packs(small: Any) -> 
         db.close()
 
 
+@pytest.mark.release
 def test_writes_go_on_without_a_full_server_and_it_comes_back(small: Any, tmp_path: Any) -> None:
     databases = [str(tmp_path / 'large.sqlite'), small.database(ROOM)]
     with Cluster(2, 1, databases=databases, admin=True) as cluster:

@@ -23,6 +23,7 @@ def possible():
         pytest.skip(str(error))
 
 
+@pytest.mark.release
 def test_one_of_three_is_cut_off(tmp_path):
     with closing(Life(1, tmp_path, print, preset=PRESETS['hosts'])) as life:
         life.begin()
@@ -64,6 +65,7 @@ def test_two_halves(tmp_path):
         life.end()
 
 
+@pytest.mark.release
 def test_other_tests_are_not_concerned():
     """Whatever was started while there was a network."""
     network = Network(1)

@@ -56,7 +56,7 @@ def machines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[M
         yield machines
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_slips(machines: list[Machine]) -> None:
     check_a_renewed_old_copy(machines[0])
     check_an_old_bundle_for_applications(machines[1])

@@ -5,6 +5,7 @@ from pathlib import Path
 from threading import Event, Thread
 from typing import Any
 
+import pytest
 import ZODB
 from ZODB.utils import u64
 
@@ -46,6 +47,7 @@ def running_masters(cluster: Cluster) -> list[str]:
                   if it.kind == NodeKind.MASTER and it.state == NodeState.RUNNING)
 
 
+@pytest.mark.release
 def test_all_masters_are_replaced_under_load(tmp_path: Path) -> None:
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(storages=2, replicas=1, masters=3, admin=True))

@@ -68,6 +68,7 @@ def download(blob: Any) -> bytes:
     return data
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('in_bucket', [False, True], ids=['chunks', 'bucket'])
 def test_loaded_blobs_outlive_switchovers(sites: Sites, in_bucket: bool) -> None:
     if in_bucket:

@@ -109,6 +109,7 @@ def pids(directory, command):
             and open('/proc/%d/comm' % pid).read() not in ('neo-launcher\n', 'neo-reader\n')]
 
 
+@pytest.mark.release
 def test_killed_daemons_are_started_again_until_ctrl_c(simple, tmp_path):
     admin = re.search(r'neoctl -a (\S+)', simple.said)[1]
     for name in 'neomaster', 'neostorage', 'neoadmin':
@@ -122,6 +123,7 @@ def test_killed_daemons_are_started_again_until_ctrl_c(simple, tmp_path):
     check_clean_stop(simple, signal.SIGINT, tmp_path)
 
 
+@pytest.mark.release
 def test_a_daemon_that_dies_again_and_again_is_reported(simple, tmp_path):
     database = tmp_path / 'd' / 'storage1.sqlite'
     pid, = pids(tmp_path, 'neostorage')
@@ -178,6 +180,7 @@ def test_ports_by_default(tmp_path):
             made.close()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('options', [[], ['--tls']])
 def test_commands_use_the_cluster_that_runs_for_them(options, tmp_path, monkeypatch):
     """Neither they nor the nodes follow the settings of this machine's own cluster."""
@@ -195,6 +198,7 @@ def test_commands_use_the_cluster_that_runs_for_them(options, tmp_path, monkeypa
     assert '  ca = no TLS ' in done.stdout        # the operator's certificate is not for a node
 
 
+@pytest.mark.release
 def test_a_command_that_is_killed_and_one_that_is_not_there():
     assert run('--storages', '1', '--', 'sh', '-c', 'kill -9 $$').returncode == 128 + 9
     done = run('--storages', '1', '--', '/no/such/command')
@@ -210,6 +214,7 @@ def test_what_is_refused(arguments, said):
     assert done.returncode == 2 and said in done.stderr and done.stderr.count('\n') == 1
 
 
+@pytest.mark.release
 def test_the_executables_run_from_a_checkout(tmp_path):
     for name in ('neomaster', 'neostorage', 'neoadmin', 'neoctl', 'neosimple', 'neomigrate',
                  'neobackup'):
@@ -243,6 +248,7 @@ OPEN = """if True:
 """
 
 
+@pytest.mark.release
 def test_with_tls(tmp_path):
     """Also a second time, with the certificates that are there."""
     for count in 1, 2:

@@ -25,7 +25,7 @@ from ..servers.garage import Garage
 from ..servers.minio import MinIO
 from .test_blob_commands import Operator
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 
 @pytest.fixture(params=['MinIO', 'Garage', 'unsorted'])

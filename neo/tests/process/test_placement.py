@@ -4,6 +4,7 @@ import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
 
@@ -40,6 +41,7 @@ def placement(cluster: Cluster) -> str:
     return str(json.loads(cluster.ctl('--json', 'print', 'summary')[0])['placement'])
 
 
+@pytest.mark.release
 def test_replication_pack_check_and_migration() -> None:
     with Cluster(storages=3, replicas=1, partitions=6, admin=True, mysql=[2],
                  placement='runs') as cluster:

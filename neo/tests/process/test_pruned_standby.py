@@ -3,6 +3,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+import pytest
 from ZODB.utils import u64
 
 from neo.cluster.ids import tid_at
@@ -27,6 +28,7 @@ def catch_up(standby: Cluster, last: int) -> None:
     wait_for(lambda: standby.describe().last_tid == last, 'the standby has everything')
 
 
+@pytest.mark.release
 def test_failback_with_consecutive_tids(tmp_path: Path) -> None:
     with Cluster(name='paris', admin=True, start=False) as paris, Cluster(
             name='lyon', storages=2, replicas=1, admin=True, start=False) as lyon:

@@ -72,6 +72,7 @@ def check_not_counted(found: Any, refused: set[str], reason: str) -> None:
     assert 'a valid certificate' in health.advice(found)[0]
 
 
+@pytest.mark.release
 def test_one_machine_replaces_a_revoked_primary(site: Site) -> None:
     stolen, first, _ = site.primary_first()
     ids = site.ids(stolen)
@@ -108,6 +109,7 @@ def test_revoked_and_expired_machines_stay_while_they_are_needed(site: Site) -> 
     wait_complete(site)
 
 
+@pytest.mark.release
 def test_a_wrong_ca_file_counts_against_its_own_machine(site: Site) -> None:
     ids = site.ids('db2')
     init(site.ca / 'other', 3650, False, PAST)
@@ -115,6 +117,7 @@ def test_a_wrong_ca_file_counts_against_its_own_machine(site: Site) -> None:
     check_not_counted(site.wait_refused(ids, NodeState.RUNNING), ids, 'ca.crt')
 
 
+@pytest.mark.release
 def test_a_revocation_counts_before_the_primary_has_it(site: Site) -> None:
     primary, first, stolen = site.primary_first()
     ids = site.ids(stolen)
@@ -125,6 +128,7 @@ def test_a_revocation_counts_before_the_primary_has_it(site: Site) -> None:
     site.wait_refused(ids, NodeState.DOWN)
 
 
+@pytest.mark.release
 def test_a_primary_that_keeps_a_withdrawn_ca(site: Site) -> None:
     primary, *others = site.primary_first()
     ids = site.ids(primary)

@@ -1,5 +1,7 @@
 """An operator cannot make a master the primary if its peers refuse its certificate."""
 # ruff: noqa: F811
+import pytest
+
 from neo.procedures.certificates import issue
 from neo.protocol.types import NodeState
 
@@ -7,6 +9,7 @@ from ..commands import run_command
 from .test_refused_nodes import PAST, Site, site  # noqa: F401
 
 
+@pytest.mark.release
 def test_set_primary_refuses_an_expired_master(site: Site) -> None:
     primary, expired, _ = site.primary_first()
     issue(site.ca, expired, 'node', [], 1, True, PAST)

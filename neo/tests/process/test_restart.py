@@ -49,6 +49,7 @@ def test_everything_is_killed(cluster):
 STAGES = 'RECOVERING', 'VERIFYING', 'RUNNING'
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('seed', SEEDS)
 def test_some_are_killed(seed):
     """Also clients, and also while the cluster is not back yet from the last time."""
@@ -81,6 +82,7 @@ def kill_some(cluster, rnd):
                  'the cluster is %s' % stages[0])
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('victim', ['master', 'storage1', 'admin'])
 def test_one_is_killed(cluster, victim):
     clients = Bank(cluster, 5)
@@ -96,6 +98,7 @@ def test_one_is_killed(cluster, victim):
     check_end(cluster, clients)
 
 
+@pytest.mark.release
 def test_clients_are_killed(cluster):
     """What they held is free, and what they were in the middle of is whole or not there."""
     clients = Bank(cluster, 6)
@@ -130,6 +133,7 @@ def test_a_clean_stop_in_any_order(order):
         check_copies(cluster)
 
 
+@pytest.mark.release
 def test_neoctl_stop_under_load(cluster):
     clients = Bank(cluster, 7)
     for _ in range(2):

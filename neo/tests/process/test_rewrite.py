@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
 from ZODB.utils import p64, u64, z64
@@ -21,6 +22,7 @@ from .test_readers import files_of, site_with
 REWRITTEN = 'were removed by rewriting the file'
 
 
+@pytest.mark.release
 def test_readers_continue_with_the_new_file() -> None:
     with site_with('--readers', '2', storages=2, replicas=1, admin=True, mysql=()) as site:
         cluster, database = site.cluster, site.cluster.databases[0]
@@ -72,6 +74,7 @@ def test_readers_continue_with_the_new_file() -> None:
         assert site.client.load(p64(109))[0] == data
 
 
+@pytest.mark.release
 def test_both_sites_rewrite_and_keep_their_blobs_in_a_bucket(tmp_path: Path) -> None:
     with ExitStack() as stack:
         sites = Sites(stack, tmp_path, mysql=())

@@ -61,6 +61,7 @@ def test_programs_leave_nothing_of_root(home):
         assert sorted(of_others(home)) == ['cluster/master.log', 'cluster/storage1.log']
 
 
+@pytest.mark.release
 def test_neosimple_leaves_nothing_of_root(home):
     done = run_command('neosimple', '--dir', home / 'new', '--storages', 1, '--tls', '--', 'true')
     assert done.returncode == 0, done.stderr

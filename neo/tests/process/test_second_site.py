@@ -209,6 +209,7 @@ def restores(directory: Path, wanted: dict[str, bytes]) -> bool:
             return content(restored) == wanted
 
 
+@pytest.mark.release
 def test_backups_continue_across_switchovers_between_two_engines(tmp_path: Path) -> None:
     with Cluster(name='paris', admin=True, start=False) as paris, Cluster(
             name='lyon', admin=True, start=False, mysql=[1]) as lyon:

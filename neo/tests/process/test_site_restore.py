@@ -123,6 +123,7 @@ def proxy(machines: Machines) -> Iterator[FaultyStore]:
         yield proxy
 
 
+@pytest.mark.release
 def test_the_probe_makes_the_requests_of_a_backup(machines: Machines, proxy: FaultyStore) -> None:
     for request in ('PUT', '/leases/'), ('PUT', 'X-Amz-Signature'), ('POST', 'X-Amz-Signature'):
         proxy.inject(denied, *request)
@@ -181,7 +182,7 @@ def test_an_application_commits_before_the_restore(machines: Machines) -> None:
     assert machines.backups() == [last, later]
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_unfinished_restores_and_further_losses(machines: Machines) -> None:
     site = machines.application()
     first, second = site.commit({0: b'first'}), site.commit({0: b'second'})
@@ -208,7 +209,7 @@ def test_unfinished_restores_and_further_losses(machines: Machines) -> None:
     assert 'key' in machines.job('--probe', status=1)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_site_with_a_standby(machines: Machines) -> None:
     machines.application().commit({0: b'root'})
     machines.job()
@@ -238,7 +239,7 @@ def test_a_site_with_a_standby(machines: Machines) -> None:
     assert machines.backups()[1:] == [last]
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_restricted_credentials(machines: Machines) -> None:
     def allow(*actions: str) -> None:
         store = running(MinIO)
@@ -256,7 +257,7 @@ def test_restricted_credentials(machines: Machines) -> None:
     assert machines.contents()[0][1] == b'root'
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_the_store_of_the_blobs_is_lost_too(machines: Machines) -> None:
     with SeaweedFS() as lost:
         machines.keep_blobs_in('s3://neo/blobs', lost.endpoint)
@@ -274,7 +275,7 @@ def test_the_store_of_the_blobs_is_lost_too(machines: Machines) -> None:
     assert '30 d' in machines.cluster.ctl('print', 'blobs')[0]
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_new_cluster_in_real_use_is_not_emptied(machines: Machines) -> None:
     machines.application().commit({0: b'a trial'})
     machines.job()
@@ -293,7 +294,7 @@ def test_a_new_cluster_in_real_use_is_not_emptied(machines: Machines) -> None:
     assert machines.contents()[0][1] == b'a trial'
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_another_site_names_the_same_prefix(machines: Machines) -> None:
     with ExitStack() as stack:
         (machines.directory / 'other').mkdir()
@@ -314,7 +315,7 @@ def test_the_probe_refuses_the_prefix_of_the_blobs(machines: Machines) -> None:
     assert 'overlaps' in machines.job('--probe', status=1)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('deletes', [False, True])
 def test_a_damaged_file_of_transactions(machines: Machines, deletes: bool) -> None:
     site = machines.application()
@@ -339,7 +340,7 @@ def test_the_job_fails_if_neobackup_refuses_to_restore(machines: Machines) -> No
     assert 'has not finished' in machines.restore(status=1)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_damage_does_not_lead_to_the_backup_of_an_earlier_cluster(machines: Machines) -> None:
     machines.application().commit({0: b'earlier'})
     machines.job()
@@ -352,7 +353,7 @@ def test_damage_does_not_lead_to_the_backup_of_an_earlier_cluster(machines: Mach
     assert 'missing' in machines.restore(status=1) and not machines.contents()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_damaged_blob_and_a_closed_account(machines: Machines) -> None:
     with FaultyStore(server().endpoint) as closed:
         machines.keep_blobs_in(url_of(new_prefix()), closed.endpoint)
@@ -366,7 +367,7 @@ def test_a_damaged_blob_and_a_closed_account(machines: Machines) -> None:
         assert 'lost: blob 0x1' in machines.restore(*advice.split())
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_killed_restore(machines: Machines) -> None:
     with FaultyStore(server().endpoint) as store:
         machines.keep_blobs_in(url_of(new_prefix()), store.endpoint)

@@ -149,6 +149,7 @@ def test_applications_give_no_orders(cluster: Any, folder: Path, order: str) -> 
     assert 'neoctl needs the certificate or secret of an operator' in refused.stderr
 
 
+@pytest.mark.release
 def test_a_cluster_that_runs_gets_tls(folder: Path) -> None:
     """Node by node, in three rounds; who commits notices nothing."""
     node, ours = files(folder, 'node'), files(folder, 'zope')

@@ -146,6 +146,7 @@ def test_conflicts_of_all_clients(cluster: Any) -> None:
                      cluster.ctl('top', 'conflicts')[0])
 
 
+@pytest.mark.release
 def test_ctrl_c_and_the_loss_of_a_storage(cluster: Any) -> None:
     with closing(ZODB.DB(cluster.client())) as db, db.transaction() as connection:
         connection.root()['pages'] = [Page() for _ in range(15_000)]

@@ -87,7 +87,8 @@ def go_back(cluster: Cluster, releases: Releases, daemon: Any, kill: bool = Fals
 
 
 @pytest.mark.parametrize('releases, seed, mysql', [
-    (NEO_2_2, 0, None), (NEO_2_3, 1, [1]), (PREVIOUS, 0, None), (PREVIOUS, 1, [1]),
+    (NEO_2_2, 0, None), (NEO_2_3, 1, [1]), (PREVIOUS, 1, [1]),
+    pytest.param(PREVIOUS, 0, None, marks=pytest.mark.release),
 ], indirect=['releases'])
 def test_node_by_node(releases: Releases, seed: int, mysql: list[int] | None) -> None:
     """There and back, in any order, with clients of both releases: nothing is lost.  With the
@@ -212,9 +213,10 @@ def test_a_new_cluster_is_finalized_by_default(releases: Releases, version: str 
         check_version(cluster, is_finalized=version is None)
 
 
+@pytest.mark.formats
 @pytest.mark.parametrize('releases, end', [
-    (NEO_2_0, stop), pytest.param(NEO_2_0, Cluster.kill, marks=pytest.mark.long),
-    (NEO_2_1, Cluster.kill), pytest.param(NEO_2_1, stop, marks=pytest.mark.long),
+    (NEO_2_0, stop), pytest.param(NEO_2_0, Cluster.kill, marks=pytest.mark.release),
+    (NEO_2_1, Cluster.kill), pytest.param(NEO_2_1, stop, marks=pytest.mark.release),
 ], indirect=['releases'])
 def test_all_at_once(releases: Releases, end: Callable[[Cluster], None]) -> None:
     """Afterwards the files are those of NEO 2.2, which the original release refuses."""

@@ -141,6 +141,7 @@ def test_the_limit_can_be_raised():
     assert everything(decoder, encode(packet, 1)) == [(packet, 1)]
 
 
+@pytest.mark.long
 def test_too_large_a_packet_is_not_sent():
     half = bytes(limits.MAX_OBJECT // 2)
     record = 1, None, None, 0, b'c' * 16, half, None

@@ -36,7 +36,6 @@ AS_USER = ('cd /home/guest/neo; setpriv --reuid guest --regid guest --init-group
            ' env HOME=/home/guest USER=guest LOGNAME=guest PATH=/usr/local/bin:/usr/bin:/bin ')
 FILES_OUTSIDE = ('find / /dev/shm -xdev -path /home/guest/neo -prune'
                  ' -o -user guest ! -path /home/guest -print')
-QUICK_TESTS = 'local', 'process/test_masters.py', 'scripts/test_certificates.py'
 # One for each kind of program that the set-up installs.
 TESTS = ['engine/test_mysql.py::test_the_driver_is_named_with_its_own_version',
          'process/test_page.py::test_names_are_text',
@@ -45,12 +44,7 @@ S3_TESTS = 'client/test_pins.py'
 SETUP_TIMEOUT = 3600.0          # seconds: it downloads, unpacks and compiles a lot
 
 
-def short(lab: Lab) -> None:
-    lab.substitute('`make test` runs only a few tests')
-    rehearse(lab, " ARGS='--quick %s'" % ' '.join('neo/tests/' + name for name in QUICK_TESTS))
-
-
-def rehearse(lab: Lab, selection: str = '') -> None:
+def rehearse(lab: Lab) -> None:
     if NAMED not in lab.manual.section(*SECTION):
         raise Failure('README no longer says "%s"' % NAMED)
     machine = lab.machine('laptop', [lab.layer('bare', ONLY_NAMED_PACKAGES)], online=True)
@@ -59,7 +53,7 @@ def rehearse(lab: Lab, selection: str = '') -> None:
     machine.run(ADD_USER)
     _expect_advice(lab, machine, test, 'sudo apt-get install python3.11-venv')
     _run_cluster(lab, machine, run)
-    _run_tests_as_user(lab, machine, test.partition('#')[0] + selection)
+    _run_tests_as_user(lab, machine, test.partition('#')[0])
     _expect_advice(lab, machine, 'make test-all', 'sudo apt-get install --no-install-recommends')
     _set_up_all_tests(lab, machine)
     if obstacles := machine.run('find neo -type l -xtype d -o ! -type l ! -type d ! -type f'):

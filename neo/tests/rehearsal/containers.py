@@ -24,11 +24,6 @@ PROXY = 'socat TCP-LISTEN:{port},bind={address},fork TCP:127.0.0.1:{port} 2>/dev
 RESTART_UNIT = '/usr/lib/systemd/system/podman-restart.service'
 
 
-def short(lab: Lab) -> None:
-    with open_podman(lab) as podman:
-        _try_a_cluster(Compose(podman))
-
-
 def rehearse(lab: Lab) -> None:
     with open_podman(lab) as podman:
         compose = Compose(podman)

@@ -23,13 +23,11 @@ PARTS = {
     'growth': 'mishaps:growth',
     'short': 'story:short',
     'bare': 'bare:rehearse',
-    'bare-short': 'bare:short',
     'containers': 'containers:rehearse',
-    'containers-short': 'containers:short',
     'pods': 'pods:rehearse',
     'systemd': 'systemd:rehearse',
 }
-ALL = [part for part in PARTS if not part.endswith('short')]     # these repeat other parts
+ALL = [part for part in PARTS if part != 'short']       # it repeats a piece of `sites`
 LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/{zope,neobackup}*.log'
 
 

@@ -45,6 +45,7 @@ def test_big_frames_both_ways():
         assert peer.receive()[0] == packet
 
 
+@pytest.mark.long
 def test_a_turn_that_takes_long_and_gets_on():
     class Busy(Toy):
         done = False

@@ -169,6 +169,7 @@ def test_nothing_below_tls_1_3(folder: Path) -> None:
         until(lambda: any('protocol' in message for _, message in log))
 
 
+@pytest.mark.long
 def test_who_is_refused_again_and_again(folder: Path) -> None:
     """… is in the log once a minute for each reason."""
     echo = Echo()

@@ -2,6 +2,7 @@
 import tempfile
 from pathlib import Path
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -38,6 +39,7 @@ def test_any_bytes(data: bytes, mark: bytes) -> None:
     check(mark + data)
 
 
+@pytest.mark.long
 @settings(max_examples=80)
 @given(st.lists(LINES, max_size=6), st.sampled_from(['utf-8', 'utf-16', 'latin-1']))
 def test_any_lines(lines: list[str], encoding: str) -> None:

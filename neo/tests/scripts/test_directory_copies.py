@@ -48,6 +48,7 @@ def deployed(out: Path, old_copy: bool = False) -> Bundle:
     return target.bundles_for(sites.read_site(out), facts, False, old_copy)[0][HOST]
 
 
+@pytest.mark.long
 def test_a_renewed_old_copy_is_refused() -> None:
     init(HOST)
     old = shutil.copytree(OUT, Path('old'))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 TOOLS = Path(__file__).resolve().parents[3] / 'tools'
 

@@ -81,6 +81,7 @@ def test_a_request_at_the_time_limit_is_not_cut_short() -> None:
             ask(KillNode('S1'))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('typed, status', [
     ('print node', 0), ('watch -t 2', 0), ('kill S1', 0), ('tweak', 1),
     ('print summary --check', 2)])

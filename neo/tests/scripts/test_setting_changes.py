@@ -83,6 +83,7 @@ def plan(bundle: Bundle, kind: str, old: dict[str, str], new: dict[str, str]) ->
                       *node.ignored_by(described(), Path('neo.conf').read_text())])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind, key', [(daemon.removeprefix('neo'), option.key)
                                        for option in OPTIONS if option.in_file
                                        for daemon in option.daemons])

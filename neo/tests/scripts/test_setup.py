@@ -61,6 +61,7 @@ def all_files() -> dict[Path, bytes]:
 
 
 # -- init -----------------------------------------------------------------------------------------
+@pytest.mark.long
 @pytest.mark.parametrize('hosts, masters, replicas', [
     (['localhost'], 1, 0), (HOSTS[:2], 2, 1), (HOSTS[:3], 3, 1), (HOSTS, 3, 1),
     (['2001:db8::1', '2001:db8::2', HOSTS[0]], 3, 1)])
@@ -121,7 +122,7 @@ def test_wrong_changes(init: Init) -> None:
         assert expected in said and said.count('\n') == 1 and all_files() == before
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_growing_and_shrinking(init: Init) -> None:
     init(HOSTS[0], '--port', '20000', '--data', '/srv/data')
     first = bundle(HOSTS[0])
@@ -149,7 +150,7 @@ def test_growing_and_shrinking(init: Init) -> None:
     init('--add', HOSTS[1])
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_two_sites(init: Init) -> None:
     init(*HOSTS[:2])
     init(HOSTS[2], '-c', 'lyon', '--out', 'lyon')

@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing
 from typing import Any, NamedTuple, Self
 
 from ...local.ports import Port
-from ..needs import need
+from ..needs import RELEASE_CHECK, need
 from ..temporary import TEMPORARY
 
 ACCESS_KEY, SECRET_KEY = 'GK' + '0e' * 12, '5ec2e7' + '0' * 58         # Garage requires this form
@@ -57,8 +57,11 @@ class S3Server:
 
     package: str
     program_name: str
+    is_in_gate = False          # .ci/run has time for one kind of server
 
     def __init__(self, parent: str | None = None) -> None:
+        if not self.is_in_gate:
+            need(RELEASE_CHECK)
         need('%s from conda-forge' % self.package, self.program() is not None)
         self._stack = ExitStack()
         self.directory = self._stack.enter_context(

@@ -25,6 +25,7 @@ def isolate_aws(environment: MutableMapping[str, str]) -> None:
 class SeaweedFS(S3Server):
 
     package, program_name = 'seaweedfs', 'weed'
+    is_in_gate = True
 
     def __init__(self, parent: str | None = None) -> None:
         super().__init__(parent)

@@ -297,7 +297,7 @@ def test_deletion_without_progress_is_a_problem_despite_restarts(scene: Scene, c
     assert scene.goes(left) and scene.run_for(1, lambda: not scene.status().problem)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_objects_that_a_backup_needs_are_no_lack_of_progress(scene: Scene):
     needed = []
     pins.create(scene.bucket, 'backup-1', 'a backup')
@@ -376,7 +376,7 @@ def test_deletion_resumes_after_existing_objects_were_adopted(scene: Scene):
     assert scene.goes(left)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_random_run() -> None:
     result = run_blobs(5)
     assert not result.violations and result.counts['objects deleted']

@@ -153,6 +153,7 @@ class Stalled(Run):
         return self.sim.world.now - began
 
 
+@pytest.mark.release
 def test_a_client_that_meets_only_conflicts_gets_more_time():
     run = Stalled(has_conflict=True)
     run.sim.world.scheduler.after(HEAL + 1, run.sim.thaw, 'C1')
@@ -160,6 +161,7 @@ def test_a_client_that_meets_only_conflicts_gets_more_time():
     assert not run.sim.world.violations
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('has_conflict, periods', [(False, 1), (True, 2)])
 def test_a_client_that_never_commits_again_is_found(has_conflict, periods):
     run = Stalled(has_conflict)

@@ -146,6 +146,7 @@ def test_it_is_behind_until_it_shows_what_it_has(sites: TwoSites) -> None:
     assert serving.standby.last_shown == last
 
 
+@pytest.mark.release
 def test_an_admin_node_without_a_line_does_not_hold_up_one_with_a_slow_line() -> None:
     with closing(TwoSites(1, batch=1000, storages=1, replicas=0, amounts=AMOUNTS)) as sites:
         assert len(sites.b.hosts) == 2

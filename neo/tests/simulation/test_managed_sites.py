@@ -29,7 +29,7 @@ def sites() -> Iterator[ManagedSites]:
 
 
 @pytest.mark.parametrize('episodes', [
-    EPISODES[:2], pytest.param(EPISODES[2:], marks=pytest.mark.long)], ids='+'.join)
+    EPISODES[:2], pytest.param(EPISODES[2:], marks=pytest.mark.release)], ids='+'.join)
 def test_episodes(episodes: tuple[str, ...]) -> None:
     sites = ManagedSites(1, batch=3, storages=2, replicas=1, masters=1, stateful=())
     with closing(sites), closing(sites.a.sim), closing(sites.b.sim):
@@ -83,6 +83,6 @@ def test_a_restore_that_meets_a_read_only_site_does_not_block_reads(sites: Manag
         thread.result.close()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_episodes_among_faults() -> None:
     assert run_managed_sites(2).violations == []

@@ -11,7 +11,7 @@ from . import plants
 from .plants import AIMED, LIKELY, PLANTS, PRUNED, TRUNCATED
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('bug', PLANTS)
 def test_a_planted_bug_is_found(bug):
     likely = LIKELY.get(bug, 1)

@@ -77,6 +77,7 @@ class Trusting(Follower):
         return True
 
 
+@pytest.mark.release
 def test_the_oracle_finds_an_object_whose_deletion_was_pruned() -> None:
     with closing(two_sites(kind=Trusting)) as sites:
         fall_behind_a_pack(sites)

@@ -30,6 +30,7 @@ def simulate(seed: int, folder: Path) -> tuple[list[str], list[Rewrite]]:
     return run().violations, list(filter(None, rewrites))
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('seed', [49, 58])
 def test_seeds(tmp_path: Path, seed: int) -> None:
     violations, rewrites = simulate(seed, tmp_path)

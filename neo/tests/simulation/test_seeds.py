@@ -49,7 +49,7 @@ def test_a_few_seeds():
     assert counts['finalized amid faults'] + counts['finalized after faults']
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('seed', MORE_SEEDS)
 def test_more_seeds(seed):
     run_seed(seed)
@@ -89,6 +89,7 @@ def test_the_command_counts_what_it_has_done():
     assert '0 of 2 seeds failed' in run.stdout and 'commits' in run.stdout
 
 
+@pytest.mark.release
 def test_a_long_run_goes_on_where_it_was(tmp_path):
     kept = tmp_path / 'progress'
     simulate(*SHORT, '--seeds', 1, '--resume', kept)
@@ -105,6 +106,7 @@ def test_a_seed_replays_exactly(seed):
     assert len(outputs) == 1 and 'trace ' in min(outputs)
 
 
+@pytest.mark.release
 def test_a_trace_tells_what_happened_and_is_of_the_same_run():
     run = simulate(*SHORT, '--seed', 5, '--trace')
     assert ' -> ' in run.stdout and 'Lock.Answer(ttid=' in run.stdout

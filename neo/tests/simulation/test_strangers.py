@@ -13,6 +13,7 @@ from ...simulation.insiders import Insiders
 FUZZ = Path(__file__).parents[3] / 'tools' / 'fuzz'
 
 
+@pytest.mark.release
 def test_everybody_else_is_served() -> None:
     answered = set()
     for seed in (4, 7, *range(13, 60)):     # each new packet changes what a seed does
@@ -31,6 +32,7 @@ def test_false_nodes_end_no_other_process(seed: int) -> None:
     assert run.counts
 
 
+@pytest.mark.release
 def test_the_command_counts_messages() -> None:
     run = subprocess.run([sys.executable, str(FUZZ), '--messages', '1', '--first', '8'],
                          text=True, capture_output=True, timeout=300)

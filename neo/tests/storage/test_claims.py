@@ -219,6 +219,7 @@ def any_packet(rnd):
     return packet(*[any_value(rnd, field) for field in packet.types])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('seed', range(40))
 def test_nothing_a_client_sends_harms_others(seed):
     rnd = random.Random(seed)

@@ -10,7 +10,7 @@ from ..buckets import use_bucket
 from ..daemons import Cluster
 from ..rights import as_everybody
 
-REPLICA = pytest.param((2, 1), id='two with a replica', marks=pytest.mark.essential)
+REPLICA = pytest.param((2, 1), id='two with a replica')
 BUCKET = pytest.param(None, id='in a bucket', marks=pytest.mark.long)
 REPLACED = (
     (r"(new_oid, '\0'*8", r"(new_oid, b'\0'*8"),        # a serial is bytes

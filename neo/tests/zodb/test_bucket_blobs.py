@@ -272,7 +272,7 @@ def test_a_retry_after_a_failover_follows_the_new_settings(cluster: Cluster,
             storage.tpc_finish(transaction)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_an_object_that_is_deleted_after_a_failover_is_uploaded_again() -> None:
     with Cluster() as cluster, closing(BucketClient(use_bucket(cluster))) as client:
         cluster.ctl('set', 'blob-grace', '1s')
@@ -394,7 +394,7 @@ def test_undo_history_and_pack(cluster: Cluster, store: FaultyStore) -> None:
         assert usage.classes['ZODB.blob.Blob'].current > len(before)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_neomigrate_both_ways(tmp_path: Path) -> None:
     data, path = content(), str(tmp_path / 'Data.fs')
     with closing(FileStorage(path, blob_dir=str(tmp_path / 'blobs'))) as source:

@@ -151,6 +151,7 @@ def test_oids_after_a_blob_and_a_restart(cluster):
 
 
 # -- all at once ----------------------------------------------------------------------------------
+@pytest.mark.release
 @pytest.mark.parametrize('cluster', [TWO_EQUAL, TWO], ids=['2 equal', '2'], indirect=True)
 def test_threads_while_daemons_are_killed(cluster):
     """Several threads on each of two storages of this process; all that was acknowledged counts."""

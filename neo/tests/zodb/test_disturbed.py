@@ -7,6 +7,7 @@ import functools
 import threading
 from collections import Counter
 
+import pytest
 import transaction
 from transaction.interfaces import TransientError
 from ZODB.POSException import ConflictError
@@ -138,6 +139,7 @@ class PrimaryIsKilled(Disturbed):
         return next(daemon for daemon in cluster.master_daemons if daemon.name == name)
 
 
+@pytest.mark.release
 class TestStorageIsKilled(StorageIsKilled, StorageTestBase, HistoryStorage.HistoryStorage,
                           RevisionStorage.RevisionStorage, IteratorStorage.IteratorStorage,
                           ConflictResolution.ConflictResolvingStorage,
@@ -151,6 +153,7 @@ class TestStorageIsKilled(StorageIsKilled, StorageTestBase, HistoryStorage.Histo
     testPackLotsWhileWriting = None
 
 
+@pytest.mark.release
 class TestPrimaryIsKilled(PrimaryIsKilled, StorageTestBase, BasicStorage.BasicStorage,
                           PersistentStorage.PersistentStorage, IteratorStorage.IteratorStorage,
                           ConflictResolution.ConflictResolvingStorage):

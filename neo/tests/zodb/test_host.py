@@ -217,6 +217,7 @@ def test_a_child_with_a_warm_cache_hears_of_commits(cluster):
     database.close()
 
 
+@pytest.mark.release
 def test_forks_while_threads_are_busy(cluster):
     """Whatever locks they hold, of ZODB or ours, the child is not held up."""
     database = ZODB.DB(cluster.client())

@@ -44,6 +44,7 @@ def interrupt():
 
 
 # -- interrupts -----------------------------------------------------------------------------------
+@pytest.mark.release
 def test_many_interrupts(cluster, alarm):
     """At random moments of reads and commits; another thread goes on all the time.  No hang, the
     next transaction works, and what was acknowledged is there."""
@@ -125,6 +126,7 @@ def is_ours(code):
     return any(folder in code.co_filename for folder in OURS)
 
 
+@pytest.mark.release
 def test_a_commit_interrupted_at_any_line(cluster):
     """At every fifth one, so that it does not take long.  Nothing is left of it, and the next one
     does not meet it."""

@@ -144,6 +144,7 @@ def site(caplog: Any) -> Iterator[Site]:
         yield Site(cluster, caplog)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('mysql', [(), (1, 2)], ids=['SQLite', 'MySQL'])
 def test_random_histories(caplog: Any, mysql: tuple[int, ...]) -> None:
     rnd = Random(len(mysql))
@@ -309,6 +310,7 @@ def test_other_packs_remove_revisions_before_they_are_read(site: Site, times: in
             assert collector.garbage().oids == [3]
 
 
+@pytest.mark.formats
 def test_a_database_of_neo_2_1_gets_an_index(caplog: Any) -> None:
     releases = former.Releases(former.NEO_2_1)
     with Cluster(

@@ -127,6 +127,7 @@ def test_an_import_follows_it(cluster):
         list(storage.import_transactions(batch(future + 1)))
 
 
+@pytest.mark.release
 def test_a_signal_handler_reads_while_others_are_taken(cluster):
     """At any line; each is enough for a commit, so that some have to end first."""
     storage, tids, data = cluster.client(), count(FIRST), bytes(RESTORE_BATCH)

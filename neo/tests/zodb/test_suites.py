@@ -141,7 +141,7 @@ def small_group():
     return SmallGroup
 
 
-@pytest.mark.long
+@pytest.mark.release
 class TestRaces(WithReplica, racetest.RaceTests):
 
     def setUp(self):
@@ -187,14 +187,17 @@ class TestHexConflicts(ThroughHex, Conflicts):
     pass
 
 
+@pytest.mark.release
 class TestHexHistory(ThroughHex, History):
     pass
 
 
+@pytest.mark.release
 class TestHexUndo(ThroughHex, Undo):
     pass
 
 
+@pytest.mark.release
 class TestHexRecovery(Recovery, ThroughHex):
     """The wrapper restores the transactions one by one."""
 

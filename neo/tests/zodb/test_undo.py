@@ -50,6 +50,7 @@ def test_interfaces(cluster, interface):
     verifyObject(interface, cluster.client())
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('cluster', [TWO, TWO_EQUAL], ids=['2', '2 equal'], indirect=True)
 def test_undo_of_many_objects(cluster):
     COUNT = 1300                        # more than are asked for at once
