@@ -12,7 +12,7 @@ from pathlib import Path
 from unittest import SkipTest
 
 from ..local.process import ROOT, Child
-from ..protocol.versions import NEO_2_2, NEO_2_3
+from ..protocol.versions import NEO_2_2, NEO_2_3, NEO_2_4
 from . import releases
 from .forkserver import Fork, ForkServer
 from .needs import OLD_PROCESSES, need
@@ -76,6 +76,8 @@ class FormerFork:
     def __init__(self, version: int, **request: object) -> None:
         if version >= NEO_2_2:
             request['files'] = None
+        if version >= NEO_2_4:
+            request.update(errors=None, environment=None)
         self._server = _server(version)
         self.pid = self._server.start(network=None, **request)
 

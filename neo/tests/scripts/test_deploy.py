@@ -31,6 +31,7 @@ from ..daemons import wait_for
 from ..former import NEO_2_2, unpack
 from ..pages import text
 from ..process.three_machines import ThreeMachines
+from ..releases import PREVIOUS_RELEASE
 
 HOSTS = ['192.0.2.%d' % number for number in (1, 2, 3)]         # nothing connects to them
 OUT = Path('neo-cluster')
@@ -186,7 +187,7 @@ class Host:
     host = 'db1'
 
     def ask(self, request: str, directory: str) -> list[str]:
-        return ['2.3', directory, '', '']
+        return [PREVIOUS_RELEASE, directory, '', '']
 
 
 def parse_setup(words: list[str]) -> Namespace:
@@ -216,7 +217,7 @@ def test_which_bundles_are_deployed(cluster: None) -> None:
         choose(releases={CURRENT: ['2.2', 'x']})
     with pytest.raises(UsageError, match='nothing to downgrade to'):
         choose(True)
-    ours, theirs = choose()[0].release[:2], ['2.3', 'x']
+    ours, theirs = choose()[0].release[:2], [PREVIOUS_RELEASE, 'x']
     assert choose(True, releases={CURRENT: ours, PREVIOUS: theirs})[0].release.digest == PREVIOUS
     assert choose(True, releases={CURRENT: theirs, PREVIOUS: ours})[0].release.digest == CURRENT
     (SETTINGS / 'neo.conf').write_text('[DEFAULT]\nverbose = yes\n')
