@@ -8,6 +8,7 @@ from ZODB.tests.testblob import storage_reusable_suite
 
 from ..buckets import use_bucket
 from ..daemons import Cluster
+from ..needs import CLUSTER, need
 from ..rights import as_everybody
 
 REPLICA = pytest.param((2, 1), id='two with a replica')
@@ -46,6 +47,7 @@ def cases(suite):
 
 @pytest.fixture(params=[REPLICA, BUCKET])
 def kind(request):
+    need(CLUSTER)           # inside the suite, a deselection would count as an error
     _kind[:] = [request.param]
     yield
     while _clusters:
