@@ -99,6 +99,13 @@ def pytest_collection_finish():
     gc.freeze()
 
 
+def pytest_runtest_teardown():
+    """Hypothesis leaves a callback in the garbage collector, which would swallow the interrupts of
+    later tests.  Only its deadlines need that, and they are off."""
+    gc.callbacks[:] = [callback for callback in gc.callbacks
+                       if not callback.__module__.startswith('hypothesis')]
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport():
     report = yield

@@ -15,6 +15,7 @@ from neo.runtime.driver import Driver
 from neo.runtime.threads.threaded import ThreadedNode
 
 from ..alarms import alarms, before_line
+from ..garbage import collect_garbage
 from .conftest import threaded_client
 from .peer import Peer, until
 from .threads import (ERRORS, Closed, Lost, Reentered, hears, in_threads, invalidate, join, load,
@@ -315,10 +316,10 @@ def test_a_finalizer_in_a_call(client):
     results: list[object] = []
     gc.collect(0)                       # no automatic collection is due before ours
     Garbage()
-    client.call(gc.collect)
+    client.call(collect_garbage)
     assert results == ['refused']
     Garbage()
-    gc.collect()
+    collect_garbage()
     assert results == ['refused', 7]
     assert load(client, 1) == 1
 

@@ -202,15 +202,28 @@ class Records(list):
         self.append((logging.INFO, 'reopened'))
 
 
+class ThreadLoop(Loop):
+    """At its start, a loop freezes the heap, including the garbage that a test has just made."""
+
+    def __init__(self, log):
+        super().__init__(log)
+        self.started = threading.Event()
+
+    def _run(self):
+        self.started.set()
+        return super()._run()
+
+
 @contextmanager
 def running(node, host='127.0.0.1'):
     """Drive `node` in a thread of its own; gives (address, loop, what `run` will have returned)."""
-    loop = Loop(Records())
+    loop = ThreadLoop(Records())
     status = []
     address = loop.listen(host, 0)
     thread = threading.Thread(target=lambda: status.append(loop.run(node)), daemon=True)
     thread.start()
     try:
+        assert loop.started.wait(60)
         yield address, loop, status
     finally:
         loop.stop()

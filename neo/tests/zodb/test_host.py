@@ -19,6 +19,7 @@ from ZODB.utils import p64, z64
 from ...client.exception import NEOStorageError
 from ..alarms import alarms, in_our_code
 from ..daemons import wait_for
+from ..garbage import collect_garbage
 from .calls import begin, commit, count, held_up, in_child, result, soon
 
 
@@ -134,7 +135,7 @@ def test_finalizers_that_load(cluster):
     finally:
         gc.set_threshold(*before)
     Loads(storage, ends)
-    gc.collect()                        # outside of any call
+    collect_garbage()                   # outside of any call
     assert len(ends) == 201 and type(ends[-1]) is bytes
     assert count(database) == 201
     database.close()

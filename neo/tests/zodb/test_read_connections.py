@@ -1,6 +1,5 @@
 """The client's read connections, with real storages: what they answer and cost, and who shares
 them.  Faults are in test_read_connection_faults.py."""
-import gc
 import os
 import socket
 import sys
@@ -23,6 +22,7 @@ from ..alarms import before_line
 from ..counting import calls_of
 from ..daemons import Cluster, wait_for
 from ..forks import fork
+from ..garbage import collect_garbage
 from .calls import commit, held_up, in_child, result, soon, switching_often
 from .reading import Asker, data_of, fill, reader_of, relayed, sockets
 
@@ -194,7 +194,7 @@ def test_an_interrupt_at_any_line_costs_a_connection_at_most(asker: Asker, error
     peer = asker.connect().peer()
     first, second = [oid for oid in range(24) if asker.peer(oid) is peer][:2]
     expected = [] if error is None else [error]
-    gc.collect()                        # what earlier tests have left would close, and warn
+    collect_garbage()                   # what earlier tests have left would close, and warn
     number, struck, before = 0, [''], sockets()
 
     def handler() -> None:
@@ -217,7 +217,7 @@ def test_an_interrupt_at_any_line_costs_a_connection_at_most(asker: Asker, error
                 work()
                 assert error is None or not struck, struck
             assert asker.reads(second, peer) and asker.readers.serves(peer), struck
-        gc.collect()
+        collect_garbage()
     assert number > 200 and not caught
     assert len(sockets() - before) == len(asker.connections()) == 1
     assert asker.storage._access.current() is asker.session

@@ -1,5 +1,4 @@
 """A snapshot that nothing can use holds no pack back for long."""
-import gc
 import weakref
 from collections.abc import Iterator
 from contextlib import closing
@@ -15,6 +14,7 @@ from neo.client.core import holds
 from neo.client.exception import SnapshotExpired
 
 from ..daemons import Cluster, wait_for
+from ..garbage import collect_garbage
 
 
 @pytest.fixture
@@ -56,17 +56,17 @@ def test_automatic_packs_pass_a_failed_transaction(monkeypatch: pytest.MonkeyPat
 def test_a_connection_holds_only_while_one_of_its_objects_is_referenced(db: Any) -> None:
     roots = [db.open(TransactionManager()).root() for _ in range(2)]    # a pooled and a new one
     edit(db)
-    gc.collect()
+    collect_garbage()
     assert is_held(db)
     roots.clear()
-    gc.collect()
+    collect_garbage()
     assert not is_held(db)
 
 
 def test_a_quiet_process_frees_a_lost_connection(db: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     connection = db.open(TransactionManager())
     edit(db)
-    gc.collect()                        # from now on, only a full collection frees it
+    collect_garbage()                   # from now on, only a full collection frees it
     assert is_held(db)
     finalized = []                      # by the client's own thread, which must be able to commit
 
