@@ -135,6 +135,7 @@ def test_while_the_cluster_does_not_serve_nothing_else_is_over() -> None:
     assert clock.told(600, down='M2') == ['WARNING: serving again']
 
 
+@pytest.mark.long
 def test_what_comes_and_goes_is_told_ever_more_rarely() -> None:
     clock = Clock()
     texts = []

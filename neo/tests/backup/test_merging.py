@@ -43,6 +43,7 @@ def test_many_small_files_of_one_level_are_merged(folder: Directory) -> None:
     assert merged(folder) == [(1, MANY + 1, 1)]
 
 
+@pytest.mark.long
 def test_fewer_are_merged_before_a_large_file(folder: Directory) -> None:
     for count in SOME - 1, SOME:
         append(folder, count)

@@ -1,3 +1,4 @@
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -38,6 +39,7 @@ class History:
             return revisions[below[-1]][0], next_tid, revisions[below[-1]][1]
 
 
+@pytest.mark.long
 @settings(max_examples=300)
 @given(OPERATIONS, st.sampled_from([1000, 3000, 10**6]))
 def test_what_is_found_is_true(operations, size):

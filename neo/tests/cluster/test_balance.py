@@ -255,6 +255,7 @@ def of_a_row(table, row, ids, states):
     return [id for id in ids if table.rows[row].get(id) in states]
 
 
+@pytest.mark.long
 def test_tweak_loses_no_readable_copy():
     for cluster in clusters():
         after = balance.tweak(cluster.table, cluster.homes, cluster.leaving)

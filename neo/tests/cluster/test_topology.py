@@ -77,6 +77,7 @@ def test_a_dropped_storage_is_shared_by_size() -> None:
     assert loads(before.next(rows)) == [8, 2, 6]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('first', range(0, 300, 100))
 def test_random_clusters(first: int) -> None:
     for seed in range(first, first + 100):

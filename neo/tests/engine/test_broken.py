@@ -180,6 +180,7 @@ def test_a_broken_record_is_replaced(path, mend, oid, column, value):
     mend(path)
 
 
+@pytest.mark.long
 @METADATA
 def test_broken_metadata_are_replaced(path, mend, column, value):
     change(path, 'UPDATE trans SET %s = ? WHERE tid = 30' % column, value)

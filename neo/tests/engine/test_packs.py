@@ -182,6 +182,7 @@ def test_the_size_of_slices_makes_no_difference(databases, seed):
     assert [pack_all(engine, pack) for engine in engines] == [0, 0, 0]
 
 
+@pytest.mark.long
 @seeds(4)
 def test_packing_what_has_changed_equals_a_full_scan(databases, seed):
     full, partial = engines = databases(), databases()

@@ -382,6 +382,7 @@ def test_a_full_disk_wherever_it_is_met(path):
     assert all('the disk is full' in message for message in messages)
 
 
+@pytest.mark.long
 def test_a_failure_wherever_it_comes(path):
     """Interrupt SQLite after its n-th step, for many n, until nothing is left to interrupt."""
     fill(path, 5)

@@ -95,6 +95,7 @@ def test_two_passes_of_rsync(later: int) -> None:
     assert last_tid() == 3 + later
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('between', [1, 200])
 def test_an_old_file_beside_a_newer_log(between: int) -> None:
     with opened('live') as engine:

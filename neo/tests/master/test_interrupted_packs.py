@@ -260,6 +260,7 @@ def test_a_garbage_collection_stops(event: Event) -> None:
     interrupt_each_step(Collection, event)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', STOP_ANY_WORKER)
 def test_a_collection_of_chunks_stops(event: Event) -> None:
     interrupt_each_step(ChunkCollection, event)

@@ -203,6 +203,7 @@ def test_a_drop_stops(event: Event) -> None:
     interrupt_each_step(Drop, event)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('event', [
     *STOP_ANY_REMOVAL, more_replicas_are_wanted, departing_copy_becomes_the_reference])
 def test_the_removal_of_surplus_copies_stops(event: Event) -> None:
@@ -223,6 +224,7 @@ def test_the_removal_of_rebuilt_copies_stops(event: Event) -> None:
     interrupt_each_step(RebuiltCopies, event)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('storage', ['S1', 'S2', 'S4'])
 def test_rebuilt_copies_are_not_released_during_a_maintenance(storage: str) -> None:
     interrupt_each_step(Release, lambda removal: maintain(removal, storage))

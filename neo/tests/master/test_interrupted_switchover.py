@@ -140,6 +140,7 @@ def test_the_active_site_does_not_hand_over(event: Event) -> None:
     interrupt_each_step(Grant, event)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('field, value', [
     ('lag', IN_STEP._replace(milliseconds=1501)), ('lag', IN_STEP._replace(transactions=None)),
     ('lag', IN_STEP._replace(trouble='a record is corrupt')), ('obstacle', 'a disk is full'),

@@ -14,6 +14,7 @@ from .test_invalidations import tids
 COMMITS = 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('clients', [1, 2, limits.MANY_CLIENTS])
 @pytest.mark.parametrize('position', range(COMMITS + 1))
 def test_a_new_client_learns_of_each_later_commit_once(clients: int, position: int) -> None:

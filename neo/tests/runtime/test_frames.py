@@ -132,6 +132,7 @@ def test_an_answer_that_is_too_large_is_an_error_for_that_request():
         assert loop._logs[-1] == (logging.CRITICAL, 'a packet cannot be sent: ' + error.message)
 
 
+@pytest.mark.long
 def test_a_request_that_is_too_large_is_refused_to_who_asks():
     node = Generous()
     with running(node) as (address, loop, status), Peer(address) as peer:
@@ -144,6 +145,7 @@ def test_a_request_that_is_too_large_is_refused_to_who_asks():
         assert peer.receive()[1] == 2           # nothing else has come of it
 
 
+@pytest.mark.long
 def test_after_a_notice_that_is_too_large_the_peer_begins_anew():
     node = Generous()
     with running(node) as (address, loop, status), Peer(address) as peer:

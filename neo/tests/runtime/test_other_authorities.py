@@ -144,6 +144,7 @@ def test_the_role_is_the_first_unit_that_names_one(
 
 
 # -- warnings -------------------------------------------------------------------------------------
+@pytest.mark.long
 @pytest.mark.parametrize('days, warns', [
     ((0, 1), False), ((-.7, .3), False), ((-.8, .2), True), ((-61, 29), False), ((-70, 20), True),
     ((-334, 31), False), ((-336, 29), True)])

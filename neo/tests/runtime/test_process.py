@@ -140,6 +140,7 @@ def test_a_frozen_process_is_named_within_seconds_and_kept():
         until(lambda: loop._logs[-1][1] == 'S2 answers again')
 
 
+@pytest.mark.long
 def test_system_calls_that_are_interrupted():
     """Signals at any moment neither lose bytes nor end anything."""
     with process() as (child, address), Peer(address) as peer:

@@ -3,6 +3,8 @@ import select
 import socket
 from contextlib import ExitStack
 
+import pytest
+
 from neo.cluster.nodes import events
 from neo.protocol import limits
 from neo.protocol.codec import encode
@@ -16,6 +18,7 @@ from .peer import Peer, until
 from .toys import Echo, Toy, events_of, running
 
 
+@pytest.mark.long
 def test_who_does_not_read_is_not_asked_for_more(echo):
     count, size = 150, 1 << 20
     with Peer(echo.address, buffer=1 << 16) as peer:

@@ -300,6 +300,7 @@ class News(Echo):
             self.reply(number, news)
 
 
+@pytest.mark.long
 def test_what_goes_to_many_is_in_memory_once(
         folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, 'OUTPUT_TOTAL', 64 * MiB)

@@ -36,6 +36,7 @@ def test_what_was_solved_is_told(tmp_path: Path) -> None:
     assert master.take(ConditionChanged).condition == ''
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('name', ['M1', 'M2', 'A1'])
 def test_people_hear_of_masters_and_admins_too(tmp_path: Path, name: str) -> None:
     now = datetime.now(timezone.utc)

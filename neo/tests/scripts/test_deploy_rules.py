@@ -97,6 +97,7 @@ def test_a_configuration_with_secrets_is_private(line: str, mode: int) -> None:
     assert configuration._access('[DEFAULT]\n%s\n' % line)[0] == mode
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('before, wanted, after', [(0o640, 0o644, 0o640), (0o644, 0o600, 0o600)],
                          ids=['stays private', 'gets a secret'])
 def test_the_mode_of_local_conf(bundle: Bundle, before: int, wanted: int, after: int) -> None:

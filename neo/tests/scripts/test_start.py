@@ -28,6 +28,7 @@ def test_ctrl_c_while_it_is_loaded(command: str) -> None:
     assert 'Traceback' not in rest and 'KeyboardInterrupt' not in rest
 
 
+@pytest.mark.long
 def test_streams_that_are_closed_or_know_few_characters(tmp_path: Path) -> None:
     begin = sys.executable, '-c', BEGIN % 'neoctl'
     subprocess.run(['sh', '-c', '"$@" <&- >&-', 'sh', *begin, 'cert', 'init', '--dir', tmp_path],

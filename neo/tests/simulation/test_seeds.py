@@ -99,7 +99,7 @@ def test_a_long_run_goes_on_where_it_was(tmp_path):
 
 
 @pytest.mark.parametrize('seed', [
-    pytest.param(26, marks=pytest.mark.essential),
+    26,
     72])                                # it has databases in files
 def test_a_seed_replays_exactly(seed):
     outputs = {simulate('--seed', seed, hash_seed=hash_seed).stdout for hash_seed in ('1', '2')}

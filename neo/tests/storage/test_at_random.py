@@ -72,6 +72,7 @@ def request_of(party, request, heard):
     return any(request == other for _, other in heard)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('seed', range(60))
 def test_nothing_is_left_in_the_end(seed):
     rnd = random.Random(seed)

@@ -176,6 +176,7 @@ def agree(one, other):
         group is not None and group == other[0].group)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('seed', range(200))
 def test_random_against_the_model(seed):
     rnd = random.Random(seed)

@@ -78,6 +78,7 @@ def test_the_oldest_transactions_go_first_even_after_a_restart(script: Script) -
     assert {revisions(script, oid) for oid in OIDS} == {1}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('rewrites', [True])
 @pytest.mark.parametrize('event', ['none', 'restart', 'another pack', 'removal'])
 def test_an_interrupted_rewrite_begins_again(script: Any, event: str) -> None:

@@ -99,22 +99,27 @@ class TestUndo(WithReplica, Undo):
     pass
 
 
+@pytest.mark.long
 class TestRecovery(Recovery, WithReplica):
     pass
 
 
+@pytest.mark.long
 class TestHistory(WithReplica, History):
     pass
 
 
+@pytest.mark.long
 class TestPacks(WithReplica, Packs):
     pass
 
 
+@pytest.mark.long
 class TestThreads(WithReplica, MTStorage.MTStorage):
     pass
 
 
+@pytest.mark.long
 class TestStates(WithReplica, Synchronization.SynchronizedStorage, ReadOnlyStorage.ReadOnlyStorage,
                  MVCCTests):
     pass
