@@ -120,7 +120,7 @@ def check_and_repair(cluster: Cluster, check: list[str], intact: str) -> None:
     wait_for(lambda: equal(cluster), 'it is replicated again')
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('is_backed_up', [False, True])
 def test_a_record_that_only_a_stopped_storage_has(tmp_path: Path, is_backed_up: bool) -> None:
     with Cluster(storages=2, replicas=1, partitions=1, admin=True, mysql=()) as cluster:

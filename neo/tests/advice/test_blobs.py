@@ -82,6 +82,7 @@ def test_a_missing_object(site: Operator, store: BucketClient) -> None:
     assert site.restored()[1][2] == CONTENT
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('mishap', ['lost', 'lost with the pins', 'replaced'])
 def test_the_owner_object(site: Operator, store: BucketClient, mishap: str) -> None:
     owner = ownership.read(store)
@@ -123,6 +124,7 @@ def test_a_prefix_that_another_cluster_owns(site: Operator, store: BucketClient)
     assert download(site) == CONTENT
 
 
+@pytest.mark.release
 def test_an_upload_that_a_copy_of_the_prefix_has_missed(site: Operator,
                                                         store: BucketClient) -> None:
     with closing(BucketClient(new_prefix())) as copy:
@@ -136,6 +138,7 @@ def test_an_upload_that_a_copy_of_the_prefix_has_missed(site: Operator,
     assert download(site) == CONTENT
 
 
+@pytest.mark.release
 def test_a_reference_to_an_unknown_bucket(site: Operator, heir: Operator,
                                           store: BucketClient) -> None:
     reference = site.storage._reads.blob(1, site.contents()[1][0]).reference
@@ -157,6 +160,7 @@ def test_a_reference_to_an_unknown_bucket(site: Operator, heir: Operator,
     assert 'none is missing' in heir.ctl('blobs', 'check') and download(heir) == CONTENT
 
 
+@pytest.mark.release
 def test_a_restore_into_a_cluster_without_a_bucket(site: Operator, heir: Operator) -> None:
     first = site.cluster.describe().last_tid
     site.commit({}, {2: b'a later one'})

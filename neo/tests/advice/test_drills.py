@@ -114,6 +114,7 @@ def test_a_takeover_during_a_drill(drill: Pair, discards: bool) -> None:
     drill.check(drill.b, (drill.a if discards else drill.b).tids[-1])
 
 
+@pytest.mark.release
 def test_a_manual_failover_is_not_a_drill(drill: Pair) -> None:
     paris, lyon = drill.paris, drill.lyon
     paris('set', 'cluster', 'STARTING_BACKUP')

@@ -281,6 +281,7 @@ def are_packed_to(sites: TwoSites, tid: int, seconds: float = 6) -> bool:
     return table_of(sites.a).packed == table_of(sites.b).packed == tid
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('standby_limit', [16])
 def test_a_backup_of_a_standby_holds_the_upstream_for_its_own_limit(sites):
     held = back_up_site(sites.b, sites.a.tids[-1])

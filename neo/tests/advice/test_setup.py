@@ -54,6 +54,7 @@ def refusal(check: Callable[..., object], *arguments: Any) -> str:
 
 
 # -- bundles --------------------------------------------------------------------------------------
+@pytest.mark.release
 def test_advice_for_one_site_leaves_the_other_alone(run: Run) -> None:
     run(*advised(run('init', status=1), 'as in `neoctl init db1 db2 db3`',
                  db1=HOSTS[0], db2=HOSTS[1], db3=HOSTS[2]))

@@ -45,6 +45,7 @@ class TestFromFile(Convert):
     storages, replicas = 2, 1
 
 
+@pytest.mark.release
 class TestToFile(Convert):
     __test__ = True
     ours = 'source',

@@ -61,6 +61,7 @@ class Server:
         self._process.wait()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('kind', SERVERS)
 def test_served_by(cluster: Cluster, kind: str) -> None:
     need_package('gunicorn')            # all these servers are installed together

@@ -57,6 +57,7 @@ def as_of_2_1(site: Site, **changes: Any) -> None:
                 folder.add(writer, file._replace(facts=None, **changes))
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('backs_up', [True, False])
 def test_a_restored_cluster_has_the_facts_of_its_source(site: Site, backs_up: bool) -> None:
     deleted, later = delete_and_pack(site, backs_up)
@@ -131,6 +132,7 @@ def test_a_backup_of_2_1_has_the_pack_and_is_continued(site: Site) -> None:
     assert site.restored() == site.contents()
 
 
+@pytest.mark.release
 def test_through_a_filestorage_and_back(site: Site) -> None:
     deleted, later = delete_and_pack(site)
     site.truncate(u64(site.storage.lastTransaction()))

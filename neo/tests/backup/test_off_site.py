@@ -311,7 +311,7 @@ def test_a_check_that_cannot_reach_the_store_raises_the_alert(
     assert str(single.folder) in single.cluster.ctl('print', 'summary')[0]
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('fault', [full, denied])
 def test_an_unreadable_store_is_neither_damage_nor_loss(
         single: Site, proxy: FaultyStore, fault: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -330,7 +330,7 @@ def test_an_unreadable_store_is_neither_damage_nor_loss(
     assert sorted(site.folder.glob('*')) == before
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('options', [(), ('--no-history',)])
 def test_a_restore_continues_after_an_outage(single: Site, proxy: FaultyStore, options: Any,
                                              monkeypatch: pytest.MonkeyPatch) -> None:

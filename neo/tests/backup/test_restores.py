@@ -227,6 +227,7 @@ def test_a_restore_continues_another_kind_of_copy(site: Site, other: Cluster) ->
     assert_same(site, other)
 
 
+@pytest.mark.release
 def test_a_restore_survives_a_restart_of_the_cluster(site: Site, other: Cluster) -> None:
     for oid in range(6):
         site.commit({}, {oid: os.urandom(MiB)})

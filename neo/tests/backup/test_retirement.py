@@ -40,6 +40,7 @@ def holds(cluster: Cluster) -> dict[str, Any]:
     return {hold['name']: hold for hold in listed}
 
 
+@pytest.mark.release
 def test_a_backup_is_retired_with_its_pin(single: Site, store: Store) -> None:
     cluster, name = single.cluster, Directory(str(single.folder)).location
     single.commit({0: b'root 1'}, {1: b'blob'})

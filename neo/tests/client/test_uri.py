@@ -30,6 +30,7 @@ def test_any_text(text: str) -> None:
     check('neo://test@127.0.0.1:1?' + text)
 
 
+@pytest.mark.release
 @settings(max_examples=300)
 @given(st.lists(st.tuples(st.sampled_from(KEYS), st.sampled_from(VALUES) | st.text(max_size=9)),
                 max_size=3))

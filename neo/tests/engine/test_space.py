@@ -252,6 +252,7 @@ def fill_at(countdown, number, disk):
         disk.fill()
 
 
+@pytest.mark.release
 def test_the_disk_is_full_from_any_call_on(path, disk):
     number, done = 1, False
     while not done:

@@ -80,6 +80,7 @@ def test_all_kinds_of_work(disk: SmallDisk, count: int, size: int) -> None:
         assert engine.used() < MiB and engine.space().reserved > 20 * MiB
 
 
+@pytest.mark.release
 def test_a_lock_that_changes_a_whole_large_index(disk: SmallDisk) -> None:
     base = 1 << 58
     with opened(disk) as engine:

@@ -85,6 +85,7 @@ def test_only_readers_get_in(path: Path, engine: Any) -> None:
         assert reads.one(0, MAX_ID)[0][1] == 11
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('version', former.COMMITS)
 def test_an_older_release_is_refused_before_it_rewrites_the_log(
         path: Path, engine: Any, tmp_path: Path, version: int) -> None:
@@ -145,7 +146,7 @@ def test_a_removed_index_only_keeps_new_readers_out(path: Path, engine: Any) -> 
     assert os.listdir(path.parent) == [path.name] and last_tid(path) == 11
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_the_log_stays_short_under_continuous_reads(path: Path, engine: Any) -> None:
     with ExitStack() as stack:
         readers = [stack.enter_context(reader(engine)) for _ in range(3)]

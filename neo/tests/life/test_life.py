@@ -122,6 +122,7 @@ def test_a_forced_start_just_after_a_restore_keeps_it(life: Life) -> None:
     assert site.head is head
 
 
+@pytest.mark.release
 def test_a_life_reaches_large_files_and_a_deferred_index(life: Life) -> None:
     cluster = life.live.cluster
     if not life.live.is_finalized:
@@ -133,12 +134,14 @@ def test_a_life_reaches_large_files_and_a_deferred_index(life: Life) -> None:
     assert any('deferring the oid index' in storage.log() for storage in cluster.storages)
 
 
+@pytest.mark.release
 def test_clocks_reach_the_daemons(life: Life) -> None:
     life.live.clock.offset = 10 * DAY
     life.live.restart()
     assert 9 * DAY < time_of(life.serve(Request.add).tid) - life.clock.now() < 11 * DAY
 
 
+@pytest.mark.release
 def test_requests_survive_killed_and_stopped_readers(life: Life) -> None:
     for name in 'kill_readers', 'stop_readers':
         life.do(name)

@@ -112,6 +112,7 @@ def use(cluster, last_oid):
     db.close()
 
 
+@pytest.mark.release
 def test_into_two_storages_without_replicas(files):
     with Cluster(storages=2) as cluster:
         status, output, errors = neomigrate(*into(cluster, files / 'some.fs', '--verify'))

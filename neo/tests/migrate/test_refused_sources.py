@@ -90,7 +90,7 @@ def test_tids_that_go_back(tmp_path, kind):
     side.close()
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('kind', [FileSide, NewFileSide])
 def test_an_object_that_is_too_large(tmp_path, kind):
     source = str(tmp_path / 'source.fs')

@@ -151,6 +151,7 @@ def test_a_store_that_cannot_be_used_changes_nothing(site: Operator, store: faul
     assert 'wrong checksum' in site.use(new_prefix()._replace(endpoint=store.endpoint))
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('method, path', [('GET', '?uploads'), ('DELETE', 'uploadId')])
 def test_the_probe_abandons_an_upload(store: faults.FaultyStore, method: str, path: str) -> None:
     with closing(BucketClient(new_prefix()._replace(endpoint=store.endpoint))) as client:

@@ -87,6 +87,7 @@ def test_a_client_is_killed():
         wait_for(nothing_is_left, 'all of it is removed')
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('reading', [False, True])
 def test_a_storage_is_killed(reading):
     """Who reads or writes a blob goes on, and the storage has all of it in the end."""

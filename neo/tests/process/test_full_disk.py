@@ -125,6 +125,7 @@ def test_writes_go_on_without_a_full_disk_and_it_comes_back(cluster, disk):
     check(client, done)
 
 
+@pytest.mark.release
 def test_somebody_else_fills_the_disk(cluster, disk):
     """What has been stored is committed there too, what comes later is on the other one only, and
     no daemon stops."""

@@ -116,6 +116,7 @@ def blob(storage: Any, oid: bytes, tid: bytes) -> bytes | None:
         return None
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('copy, count', [
     (copyTransactionsFromTo, FEW),
     (lambda source, there: there.copyTransactionsFrom(source), MANY)],

@@ -93,6 +93,7 @@ def check_clean_stop(simple, number, directory):
     assert (directory / 'd' / 'storage1.sqlite').exists()
 
 
+@pytest.mark.release
 def test_sigterm_stops_all_cleanly(simple, tmp_path):
     check_clean_stop(simple, signal.SIGTERM, tmp_path)
 

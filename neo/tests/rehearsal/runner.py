@@ -27,7 +27,7 @@ PARTS = {
     'pods': 'pods:rehearse',
     'systemd': 'systemd:rehearse',
 }
-ALL = [part for part in PARTS if part != 'short']       # it repeats a piece of `sites`
+ALL = [part for part in PARTS if part != 'short']       # most other parts begin with it
 LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/{zope,neobackup}*.log'
 
 

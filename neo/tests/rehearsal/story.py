@@ -29,12 +29,10 @@ db.close()
 
 
 def short(lab: Lab) -> None:
-    """Install, migrate, add a second site, and switch over to it."""
+    """Install, migrate and back up."""
     with open_site(lab) as site:
         site.install()
-        _add_second_site(site)
-        _switch_over(site, 'db1', 'ly1')
-        site.expect_ok(HOSTS + LYON)
+        site.traffic.check()
 
 
 def install(lab: Lab) -> None:

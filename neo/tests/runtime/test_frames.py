@@ -31,7 +31,7 @@ def test_half_frames(echo):
         assert peer.receive()[0].data == b'xxx'
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_big_frames_both_ways():
     class Keep(Echo):
         def received(self, connection, packet, request_id):
@@ -45,7 +45,7 @@ def test_big_frames_both_ways():
         assert peer.receive()[0] == packet
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_turn_that_takes_long_and_gets_on():
     class Busy(Toy):
         done = False
@@ -145,7 +145,7 @@ def test_a_request_that_is_too_large_is_refused_to_who_asks():
         assert peer.receive()[1] == 2           # nothing else has come of it
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_after_a_notice_that_is_too_large_the_peer_begins_anew():
     node = Generous()
     with running(node) as (address, loop, status), Peer(address) as peer:

@@ -40,7 +40,7 @@ def test_a_redirected_stream_has_no_priorities(tmp_path: Path) -> None:
     assert lines and not any(line.startswith('<') for line in lines)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('command, arguments', [
     ('neomaster', ['-f', os.devnull + '/neo.conf']), ('neobackup', ['--list', os.devnull])])
 def test_a_failure_is_an_error(command: str, arguments: list[str], tmp_path: Path) -> None:

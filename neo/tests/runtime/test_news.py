@@ -87,7 +87,7 @@ def test_who_reads_wakes_though_others_take_in_its_answer(nap):
             client.close()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_what_has_come_is_taken_in_at_once():
     """Even if another thread reads, and others compute."""
     with running(Echo()) as (address, loop, status):

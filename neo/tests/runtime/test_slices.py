@@ -158,7 +158,7 @@ def test_the_amount_does_not_grow_while_the_node_limits_its_slices():
     assert max(amount for _name, amount in node.given[1:]) <= 40
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_its_share_under_load_and_no_more():
     node = Worker({'work': 10 ** 9})
     driver = Driver(Records())

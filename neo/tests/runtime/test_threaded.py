@@ -138,7 +138,7 @@ def test_timers_while_the_application_computes(client):
         load(client, 1)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_what_nobody_waits_for_is_read_soon(client):
     """Also while the background rests long, as the application reads for itself."""
     def spent():

@@ -169,7 +169,7 @@ def test_nothing_below_tls_1_3(folder: Path) -> None:
         until(lambda: any('protocol' in message for _, message in log))
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_who_is_refused_again_and_again(folder: Path) -> None:
     """… is in the log once a minute for each reason."""
     echo = Echo()
@@ -300,7 +300,7 @@ class News(Echo):
             self.reply(number, news)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_what_goes_to_many_is_in_memory_once(
         folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, 'OUTPUT_TOTAL', 64 * MiB)

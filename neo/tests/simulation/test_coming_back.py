@@ -87,6 +87,7 @@ def goes_on(sim: Simulation, copied: Any) -> None:
     sim.wait(copied)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('kind, number', [
     *[('effect', number) for number in range(1, 12)],
     *[(kind, number) for kind in ('commit', 'committed') for number in range(1, 4)]])

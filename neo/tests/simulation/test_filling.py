@@ -39,6 +39,7 @@ def ends_well(sim, *commits):
     assert not sim.judge()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('kind, number', [
     *[('effect', number) for number in range(1, 30)],
     *[(kind, number) for kind in ('commit', 'committed') for number in range(1, 6)]])

@@ -37,6 +37,7 @@ def test_episodes(episodes: tuple[str, ...]) -> None:
     assert sites.counts['automatic collections: done']
 
 
+@pytest.mark.release
 def test_a_restarted_site_remembers_that_its_former_upstream_has_followed(
         sites: ManagedSites) -> None:
     """That site may take over again, so collections have to wait for it."""

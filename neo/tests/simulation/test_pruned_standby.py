@@ -112,6 +112,7 @@ def test_switching_back_after_the_last_shared_transaction_was_pruned(sites: TwoS
     assert sites.judge() == []
 
 
+@pytest.mark.release
 def test_an_upstream_restored_from_an_old_copy_is_noticed_behind_pruning() -> None:
     with closing(TwoSites(1, pruning=0, storages=1, replicas=0, masters=1, stateful=())) as sites:
         a, b = sites.a, sites.b

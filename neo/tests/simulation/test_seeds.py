@@ -83,6 +83,7 @@ def test_seeds_on_mariadb(mariadb, seed):
             mariadb().empty(database)
 
 
+@pytest.mark.release
 def test_the_command_counts_what_it_has_done():
     run = simulate(*SHORT, '--seeds', 2, '--jobs', 2)
     assert run.returncode == 0, run.stdout + run.stderr
@@ -98,9 +99,7 @@ def test_a_long_run_goes_on_where_it_was(tmp_path):
     assert run.stdout.splitlines()[:-1] == simulate(*SHORT, '--seeds', 2).stdout.splitlines()[:-1]
 
 
-@pytest.mark.parametrize('seed', [
-    26,
-    72])                                # it has databases in files
+@pytest.mark.parametrize('seed', [26, 72])      # the second has databases in files
 def test_a_seed_replays_exactly(seed):
     outputs = {simulate('--seed', seed, hash_seed=hash_seed).stdout for hash_seed in ('1', '2')}
     assert len(outputs) == 1 and 'trace ' in min(outputs)

@@ -183,6 +183,7 @@ def test_a_follower_leaves_a_namesake_of_its_upstream() -> None:
         assert 'is not the cluster that was replicated' in following(b)['text']
         a.world.network.stale.clear()
         assert sites.run_for(15, lambda: b.client.heard == a.tids[-1])
+@pytest.mark.release
 @pytest.mark.parametrize('in_drill', [False, True])
 def test_a_follower_tries_the_other_names_of_its_upstream(in_drill: bool) -> None:
     """The first name stays wrong, and the namesake announces masters whose names are right."""

@@ -83,6 +83,7 @@ def test_all_above_is_removed_everywhere():
         assert not engine.needs_cleaning and not engine.find(tids[0] + 1, tids[-1])
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('kind, number', [
     *[('effect', number) for number in range(1, 25)],
     *[(kind, number) for kind in ('commit', 'committed') for number in range(1, 6)]])

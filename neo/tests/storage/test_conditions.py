@@ -138,7 +138,7 @@ def test_the_warning_comes_early_on_a_large_disk():
     assert [low_space(it) // GiB for it in (0, 10 * GiB, 200 * GiB, 4000 * GiB)] == [1, 1, 4, 10]
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_who_tries_again_at_once_is_not_worth_a_line(small):
     for _ in range(50):
         small.a.ask(Store(TTID, [large(1, 4)], ()))

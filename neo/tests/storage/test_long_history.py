@@ -99,7 +99,7 @@ def test_an_interrupted_rewrite_begins_again(script: Any, event: str) -> None:
     assert script.engine.measure()[1] < 300_000 and not is_rewriting(script)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('rewrites', [False, True])
 def test_the_scan_takes_over_at_a_corrupt_page(script: Any) -> None:
     stop(script)

@@ -289,6 +289,7 @@ def test_an_object_that_is_deleted_after_a_failover_is_uploaded_again() -> None:
         assert read(cluster.client(), (oid, tid)) == data
 
 
+@pytest.mark.release
 def test_an_import_opens_only_what_the_bucket_lacks(cluster: Cluster, store: FaultyStore) -> None:
     storage, known, hold = cluster.client(), content(), Hold()
     commit(storage, known=known)
@@ -319,6 +320,7 @@ def test_an_import_opens_only_what_the_bucket_lacks(cluster: Cluster, store: Fau
     assert len(list(storage._blobs.buckets.client(other.id).list('blobs/'))) == 3
 
 
+@pytest.mark.release
 def test_a_fork_and_an_interrupt_during_an_upload(cluster: Cluster, store: FaultyStore) -> None:
     storage, hold, data = cluster.client(), Hold(), content()
     store.inject(hold, 'PUT', times=1)
@@ -351,7 +353,7 @@ sys.stdin.read()
 """
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_an_upload_does_not_delay_the_exit(cluster: Cluster, store: FaultyStore,
                                            tmp_path: Path) -> None:
     """An exit handler can still commit a blob."""

@@ -223,6 +223,7 @@ os._exit(0)
 '''
 
 
+@pytest.mark.release
 def test_greenlets_that_go_on_in_a_child(cluster: Cluster, tmp_path: Path) -> None:
     """The file of the parent is not theirs."""
     done = subprocess.run([sys.executable, '-c', GREENLETS, cluster.masters, cluster.name,

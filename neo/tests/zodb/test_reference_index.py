@@ -190,6 +190,7 @@ def test_only_changed_records_are_read(site: Site) -> None:
     assert size < 2100
 
 
+@pytest.mark.release
 def test_most_objects_of_a_range_have_changed(caplog: Any) -> None:
     """Storages then scan the range, in which some objects are not wanted."""
     with Cluster(storages=3, replicas=1, mysql=(1,)) as cluster:
