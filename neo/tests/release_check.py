@@ -1,6 +1,7 @@
 """Run everything that a release must pass.  This takes hours, and needs root and micromamba.
 
-A part that has passed for the current commit is not run again, unless it is named.
+A part that has passed for the current commit is not run again, unless it is named.  The rehearsal
+always skips those of its own parts that have passed.
 """
 import argparse
 import os
@@ -47,7 +48,8 @@ def check(checkout: Path, parts: dict[str, str], named: list[str]) -> int:
     commit = current_commit(checkout)
     results = checkout / '.release-check' / commit
     results.mkdir(parents=True, exist_ok=True)
-    environment = {key: value for key, value in os.environ.items() if key not in SELECTING}
+    environment = {key: value for key, value in os.environ.items()
+                   if key not in SELECTING and not key.endswith('_SEEDS')}
     environment['CI'] = 'true'          # a skipped test is a failure
     environment['RESULTS'] = str(results.relative_to(checkout))
     failed = []

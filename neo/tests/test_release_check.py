@@ -1,4 +1,5 @@
 """The release check resumes, and counts a result only for the commit that it has tested."""
+import os
 import subprocess
 
 import pytest
@@ -11,8 +12,14 @@ PARTS = {name: 'echo %s >>../ran; test ! -e ../%s-fails' % (name, name) for name
 
 
 @pytest.fixture
-def checkout(tmp_path):
+def checkout(tmp_path, monkeypatch):
     need_program('git')
+    # In a hook, git's variables name the developer's own repository.
+    for name in list(os.environ):
+        if name.startswith('GIT_'):
+            monkeypatch.delenv(name)
+    monkeypatch.setenv('GIT_CONFIG_GLOBAL', os.devnull)
+    monkeypatch.setenv('GIT_CONFIG_SYSTEM', os.devnull)
     path = tmp_path / 'checkout'
     path.mkdir()
     (path / '.gitignore').write_text('.release-check')
@@ -60,4 +67,6 @@ def test_the_caller_cannot_make_a_part_check_less(checkout, monkeypatch):
     monkeypatch.setenv('MAKEFLAGS', 'ARGS=--quick')
     monkeypatch.setenv('PYTEST_ADDOPTS', '--gate')
     monkeypatch.setenv('CI', 'false')
-    assert check(checkout, {'one': 'test "$CI$MAKEFLAGS$PYTEST_ADDOPTS" = true'}, []) == 0
+    monkeypatch.setenv('NEO_CRASH_SEEDS', '1')
+    part = 'test "$CI$MAKEFLAGS$PYTEST_ADDOPTS$NEO_CRASH_SEEDS" = true'
+    assert check(checkout, {'one': part}, []) == 0
