@@ -53,7 +53,10 @@ def check(checkout: Path, parts: dict[str, str], named: list[str]) -> int:
     environment['CI'] = 'true'          # a skipped test is a failure
     environment['RESULTS'] = str(results.relative_to(checkout))
     failed = []
-    for part in named or [part for part in parts if not (results / part).exists()]:
+    for part in named or parts:
+        if not named and (results / part).exists():
+            print('==== %s has already passed' % part, flush=True)
+            continue
         print('==== %s: %s' % (part, parts[part]), flush=True)
         (results / part).unlink(missing_ok=True)
         began = time.monotonic()
