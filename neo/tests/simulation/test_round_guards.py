@@ -105,6 +105,20 @@ def test_the_worker_reads_the_references_of_every_copy() -> None:
     assert outcome.result == [LEFT, LEFT]
 
 
+def test_the_announced_tid_covers_commits_during_the_scan(scene: Scene) -> None:
+    """An undo may refer to a sealed object, and a pack may hide that from the scan.  A backup must
+    have that transaction before it confirms the round."""
+    scene.sweep()
+    end_of_scan = scene.breakpoint.steps.index('list blobs') - 1
+    with closing(Scene(step=end_of_scan)) as replay, closing(replay.sim):
+        replay.run()
+        refer_to(replay, NEW)
+        committed = replay.sim.primary().serving.transactions.last_told
+        replay.sweep()
+        announced, = pins.rounds(replay.bucket)
+    assert announced.tid == committed
+
+
 def test_a_reference_to_another_prefix_keeps_nothing(scene: Scene) -> None:
     refer_to(scene, LEFT._replace(bucket=b'bucket02'))
     scene.sweep()

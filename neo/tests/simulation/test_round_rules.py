@@ -132,6 +132,16 @@ def test_nothing_is_deleted_by_a_list_of_a_later_format(scene: Scene) -> None:
     assert scene.has(LEFT) and not scene.results[-1].failure
 
 
+def test_the_time_before_an_object_is_sealed_is_no_part_of_its_grace_period() -> None:
+    with closing(Scene(SEALING, step=0)) as scene, closing(scene.sim):
+        scene.run()
+        scene.sim.run_for(3 * GRACE)
+        assert not scene.sweep().failure
+        assert scene.has(LEFT)
+        scene.sweep()
+        assert not scene.has(LEFT)
+
+
 def test_an_upload_has_the_whole_grace_period(scene: Scene) -> None:
     began = end_the_grace_period_exactly(scene) - GRACE
     scene.store.uploads = [Unfinished(LEFT.key, 'old', began - 1),
