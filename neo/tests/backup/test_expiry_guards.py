@@ -5,6 +5,7 @@ import os
 import signal
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, redirect_stderr
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ import pytest
 
 from neo.backup.backup import Backup
 from neo.backup.chores import ChoreFailed
+from neo.backup.medium import leases
 from neo.backup.medium.interface import UNFINISHED
 from neo.backup.retention.clock import DAY
 from neo.backup.source.source import Source
@@ -27,7 +29,7 @@ from neo.scripts import neobackup
 from ..advice.test_unasked import Log
 from ..bucket_faults import FaultyStore, denied
 from ..buckets import server
-from ..daemons import Cluster
+from ..daemons import Cluster, wait_for
 from .handmade import add, corrupt, summary
 from .media import in_bucket
 from .sites import KEEP, Site, address, fails, run, succeeds
@@ -154,12 +156,14 @@ def test_it_does_not_count_down_if_it_cannot_delete(site: Site, proxy: FaultySto
 
 # -- the chores -----------------------------------------------------------------------------------
 @contextmanager
-def opened(site: Site, keep: float = KEEP, **options: Any) -> Iterator[Backup]:
+def opened(site: Site, keep: float = KEEP, folder: Directory | None = None,
+           **options: Any) -> Iterator[Backup]:
     def connect() -> Source:
         return Source('test', site.cluster.client(read_only=True, cache_size=0))
     progress = Progress(io.StringIO())
     progress.start('copying', 0, None, False)
-    with site.open().writing() as folder, closing(Backup(
+    folder = folder or site.open()
+    with folder.writing(), closing(Backup(
             folder, connect, progress, site.said.append, lambda: False, keep, **options)) as backup:
         yield backup
 
@@ -224,6 +228,29 @@ def test_no_expiry_is_tried_if_the_chores_cannot_delete(site: Site, proxy: Fault
     said = run_chores(site)
     assert 'cannot delete' in said
     assert 'the clock may be wrong' not in said
+
+
+def test_the_chores_leave_the_expiry_to_a_process_that_waits_for_its_turn(
+        site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    def take_a_turn() -> None:
+        with site.open().expiring():
+            pass
+
+    def is_waiting() -> bool:
+        return any(site.folder.glob('%s%s.*' % (leases.FOLDER, leases.EXPIRE)))
+    monkeypatch.setattr(leases, 'POLL', .02)
+    site.folder = in_bucket()
+    add_expired(site)
+    folder = site.open()
+    with ThreadPoolExecutor(1) as pool, opened(site, folder=folder) as backup:
+        expiry = pool.submit(take_a_turn)
+        wait_for(is_waiting, 'the expiry to ask for its turn')
+        folder.medium.coordination.confirm()    # this lists the leases, like the periodic renewal
+        list(backup.chores.run(no_copy))
+    expiry.result()
+    assert has_first_backup(site)
+    run_chores(site)
+    assert not has_first_backup(site)
 
 
 def test_trust_in_the_clock_is_not_used_up_before_the_first_backup(site: Site) -> None:
