@@ -1,10 +1,11 @@
-"""What keeps `--expire` and the chores of `--keep` from removing or replacing a full backup."""
+"""What keeps `--expire` and the chores from removing or replacing a full backup."""
 import errno
 import io
 import os
 import signal
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, redirect_stderr
 from pathlib import Path
@@ -19,7 +20,9 @@ from neo.backup.medium.interface import UNFINISHED
 from neo.backup.retention.clock import DAY
 from neo.backup.source.source import Source
 from neo.backup.store.directory import Directory
-from neo.backup.store.file_format import Extent, Name
+from neo.backup.store.entries import RECORD, REMOVED, Entry
+from neo.backup.store.file_format import Extent, Hole, Name
+from neo.backup.verifying.losses import set_uncompared, uncompared
 from neo.cluster.ids import tid_at
 from neo.copying.facts import ClusterFacts
 from neo.copying.progress import Progress
@@ -30,7 +33,7 @@ from ..advice.test_unasked import Log
 from ..bucket_faults import FaultyStore, denied
 from ..buckets import server
 from ..daemons import Cluster, wait_for
-from .handmade import add, corrupt, summary
+from .handmade import add, begun, corrupt, summary
 from .media import in_bucket
 from .sites import KEEP, Site, address, fails, run, succeeds
 
@@ -38,6 +41,8 @@ EXPIRE = '--expire', '--keep', '90d'
 COUNTED_DOWN = 'Continuing now'
 WAITS = 'nothing expires until the cluster has all of its data'
 MAKING = 'making a new full backup'
+OBJECT = RECORD, 7, b'data', None
+NO_OBJECT = REMOVED, 7
 
 
 @pytest.fixture(scope='module')
@@ -57,12 +62,12 @@ def site(cluster: Cluster, folder: Directory, monkeypatch: pytest.MonkeyPatch) -
     cluster.close_clients()
 
 
-def add_file(site: Site, *name: int, **fields: Any) -> Name:
-    """Add a file without transactions to this cluster's backup."""
+def add_file(site: Site, *name: int, entries: Iterable[Entry] = (), **fields: Any) -> Name:
+    """Add a file to this cluster's backup.  By default, it has no transactions."""
     state = Source('test', site.storage).read_state()
     file = summary(*name, cluster_id=state.cluster_id, history=state.history)
     with site.open().writing() as folder:
-        return add(folder, file._replace(**fields), ())
+        return add(folder, file._replace(**fields), entries)
 
 
 def add_expired(site: Site, **fields: Any) -> Name:
@@ -312,3 +317,132 @@ def test_a_full_disk_fails_only_the_expiry_unlike_other_errors(
     add_expired(site)
     with pytest.raises(error, match=os.strerror(code)):
         run_chores(site, inform=write_to_log)
+
+
+# -- the comparison with a new full backup --------------------------------------------------------
+def add_full_backups(site: Site, *records: Entry) -> list[Name]:
+    """Add a full backup of a packed cluster for each record.  None has been compared yet."""
+    last = site.commit({0: b'root'})
+    names = []
+    for number, record in enumerate(records, 1):
+        names.append(add_file(site, 0, last, number, number, entries=[begun(1), record],
+                              holes=(Hole(1, 2, True),)))
+    with site.open().writing() as folder:
+        for branch in folder.branches[:-1]:
+            set_uncompared(folder, branch, True)
+    return names
+
+
+def full_backups(site: Site) -> set[int]:
+    with site.open().reading() as folder:
+        return {branch.copy for branch in folder.branches}
+
+
+def still_to_compare(site: Site) -> set[int]:
+    with site.open().reading() as folder:
+        return {branch.copy for branch in uncompared(folder)}
+
+
+def test_a_new_backup_with_all_objects_is_kept_and_compared_only_once(site: Site) -> None:
+    add_full_backups(site, OBJECT, OBJECT)
+    run_chores(site)
+    assert full_backups(site) == {1, 2}
+    assert not still_to_compare(site)
+
+
+def test_a_new_backup_that_lacks_an_object_is_discarded(site: Site) -> None:
+    add_full_backups(site, NO_OBJECT, OBJECT, NO_OBJECT)
+    with pytest.raises(ChoreFailed, match='lost object 0x7.*--branch 2.*was discarded'):
+        run_chores(site)
+    assert full_backups(site) == {1, 2}
+
+
+def test_a_new_backup_is_kept_if_its_predecessor_lacks_the_object_too(site: Site) -> None:
+    add_full_backups(site, OBJECT, NO_OBJECT, NO_OBJECT)
+    with pytest.raises(ChoreFailed, match='--branch 1. The new full backup is incomplete'):
+        run_chores(site)
+    assert full_backups(site) == {1, 2, 3}
+
+
+def test_a_new_backup_is_kept_if_its_predecessor_turns_out_to_be_corrupt(site: Site) -> None:
+    old, _ = add_full_backups(site, OBJECT, NO_OBJECT)
+    tid = site.commit({0: b'later'})
+    increment = add_file(site, old.last, tid, entries=[begun(tid)])
+    corrupt(site.open(), increment)
+    with pytest.raises(ChoreFailed, match='The new full backup is incomplete'):
+        run_chores(site)
+    assert full_backups(site) == {1, 2}
+    assert site.open().contents.marked() == {str(increment)}
+
+
+def test_a_corrupt_new_backup_is_marked_for_the_next_run(site: Site) -> None:
+    _, new = add_full_backups(site, OBJECT, OBJECT)
+    corrupt(site.open(), new)
+    with pytest.raises(ChoreFailed, match='is damaged'):
+        run_chores(site)
+    assert site.open().contents.marked() == {str(new)}
+
+
+@pytest.mark.parametrize('remaining', [0, 1])
+def test_a_comparison_stays_due_while_the_newer_backups_are_missing(
+        site: Site, remaining: int) -> None:
+    missing = add_full_backups(site, OBJECT, OBJECT, OBJECT)[remaining:]
+    folder = site.open()
+    with opened(site, folder=folder) as backup:
+        comparisons = backup.chores._compare()
+        next(comparisons)               # that of backups 2 and 3 has begun
+        for name in missing:
+            folder.forget(name)
+        list(comparisons)
+    assert still_to_compare(site) == {1}
+
+
+def test_a_discarded_backup_cannot_return_as_compared_after_a_power_failure(site: Site) -> None:
+    _, new = add_full_backups(site, OBJECT, NO_OBJECT)
+    add_file(site, 0, 1, 3, 3, complete=False)      # removing the newest branch would sync anyway
+    flag, = site.folder.glob('uncompared-*')
+    listings = []
+
+    def list_at_fsync(frame: Any, event: str, function: Any) -> None:
+        if event == 'c_call' and function is os.fsync:
+            listings.append(os.listdir(site.folder))
+    profiler = sys.getprofile()
+    with opened(site) as backup, pytest.raises(ChoreFailed, match='was discarded'):
+        sys.setprofile(list_at_fsync)
+        try:
+            list(backup.chores.run(no_copy))
+        finally:
+            sys.setprofile(profiler)
+    assert any(flag.name in names and str(new) not in names for names in listings)
+
+
+# -- making room on a full disk -------------------------------------------------------------------
+def make_room(site: Site) -> str:
+    with opened(site) as backup:
+        backup.chores.make_room()
+    return '\n'.join(site.said)
+
+
+def test_an_unfinished_backup_is_removed_to_make_room_unless_it_is_being_read(site: Site) -> None:
+    add_full_backups(site, OBJECT)
+    add_file(site, 0, 1, 2, 2, complete=False)
+    with site.open().reading():
+        assert 'removed' not in make_room(site)
+    assert full_backups(site) == {1, 2}
+    assert 'removed the unfinished full backup 2' in make_room(site)
+    assert full_backups(site) == {1}
+
+
+def test_the_blobs_of_an_unfinished_file_are_removed_to_make_room(site: Site) -> None:
+    add_full_backups(site, OBJECT)
+    folder = site.open()
+    leftover = folder.contents.path(folder.contents.name(bytes(32)))
+    folder.medium.put(leftover, b'blob')
+    make_room(site)
+    assert not (site.folder / leftover).exists()
+
+
+def test_making_room_does_not_fail_if_it_cannot_delete(site: Site, proxy: FaultyStore) -> None:
+    add_full_backups(site, OBJECT)
+    proxy.inject(denied, 'DELETE', UNFINISHED)
+    assert 'removed' not in make_room(site)
