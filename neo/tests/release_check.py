@@ -38,7 +38,7 @@ def current_commit(checkout: Path) -> str:
         if done.returncode:
             sys.exit('The release check needs a git clone.')
         return done.stdout.rstrip()
-    if changes := git('status', '--porcelain'):
+    if changes := git('status', '--porcelain', '--untracked-files=normal'):
         sys.exit('The release check tests a commit. Commit or remove these changes:\n' + changes)
     return git('rev-parse', 'HEAD')
 
