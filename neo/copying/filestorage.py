@@ -27,7 +27,7 @@ class FileSide(Side):
     """The file of a FileStorage, read without index and lock: it may be in use.  What was committed
     when reading started is there."""
 
-    in_bytes = True
+    in_bytes = _is_file = True
 
     def __init__(self, path, blob_dir=None):
         super().__init__(path)

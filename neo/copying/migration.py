@@ -9,7 +9,8 @@ from ..cluster.ids import moment, tid_at, tid_text
 from ..cluster.table.facts import Facts
 from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
-from .records import difference, digest, lacks_what_was_packed, without_pointers
+from .counts import Counts
+from .records import Past, difference, digest, lacks_what_was_packed, without_pointers
 from .sides import Batch, MigrationError, reason
 
 # How many transactions `--quick` compares.
@@ -93,6 +94,7 @@ class Migration:
         self.compared = 0       # transactions found in the destination
         self.copied = 0         # … and brought there
         self.skipped = 0        # … and found by their number only
+        self.source_counts, self.destination_counts = Counts(), Counts()
         self.checked = False    # was all of those read back, and compared?
         self.last = 0           # tid of the last one that is there
         self._cut_short = None  # why the others are not copied: an exception
@@ -144,8 +146,18 @@ class Migration:
     def begin(self):
         """From what the destination has now."""
         self.last = self.destination.last_tid()
-        self.skipped = self.compared = self.copied = 0
+        self._reset_counts()
         self._batches.clear()
+
+    def _reset_counts(self) -> None:
+        self.skipped = self.compared = self.copied = 0
+        self.source_counts, self.destination_counts = Counts(), Counts()
+
+    def accept(self, ours: Past, theirs: Past) -> None:
+        """Count a transaction that both sides have, once the copy's blobs are known to exist."""
+        self.destination.verify_objects(theirs)
+        self.source_counts.add(ours)
+        self.destination_counts.add(theirs)
 
     def run(self, quick=False):
         """Compare what is in the destination, and copy the rest."""
@@ -186,7 +198,8 @@ class Migration:
         if self._batches:
             number, total = 0, sum([copied.count for copied in self._batches])
             self.progress.start('checking', 0, total, False)
-            there = self.destination.transactions(self._batches[0].first)
+            there = map(self.destination_counts.add,
+                        self.destination.transactions(self._batches[0].first))
             for copied in self._batches:
                 if digest(islice(there, copied.count)) != copied.digest:
                     raise Differ('%s differs from what was copied, in transactions %#018x to'
@@ -199,8 +212,9 @@ class Migration:
 
     def verify(self):
         """Compare everything, from the beginning."""
-        self.skipped = self.compared = self.copied = 0
+        self._reset_counts()
         self.source.position = 0
+        self.source.asks_for_all = True
         self._start('verifying')
         missing = next(self._compare(self.read(), 0), None)
         if missing is not None:
@@ -250,7 +264,7 @@ class Migration:
             if ours != theirs and (ours is None or ours.tid != theirs.tid
                                    or difference(*self.comparable(ours, theirs))):
                 raise self._differ(ours, theirs)
-            self.destination.verify_objects(theirs)
+            self.accept(ours, theirs)
             ours = None
             self.compared += 1
             self._update(self.source.position, self.compared)
@@ -308,6 +322,8 @@ class Migration:
         for batch in self.destination.write(self._wanted(transactions)):
             first, self.last = batch.transactions[0].tid, batch.transactions[-1].tid
             self.copied += len(batch.transactions)
+            for past in batch.transactions:
+                self.source_counts.add(past)
             if self.to_check:
                 self._batches.append(Copied(first, self.last, len(batch.transactions),
                                             batch.digest))

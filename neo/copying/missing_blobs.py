@@ -2,9 +2,10 @@
 from collections.abc import Iterator
 from typing import Any
 
-from ZODB.blob import is_blob_record
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
+
+from ..client.blobs.detection import has_blob_class
 
 NAMED = 3                       # in a message
 CHUNK = 1 << 20
@@ -20,7 +21,7 @@ class MissingFiles:
 
     def check(self, record: Any) -> None:
         """Count this record of a ZODB iterator if it is a blob without a file."""
-        if not is_blob_record(record.data):
+        if not has_blob_class(record.data):
             return
         try:
             self._files.loadBlob(record.oid, record.tid)

@@ -110,9 +110,7 @@ def without_pointers(past: Past, packed: int) -> Past:
 def is_rest_of(packed: Past, whole: Past) -> bool:
     """Return whether the transactions match, except for what packs removed or copied into one."""
     data = {oid: data for oid, data, _ in whole.revisions}
-    has_same_metadata = packed[2:5] == whole[2:5]
-    has_enough_records = packed.status == 'p' or len(packed.revisions) == len(data)
-    if not (has_same_metadata and has_enough_records):
+    if packed[2:5] != whole[2:5]:       # not the status: zodb-pgjsonb marks nothing as packed
         return False
     has_same_data = all([oid in data and data[oid] == ours for oid, ours, _ in packed.revisions])
     return has_same_data and all([whole.blobs.get(oid) == blob

@@ -9,6 +9,7 @@ import re
 import shutil
 from collections import namedtuple
 from errno import ENOSPC
+from functools import cached_property
 from itertools import takewhile
 
 from ZODB.Connection import TransactionMetaData
@@ -86,18 +87,27 @@ class Side:
     those of blobs whose file is not there."""
 
     files = None            # a storage that has the files of its blobs
-    blob_lookup = None      # a storage whose files show which encrypted records are blobs
+    blob_lookup = None      # a storage that is asked which records have a file
+    asks_for_all = False    # even for those records that cannot be blobs
     may_lack_files = True   # of blobs: else that is an error
     may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
     in_bytes = False
     position = 0
     size = None             # not known
+    _is_file = False
 
     def __init__(self, name):
         self.name = name
         self.superseded = set()
         self.lost = set()
+
+    @cached_property
+    def listed_oids(self) -> set[bytes]:
+        """The objects in the blob directory, if this side has one."""
+        if not (self._is_file and hasattr(self.blob_lookup, 'fshelper')):
+            return set()
+        return {oid for oid, _ in self.blob_lookup.fshelper.listOIDs()}
 
     def close(self):
         """Release what is open."""
@@ -125,7 +135,8 @@ class Side:
             if oid in revisions and revisions[oid].data != record.data:
                 self.superseded.add((tid, oid))
             revisions[oid] = Revision(oid, record.data, record.data_txn and u64(record.data_txn))
-        blobs = [record for record in records if is_blob(record, self.blob_lookup)]
+        blobs = [record for record in records if is_blob(
+            record, self.blob_lookup, self.asks_for_all or record.oid in self.listed_oids)]
         return past_of(transaction, list(revisions.values()),
                        blobs_of(self.files, blobs, self._lost_blob, self.may_lack_objects))
 
@@ -289,6 +300,7 @@ class StorageSide(Side):
                 self.storage.restore(p64(oid), tid, data, '', data_tid, transaction)
             else:
                 path = self._copy_of(blob)
+                self.listed_oids.add(p64(oid))
                 if self._is_file and hasattr(self.storage, 'fshelper'):
                     makedirs_as_owner(self.storage.fshelper.getPathForOID(p64(oid)))
                 self.storage.restoreBlob(p64(oid), tid, data, path, data_tid, transaction)

@@ -289,7 +289,7 @@ class StateCopy(Migration):
         how = difference(ours, theirs.only(oids)._replace(extension=ours.extension))
         if how:
             raise self._refusal('holds another state: in transaction %#018x, %s' % (ours.tid, how))
-        self.destination.verify_objects(theirs)
+        self.accept(ours, theirs)
         return oids
 
     def _foreign(self, tid: int) -> Differ:

@@ -33,6 +33,7 @@ class Following:
         self._source, self._destination = migration.source, migration.destination
         self._progress = migration.progress
         self._is_unsure = False         # how far the last copy got is unknown
+        self._anchor = 0                # the last copied transaction that the source still has
 
     def run(self) -> None:
         """Copy until asked to stop, then once more.  Raises Interrupted if it has not caught up
@@ -92,15 +93,17 @@ class Following:
         migration.begin()
         if migration.last:
             migration.skipped, migration.compared = self._compare(is_known)
-        self._is_unsure = False
 
     def catch_up(self) -> int:
         """Copy the new transactions, read them back, and return their number."""
         migration = self._migration
         with reading(self._source):
             self._source.sync()
-        if self._is_unsure:
+        if self._is_unsure and self._destination.last_tid() != migration.last:
             self.begin(is_known=True)
+        elif self._is_unsure and migration.to_check and migration.copied:
+            migration.check()           # before a comparison counts only a part of it
+        self._is_unsure = False
         behind, first = self._missing()
         self._progress.status('following: %s' % (
             '%d transaction%s behind' % (behind, 's' * (behind > 1)) if behind else 'up to date'))
@@ -109,6 +112,7 @@ class Following:
                 raise self._changed()
             migration.progress = self._progress if behind >= MANY else Progress(io.StringIO())
             self._is_unsure = True
+            self._anchor = 0
             migration.copy_from(first)
             self._is_unsure = False
         if migration.to_check:          # also what an interrupt has left
@@ -124,11 +128,13 @@ class Following:
     def _missing(self) -> tuple[int, int]:
         """Return the number of transactions that the destination lacks, and the first tid."""
         last = self._migration.last
+        anchor = self._anchor or last
         with reading(self._source):
-            tids = self._source.tids(last)
+            tids = self._source.tids(anchor)
             first = next(tids, None)
-            is_there = first == last
-            if is_there:
+            is_there = False
+            while first is not None and first <= last:
+                is_there = first == anchor
                 first = next(tids, None)
             count = (first is not None) + sum(1 for _ in tids)
         if last and not is_there:
@@ -145,9 +151,9 @@ class Following:
             for tid in takewhile(last.__ge__, source.tids()):
                 tids.append(tid)
                 count += 1
-            is_found = tids and tids[-1] == last
-            may_be_packed = tids or is_known
-            if not (is_found or may_be_packed and self._is_packed(last)):
+            common = tids[-1] if tids else 0
+            is_packed = common != last and self._is_packed(last)
+            if not (common or is_known and is_packed):
                 raise Differ('the last transaction of %s, %#018x, is not in %s' % (
                     self._destination.name, last, source.name))
         if tids:
@@ -155,20 +161,26 @@ class Following:
             for ours in takewhile(lambda past: past.tid <= last, self._migration.read(tids[0])):
                 if not self._migration.may_be_pruned(ours):
                     self._find(ours, theirs)
-            if tids[-1] != last and not is_known:
-                self._check_removed(tids[-1])
+            if common != last and not (is_known and is_packed):
+                self._check_removed(common, is_packed)
+        self._anchor = common
         return count - len(tids), len(tids)
 
-    def _check_removed(self, common: int) -> None:
+    def _check_removed(self, common: int, is_packed: bool) -> None:
         """Raise Differ unless a pack can have removed the destination's transactions after
         `common`.  Unlike a restore from a backup, a pack never leaves an object at an older
-        revision."""
+        revision.  A newer one explains that only if the source `is_packed` beyond the copy."""
         changed = {oid for past in self._destination.transactions(common + 1)
                    for oid in past.oids()}
+        if not changed:
+            return
         older: set[int] = set()
         for past in self._migration.read():
             oids = changed & past.oids()
-            (older.update if past.tid <= common else older.difference_update)(oids)
+            if past.tid <= common:
+                older |= oids
+            elif is_packed:
+                older -= oids
             if self._migration.stop():
                 raise Interrupted
         if older:
@@ -190,4 +202,4 @@ class Following:
         if how:
             raise Differ('%s has a different history: transaction %#018x differs: %s' % (
                 self._destination.name, ours.tid, how))
-        self._destination.verify_objects(found)
+        self._migration.accept(ours, found)

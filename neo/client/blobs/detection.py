@@ -1,12 +1,13 @@
-"""Deciding which records of a source are blobs, also if a storage wrapper has encrypted them."""
+"""Deciding which records of a source are blobs (docs/design/migration.md)."""
 import re
 import zlib
 from contextlib import suppress
 from typing import Any
 
-from ZODB.blob import is_blob_record
+from ZODB.blob import Blob, find_global_Blob
 from ZODB.interfaces import IBlobStorage
-from ZODB.POSException import POSKeyError
+from ZODB.POSException import POSKeyError, Unsupported
+from ZODB.serialize import ObjectReader
 from ZODB.utils import z64
 
 from ..history.iteration import ClusterRecord
@@ -16,6 +17,7 @@ PICKLE = re.compile(rb'(\x80[\x02\x03])?\(*(c[\w.]+\n[\w.]+\n|X.\0\0\0\w)', re.D
 WRAPPED = re.compile(rb'\.[a-z]')       # the prefix by which wrappers know their records
 COMPRESSED = b'.z'                      # that of zc.zlibstorage
 BLOB_RECORD_SIZES = range(30, 512)      # bytes, with what a cipher may add
+STATELESS = 64                          # bytes: a blob has no state, so its pickle is shorter
 
 
 def blob_files_of(storage: Any) -> Any:
@@ -23,23 +25,41 @@ def blob_files_of(storage: Any) -> Any:
     return storage if IBlobStorage.providedBy(storage) else None
 
 
-def is_blob(record: Any, files: Any) -> bool:
-    """Return whether this record of an iterator is a blob.  One that cannot be read is a blob if
-    the storage `files`, which may be None, has a file for it."""
+def is_blob(record: Any, files: Any, must_ask: bool = False) -> bool:
+    """Return whether this record of an iterator has a file in the storage `files`, which may be
+    None, or should have one.  Unless `must_ask`, a long pickle of another class has none."""
     if isinstance(record, ClusterRecord):
-        return record.is_blob or is_blob_record(record.data)
+        return record.is_blob or has_blob_class(record.data)
     if not record.data:
         return False
     start = _start_of(record.data)
-    if is_blob_record(start):
+    if has_blob_class(start):
         return True
-    if files is None or PICKLE.match(start):
+    if files is None:
+        return False
+    is_pickle = PICKLE.match(start)
+    if is_pickle and len(start) > STATELESS and not must_ask:
         return False
     try:
         files.loadBlob(record.oid, record.tid)
     except POSKeyError:
         return False
+    except Unsupported:                 # a ZEO client without a blob directory
+        if not is_pickle:
+            raise
+        return False
     return True
+
+
+def has_blob_class(data: bytes | None) -> bool:
+    """Return whether ZODB would load this record as a blob, however its class is pickled."""
+    if not data or b'ZODB.blob' not in data:
+        return False
+    reader = ObjectReader(factory=lambda _, module, name: find_global_Blob(module, name))
+    try:
+        return isinstance(reader.getGhost(data), Blob)
+    except Exception:                   # another class, or not a pickle
+        return False
 
 
 def may_hide_blobs(record: Any) -> bool:

@@ -15,6 +15,8 @@ from . import zstd
 REFERENCE = re.compile(rb'\x08\0\0(?<=[CU]\x08\0\0)(.{6})', re.DOTALL)
 # A record begins with its class, maybe in a tuple with arguments.
 CLASS = re.compile(rb'(?:\x80.)?\(*c([\w.]+)\n([\w.]+)\n')
+# zodb-pgjsonb writes a tuple of two names instead.
+CLASS_NAMES = re.compile(rb'\x80.X.\0\0\0([\w.]+)X.\0\0\0([\w.]+)\x86', re.DOTALL)
 CLASS_LOOKED = 4 * MAX_NAME     # bytes
 BLOB = 'ZODB.blob.Blob'         # it can have no subclasses
 ZLIBSTORAGE = b'.z'             # prefix of records compressed by zc.zlibstorage
@@ -38,7 +40,7 @@ def class_name(encoding: int, data: bytes) -> str:
         data = _beginning(encoding, data, CLASS_LOOKED)
     if data.startswith(ZLIBSTORAGE):
         data = _beginning(Encoding.ZLIB, data[len(ZLIBSTORAGE):], CLASS_LOOKED)
-    found = CLASS.match(data, 0, CLASS_LOOKED)
+    found = CLASS.match(data, 0, CLASS_LOOKED) or CLASS_NAMES.match(data, 0, CLASS_LOOKED)
     return b'.'.join(found.groups()).decode()[:MAX_NAME] if found else ''
 
 

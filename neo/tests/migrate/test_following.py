@@ -108,6 +108,28 @@ def test_it_goes_on_where_an_earlier_run_has_ended(site: Site) -> None:
         assert follower.catch_up() and site.is_copied()
 
 
+@pytest.mark.parametrize('restarts', [False, True])
+@pytest.mark.parametrize('last', ['empty', 'garbage'])
+def test_a_pack_removes_the_last_transaction(site: Site, last: str, restarts: bool) -> None:
+    storage, oid = site.db.storage, site.db.storage.new_oid()
+    data, _ = load_current(storage, z64)
+    with_storage(storage, lambda txn: storage.store(oid, z64, data, '', txn))
+    serial = storage.lastTransaction()
+    change(site.db, Random(1))
+    with_storage(storage, lambda txn: last == 'empty' or storage.store(oid, serial, data, '', txn))
+    follower = following(site)
+    follower.catch_up()
+    site.db.pack()
+    assert site.copy.last_tid() not in FileSide(site.path).tids()
+    if restarts:
+        follower = following(site)
+        follower.begin()
+    assert not follower.catch_up() and not follower.catch_up()
+    change(site.db, Random(2))
+    assert follower.catch_up() == 1 and site.is_copied()
+    assert not follower.catch_up()
+
+
 def test_it_goes_on_after_a_blob_could_not_be_read(site: Site) -> None:
     source, rnd = FileSide(site.path, site.blobs), Random(1)
     source.may_lack_files = False
@@ -147,7 +169,7 @@ def test_a_file_that_is_put_back_is_noticed(site: Site, tmp_path: Path) -> None:
     shutil.copy(tmp_path / 'backup', site.path)
     site.db = ZODB.DB(FileStorage(site.path, blob_dir=site.blobs))
     change(site.db, Random(2))
-    with pytest.raises(Differ, match='is not in'):
+    with pytest.raises(Differ, match='it changed object 0x0'):
         follower.catch_up()
 
 
