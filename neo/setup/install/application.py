@@ -22,7 +22,7 @@ from ...runtime.security.tls import CertificateError
 from ..bundles.bundle import Bundle
 from ..bundles.config_files import tls_paths
 from ..bundles.layout import APPLICATION, MASTER, STORAGE, addresses_of
-from ..changes import Changes, ids
+from ..changes import Changes, ids, is_owner
 from . import checks, environments
 from .peers import Peers
 from .zope import ZopeConf
@@ -35,7 +35,9 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
     directory = layout.client_directory
     changes = Changes(directory + '/installed.json', bundle)
     zope = ZopeConf(options.zope, directory + '/storage.conf') if options.zope else None
-    user = changes.record['user'] = _user(options.user or changes.record.get('user'), zope)
+    user = _user(options.user, changes.record.get('user'), zope)
+    _check_same_user(user, changes.record.get('user'), tls_paths(directory, APPLICATION)['key'])
+    changes.record['user'] = user
     peers = Peers(bundle, tls_paths(directory, APPLICATION), scratch)
     changes.notes += checks.check_clock(bundle, peers.files['ca'], peers.files['cert'], time.time())
     for host in layout.hosts if changes.is_first else ():
@@ -62,8 +64,9 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
     obstacle = None
     if zope and switches:
         obstacle = _check_database(zope, bundle, peers, options.timeout or TIMEOUT)
-        changes.add('switch %s to the cluster, and keep its present version as %s'
-                    % (zope.path, zope.previous()), zope.switch)
+        changes.add('switch %s to the cluster, and keep its present version as %s\n%s'
+                    % (zope.path, zope.previous(), zope.difference()), zope.switch)
+        changes.notes += zope.notes()
         if '/parts/' in zope.path:
             changes.notes.append('buildout overwrites this zope.conf: change buildout.cfg too, as'
                                  ' docs/applications.md shows')
@@ -135,7 +138,17 @@ def _owner_of(directory: str) -> dict[str, Any]:
             'env': {**os.environ, 'HOME': homes[0] if homes else '/'}}
 
 
-def _user(name: str | None, zope: ZopeConf | None) -> str:
+def _check_same_user(user: str, previous: str | None, key: str) -> None:
+    if previous and is_owner(previous, key) and not is_owner(user, key):
+        raise UsageError('the applications of the user %s would lose the key and the blob cache:'
+                         ' run this one as that user too, with --user %s. To hand both over, stop'
+                         ' those applications, run `chown %s %s`, and repeat this command'
+                         % (previous, previous, user, key))
+
+
+def _user(name: str | None, previous: str | None, zope: ZopeConf | None) -> str:
+    if name is None and (zope is None or zope.is_switched or zope.user() == 'root'):
+        name = previous
     if name is None:
         if zope is None:
             raise UsageError('say who may read the key: give the application\'s user with --user,'

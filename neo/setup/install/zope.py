@@ -2,6 +2,7 @@
 import os
 import pwd
 import re
+from difflib import unified_diff
 from pathlib import Path
 from stat import S_IMODE
 
@@ -10,12 +11,10 @@ from ZConfig.substitution import substitute
 
 from ...configuration.conf_syntax import UsageError
 from ..changes import write_file
+from ..storage_keys import WRAPPERS, translate
+from .sections import Section, parse
 
-FLAGS = re.S | re.M | re.I
-DATABASE = re.compile(r'^[ \t]*<zodb_db\b.*?^[ \t]*</zodb_db>', FLAGS)
-# Wrappers such as <zlibstorage> stay around it.
-STORAGE = re.compile(r'^([ \t]*)<(blobstorage|filestorage|zeoclient|relstorage|neostorage)\b'
-                     r'.*?^[ \t]*</\2>', FLAGS)
+SECRET = re.compile(r'(dsn|passw|secret|access-key)(\S*\s).*', re.I)
 DEFINE = re.compile(r'^[ \t]*%define[ \t]+(\w+)[ \t]+(.*\S)', re.M)
 SUFFIX = '.before-neo'
 
@@ -27,18 +26,75 @@ class ZopeConf:
         self.path = os.path.realpath(path)
         self._text = Path(path).read_bytes().decode(errors='surrogateescape')
         self._line = '%include ' + included
-        main = [section for section in DATABASE.finditer(self._text)
-                if re.search(r'^\s*mount-point\s+/\s*$', section[0], re.M)]
-        self.is_switched = any(line.split() == self._line.split()
-                               for section in main for line in section[0].splitlines())
-        self._storage = STORAGE.search(self._text, *main[0].span()) if len(main) == 1 else None
-        if self._storage is None and not self.is_switched:
-            raise UsageError('%s has no <zodb_db> with a storage section and `mount-point /`: omit'
-                             ' --zope, and write `%s` in place of the storage' % (path, self._line))
+        self._lines = self._text.split('\n')
+        self._edits: dict[int, list[str]] = {}      # a line's index: the lines that replace it
+        try:
+            self._databases = [found for found in parse(self._lines) if found.kind == 'zodb_db']
+            main = [found for found in self._databases if ('mount-point', '/') in found.keys]
+            self.is_switched = any(line.split() == self._line.split() for found in main
+                                   for line in self._lines[found.first:found.last])
+            if self.is_switched:
+                return
+            if len(main) != 1 or len(main[0].children) != 1:
+                raise ValueError('it has no <zodb_db> with a storage section and `mount-point /`:'
+                                 ' omit --zope, and write `%s` in place of the storage'
+                                 % self._line)
+            self._databases.remove(main[0])
+            self._plan(main[0].children[0])
+        except ValueError as error:
+            raise UsageError('%s was not changed: %s' % (path, error))
+
+    def _plan(self, section: Section) -> None:
+        """Plan to replace the database inside the wrappers."""
+        bases = [child for child in section.children if child.name != 'changes']
+        if section.kind in WRAPPERS and len(bases) == 1:
+            if section.kind == 'blobstorage':
+                self._remove(section.first, bases[0].first - 1)
+                self._remove(bases[0].last + 1, section.last)
+            self._plan(bases[0])
+            return
+        self._storage = section
+        new = [self._line]
+        if keys := translate(section.kind, dict(section.keys)):
+            new = ['%import neo.setup', '<NEOInstance>', '    ' + self._line,
+                   *['    %s %s' % item for item in keys.items()], '</NEOInstance>']
+        indentation = self._lines[section.first].partition('<')[0]
+        ending = self._lines[section.first].rpartition('>')[2]
+        self._remove(section.first, section.last)
+        self._edits[section.last] = [indentation + line + ending for line in new]
+
+    def _remove(self, first: int, last: int) -> None:
+        for index in range(first, last + 1):
+            # These directives also apply to the rest of the file.
+            if not self._lines[index].lstrip().startswith(('%define', '%import')):
+                self._edits[index] = []
+
+    def _new_lines(self) -> list[str]:
+        return [new for index, old in enumerate(self._lines)
+                for new in self._edits.get(index, [old])]
+
+    def difference(self) -> str:
+        """Return the lines that the switch removes and adds, without comments and passwords."""
+        changed = [SECRET.sub(r'\1\2...', line.rstrip())
+                   for line in unified_diff(self._lines, self._new_lines())
+                   if re.match(r'[-+]\s*[\w<%]', line)]
+        return '\n'.join(changed).encode(errors='replace').decode()
+
+    def notes(self) -> list[str]:
+        """Return what the switch cannot carry over."""
+        notes = ['the database %s stays outside the cluster and its backups: see "Several databases'
+                 ' in one transaction" in docs/applications.md' % found.name
+                 for found in self._databases if found.name != 'temporary']
+        if self._storage.kind in ('zeoclient', 'clientstorage'):
+            notes.append("the ZEO server's configuration was not read: if it has `pack-gc false`,"
+                         ' `read-only true` or a wrapper such as <zlibstorage>, Zope now needs it')
+        if self._storage.kind in ('relstorage', 'pgjsonb'):
+            notes.append('NEO always keeps old revisions, until a pack removes them')
+        return notes
 
     def _path(self, key: str, text: str) -> str | None:
         """Return the absolute path that a key has in this part of the file, if that is certain."""
-        found = re.search(r'^[ \t]*%s[ \t]+(.*\S)' % key, text, re.M)
+        found = re.search(r'^[ \t]*%s[ \t]+(.*\S)' % key, text, re.M | re.I)
         defined: dict[str, str] = {}
         try:
             for name, value in DEFINE.findall(self._text):
@@ -60,16 +116,14 @@ class ZopeConf:
 
     def present_database(self) -> str | None:
         """Name the database that Zope uses now, or return None if that has never been created."""
-        assert self._storage is not None
-        path = self._path('path', self._storage[0])
+        path = self._path('path', '\n'.join(self._lines[self._storage.first:self._storage.last]))
         if path is None:
-            return 'the <%s>' % self._storage[2]
+            return 'the <%s>' % self._storage.kind
         return path if os.path.exists(path) else None
 
     def switch(self) -> None:
-        assert self._storage is not None
-        found, (start, end) = os.stat(self.path), self._storage.span()
-        new = self._text[:start] + self._storage[1] + self._line + self._text[end:]
+        found = os.stat(self.path)
+        new = '\n'.join(self._new_lines())
         for path, text in (self.previous(), self._text), (self.path, new):
             write_file(path, text.encode(errors='surrogateescape'), S_IMODE(found.st_mode),
                        (found.st_uid, found.st_gid))

@@ -1,17 +1,25 @@
 """Zope as docs/applications.md and deploy/plone have it configured and built."""
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
+import ZODB.config
+from persistent.mapping import PersistentMapping
+from ZConfig import ConfigurationError
+from ZODB.blob import Blob
+from ZODB.POSException import ReadOnlyError
 
 from ...local.ports import Port
 from ...local.process import Process
+from ...setup.install.zope import ZopeConf
 from ..daemons import Cluster
 from ..forkserver import Fork
-from ..pages import DOCS, files
+from ..pages import DOCS, files, text
 from .zope import TIMEOUT, Zope
 
 FILES = files('applications.md')
@@ -25,6 +33,12 @@ def cluster() -> Iterator[Cluster]:
         yield cluster
 
 
+def build(directory: Path) -> None:
+    done = subprocess.run([Path(sys.prefix, 'bin', 'buildout'), '-U', '-o', '-c', 'zope.cfg'],
+                          cwd=directory, text=True, capture_output=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 class Built(Zope):
     """The instance of the buildout.cfg, without Plone, which would take long."""
 
@@ -35,10 +49,7 @@ class Built(Zope):
             '[buildout]\nextends = %s\ndirectory = %s\n'
             '[instance]\nhttp-address = 127.0.0.1:0\neggs = neo-zodb\n%s'
             % (BUILDOUT, self.folder, METRICS))
-        done = subprocess.run(
-            [Path(sys.prefix, 'bin', 'buildout'), '-U', '-o', '-c', 'zope.cfg'],
-            cwd=self.folder, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        assert done.returncode == 0, done.stdout
+        build(self.folder)
         self.metrics = Port()
         self.process = self.run(cluster, name, 'NEO_MASTERS=' + cluster.masters,
                                 'NEO_METRICS=%s' % self.metrics)
@@ -81,3 +92,66 @@ def test_both_serve_the_same(cluster: Cluster) -> None:
     without = built.run(cluster, 'without', '-u', 'NEO_MASTERS')
     assert without.start().wait(TIMEOUT) != 0
     assert 'NEO_MASTERS' in without.log()
+
+
+# A part's options, and where its commits go.
+PARTS = {
+    'plain': ('', 'cluster'),
+    'zlib': ('zlib-storage = active', 'cluster'),
+    'public': ('zeo-client = on\nzeo-address = /nonexistent\nread-only = true', None),
+    'sql': ('rel-storage =\n type sqlite3\n data-dir /nonexistent\n read-only true', None),
+    'before': ('before-storage = now', None),
+    'demo': ('demo-storage = on', 'elsewhere'),
+    'trial': ('demo-storage = on\ndemo-file-storage = changes/Changes.fs\nbefore-storage = now\n'
+              'demo-blob-storage = changes/blobs\nzlib-storage = passive', 'elsewhere')}
+
+
+def open_database(directory: Path, part: str) -> ZODB.DB:
+    conf = (directory / 'parts' / part / 'etc/zope.conf').read_text()
+    section = re.search('<zodb_db main>(.*)mount-point /\n', conf, re.S)[1]
+    return ZODB.config.databaseFromString('<zodb>%s</zodb>' % section)
+
+
+@pytest.mark.parametrize('method', ['recipe', pytest.param('switch', marks=pytest.mark.release)])
+def test_the_options_keep_their_meaning(cluster: Cluster, tmp_path: Path, method: str) -> None:
+    included = tmp_path / 'storage.conf'
+    included.write_text('%%import neo.client\n<NEOStorage>\nmaster_nodes %s\nname %s\n</NEOStorage>'
+                        % (cluster.masters, cluster.name))
+    parts = dict(PARTS)
+    recipe = ''
+    if method == 'recipe':
+        recipe = re.search('storage-wrapper =[^`]*', text('applications.md'))[0]
+        assert recipe in text('try-it.md')
+        recipe = recipe.replace('/etc/neo/clients/main', str(tmp_path))
+        parts.update(file=('read-only = true', None), empty=('file-storage =', None))
+    (tmp_path / 'zope.cfg').write_text(
+        '[buildout]\nparts = %s\n[base]\nrecipe = plone.recipe.zope2instance\neggs =\nuser = a:b\n'
+        'zodb-temporary-storage = on\nread-only = false\n%s' % (' '.join(parts), recipe)
+        + ''.join('[%s]\n<= base\n%s\n' % (part, options) for part, (options, _) in parts.items()))
+    build(tmp_path)
+    if parts.pop('empty', None):
+        with pytest.raises(ConfigurationError, match='remove the empty option'):
+            open_database(tmp_path, 'empty')
+    with closing(ZODB.DB(cluster.client())) as db, db.transaction() as connection:
+        connection.root.file = Blob(b'contents')
+        connection.root.pages = {part: PersistentMapping() for part in parts}
+    for part, (_, destination) in parts.items():
+        if method == 'switch':
+            ZopeConf(str(tmp_path / 'parts' / part / 'etc/zope.conf'), str(included)).switch()
+        with closing(open_database(tmp_path, part)) as db:
+            assert ('ZlibStorage' in type(db.storage).__name__) == (part == 'zlib')
+            assert where_it_commits(db, cluster, part) == destination, part
+    assert not list(tmp_path.glob('**/Data.fs*'))
+    assert (tmp_path / 'var/changes/Changes.fs').stat().st_size > 100
+
+
+def where_it_commits(db: ZODB.DB, cluster: Cluster, part: str) -> str | None:
+    try:
+        with db.transaction() as connection:
+            with connection.root.file.open() as file:
+                assert file.read() == b'contents'
+            connection.root.pages[part]['text'] = 'changed'
+    except ReadOnlyError:
+        return None
+    with closing(cluster.client()) as live:
+        return 'cluster' if live.lastTransaction() == db.lastTransaction() else 'elsewhere'

@@ -60,6 +60,7 @@ def machines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[M
 def test_slips(machines: list[Machine]) -> None:
     check_a_renewed_old_copy(machines[0])
     check_an_old_bundle_for_applications(machines[1])
+    check_a_second_user(machines[1])
     check_another_database(machines[0])
     check_a_removal(machines[0], machines[2])
     check_a_change_of_the_ca(machines)
@@ -80,6 +81,28 @@ def check_an_old_bundle_for_applications(machine: Machine) -> None:
     assert process.wait() != 0
     assert 'add --old-copy' in machine.neoctl('install', old, status=1)
     assert 'would be undone' in machine.neoctl('install', old, '--old-copy', '-y')
+
+
+def check_a_second_user(machine: Machine) -> None:
+    install = 'install', OUT.resolve() / 'application.tar'
+    machine.neoctl(*install, '--old-copy', '-y')
+    with open(machine.root / 'etc/passwd', 'a') as users:
+        users.write('nobody:x:65534:65534::/:/bin/false\n')
+    key = machine.root / 'etc/neo/clients/main/application.key'
+    owner = key.stat().st_uid
+    conf = Path('zope.conf').resolve()
+    conf.write_text('<zodb_db main>\n<filestorage>\npath /nonexistent\n</filestorage>\n'
+                    'mount-point /\n</zodb_db>\n')
+    shutil.chown(conf, 65534)
+    for options in ('--user', 'nobody'), ('--zope', conf):
+        refusal = machine.neoctl(*install, *options, status=1)
+        assert '`chown nobody /%s`' % key.relative_to(machine.root) in refusal
+    assert '%include' not in conf.read_text()
+    assert '+%include' in machine.neoctl(*install, '--zope', conf, '--user', 'neo')
+    machine.neoctl(*install, '--zope', conf)
+    assert key.stat().st_uid == owner
+    shutil.chown(key, 65534)
+    assert 'take over /var/cache/neo/main' in machine.neoctl(*install, '--user', 'nobody')
 
 
 def check_another_database(machine: Machine) -> None:

@@ -72,6 +72,7 @@ def test_a_bundle_has_the_release(cluster: None) -> None:
     names = zipfile.ZipFile(io.BytesIO(bundle.release.wheel)).namelist()
     assert {'neo/client/component.xml', 'neo_zodb-%s.dist-info/entry_points.txt' % __version__
             } <= {*names} and not any(name.startswith('neo/tests') for name in names)
+    assert 'neo/setup/component.xml' in names
     # The installer needs no installed package.
     done = subprocess.run([sys.executable, '-IS', OUT / 'install.pyz', '--help'], text=True,
                           capture_output=True)

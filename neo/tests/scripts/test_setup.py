@@ -329,7 +329,7 @@ def test_zope_conf(tmp_path: Path, around: str, storage: str, database: str | No
     assert path.read_text() == ZOPE % (tmp_path, around % '  %include /neo.conf')
     assert path.stat().st_mode & 0o777 == 0o640 and ZopeConf(str(path), '/neo.conf').is_switched
     assert (tmp_path / 'zope.conf.before-neo').read_text() == before
-    with pytest.raises(UsageError, match='has no <zodb_db> with a storage'):
+    with pytest.raises(UsageError, match='was not changed'):
         ZopeConf(str(path), '/another.conf')
 
 
