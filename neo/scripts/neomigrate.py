@@ -30,13 +30,14 @@ from ..configuration.options import Parser, UsageError
 from ..copying.filestorage import FileSide, NewFileSide
 from ..copying.migration import Differ, Interrupted, Migration, survey
 from ..copying.progress import Progress
-from ..copying.sides import MigrationError, StorageSide, reason, shown
+from ..copying.sides import MigrationError, reason
 from ..copying.without_history import StateCopy, check_has_history
 from ..ctl.effects import HARMLESS, declare
 from ..disk import precreate_as_owner
 from ..migrate.following import Following
 from ..migrate.histories import SideHistory
 from ..migrate.locations import check_masters, is_cluster, is_uri
+from ..migrate.uris import URISide
 from .arguments import hide, keep_private
 
 INTERRUPTED = 130       # exit status, as of a program that SIGINT has ended
@@ -156,39 +157,20 @@ def open_cluster(masters, options, unavailable, read_only):
     return NEOSide('cluster %s' % options.cluster, storage, unavailable, options.future)
 
 
-def open_uri(uri):
-    try:
-        return StorageSide(shown(uri), storage_of(uri))
-    except MigrationError:
-        raise
-    except Exception as e:          # of whatever storage that is, or of who reads its configuration
-        raise MigrationError('%s cannot be opened: %s' % (uri, reason(e)))
-
-
-def storage_of(uri):
-    try:
-        from zodburi import resolve_uri
-    except ImportError:
-        if not uri.startswith('zconfig:'):
-            raise MigrationError('%s: zodburi is not installed (pip install zodburi)' % uri)
-        from ZODB.config import storageFromURL
-        return storageFromURL(uri.removeprefix('zconfig:').removeprefix('//'))
-    factory, _ = resolve_uri(uri)
-    return factory()
-
-
 def open_source(options, unavailable):
     side = options.source
     if is_cluster(side):
         return open_cluster(side, options, unavailable, read_only=True)
-    return open_uri(side) if is_uri(side) else FileSide(side, options.blob_dir)
+    return URISide(side, read_only=True) if is_uri(side) else FileSide(side, options.blob_dir)
 
 
 def open_destination(options, unavailable):
     side = options.destination
     if is_cluster(side):
         return open_cluster(side, options, unavailable, read_only=False)
-    return open_uri(side).to_write() if is_uri(side) else NewFileSide(side, options.blob_dir)
+    if is_uri(side):
+        return URISide(side, read_only=False).to_write()
+    return NewFileSide(side, options.blob_dir)
 
 
 def check_sides(options):
@@ -243,6 +225,7 @@ def migrate(options, progress, stop):
         source.may_lack_files = source.may_lack_objects = options.lost_blobs
         source.may_not_have_blobs = options.blob_dir is None and not is_uri(options.destination)
         is_incomplete = warn_if_incomplete(source, options)
+        warn_if_empty(source)
         if options.no_history:
             return copy_state(source, options, sides, progress, stop, unavailable)
         warning = survey(source, progress, time.time(), options.future)
@@ -278,6 +261,12 @@ def migrate(options, progress, stop):
             if warning:
                 print('neomigrate: %s' % printable(warning), file=sys.stderr)
         report(migration)
+
+
+def warn_if_empty(source):
+    if not (any(source.tids()) if isinstance(source, FileSide) else source.last_tid()):
+        print('neomigrate: %s has no transactions, so it is probably the wrong source'
+              % printable(source.name), file=sys.stderr)
 
 
 def warn_if_incomplete(source, options):

@@ -22,6 +22,7 @@ PARTS = {
     'newest-python': 'EXTRA=suites tools/test-python newest -k "not (MariaDB or MinIO or Garage)"'
                      ' neo/tests/{protocol,cluster,client,storage,ctl,runtime}'
                      ' neo/tests/scripts/test_options.py neo/tests/zodb/test_suites.py',
+    'sources': 'EXTRA=suites,sources tools/test-python 3.12 neo/tests/migrate/test_real_sources.py',
     'simulation': ALL_CASES % 'neo/tests/simulation',
     'processes': ALL_CASES % 'neo/tests/process',
     'other-tests': ALL_CASES % '--ignore=neo/tests/simulation --ignore=neo/tests/process',

@@ -22,7 +22,6 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from . import launch  # noqa: E402
-from .postgresql import PostgreSQL  # noqa: E402
 
 from neo.cluster.nodes.roles import NODE, OPERATOR  # noqa: E402
 from neo.cluster.table.partition_table import PartitionTable  # noqa: E402
@@ -33,6 +32,7 @@ from neo.protocol.types import NodeState  # noqa: E402
 from neo.runtime.ask import NoAnswer  # noqa: E402
 from neo.scripts.neosimple import files, make_certificates  # noqa: E402
 from neo.tests.servers.mariadb import MariaDB  # noqa: E402
+from neo.tests.servers.postgresql import PostgreSQL  # noqa: E402
 
 LIBC = ctypes.CDLL(None)
 PR_SET_PDEATHSIG = 1

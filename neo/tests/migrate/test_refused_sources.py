@@ -10,6 +10,7 @@ from ...copying.migration import survey
 from ...copying.sides import MigrationError, StorageSide, reason
 from ...protocol.limits import MAX_OBJECT
 from ...protocol.types import MAX_OID, MOST_OIDS_AHEAD
+from ...migrate.uris import URISide
 from ...scripts import neomigrate
 from . import databases
 from .copies import migrate, silence
@@ -102,9 +103,9 @@ def test_an_object_that_is_too_large(tmp_path, kind):
 
 
 def test_a_password_is_not_shown():
-    assert neomigrate.open_uri('memory://me:hunter2@db').name == 'memory://me@db'
+    assert URISide('memory://me:hunter2@db', True).name == 'memory://me@db'
     given = SimpleNamespace(source='nosuch://me:hunter2@db', destination='x.fs')
-    for refused in lambda: neomigrate.open_uri(given.source), lambda: neomigrate.check_sides(given):
+    for refused in lambda: URISide(given.source, True), lambda: neomigrate.check_sides(given):
         with pytest.raises(MigrationError) as info:
             refused()
         said = reason(info.value)

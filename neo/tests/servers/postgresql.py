@@ -1,4 +1,4 @@
-"""A private PostgreSQL server for tools/bench, on a socket in its own directory."""
+"""A private PostgreSQL server for tests and tools/bench, on a socket in its own directory."""
 import ctypes
 import os
 import pwd
@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from neo.local.process import ClusterError, poll
+from ...local.process import ClusterError, poll
 
 PR_SET_PDEATHSIG = 1
 STARTED_WITHIN = 30.0       # seconds
@@ -41,11 +41,13 @@ class PostgreSQL:
 
     name = 'postgresql'
 
-    def __init__(self, directory: str, host: str = '') -> None:
+    def __init__(self, directory: str, host: str = '', port: int = 5432) -> None:
+        self.port = port
         self.directory, self._host = directory, host
         self._programs = programs()
         self._environment = {**os.environ, 'LC_ALL': 'C', 'LD_LIBRARY_PATH': os.pathsep.join(
             map(str, UNPACKED.glob('usr/lib/*-linux-*')))}
+        self._environment['PGPORT'] = str(port)
         self._user: dict[str, Any] = {}
         os.mkdir(directory)
         if os.geteuid() == 0:

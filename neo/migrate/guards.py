@@ -1,0 +1,108 @@
+"""Keep other storages from creating or deleting anything when they are opened and closed."""
+import logging
+import os
+from contextlib import ExitStack
+from pkgutil import resolve_name
+from tempfile import mkdtemp
+from typing import Any
+
+from ZODB.blob import LAYOUT_MARKER, FilesystemHelper
+
+from ..copying.sides import MigrationError
+
+BLOB_CACHE_SIZE = 1 << 30
+RELSTORAGE_SCHEMES = 'postgres', 'mysql', 'oracle', 'sqlite'
+WITH_BLOB_CACHE = ('zeo', 'zeoclient', 'clientstorage', 'neo', 'neos', 'neostorage', 'relstorage',
+                   *RELSTORAGE_SCHEMES)
+# These options name caches and logs of the application, which may be running.
+APPLICATION_FILES = 'client', 'var', 'cache_path', 'cache_local_dir', 'cache_servers', 'logfile'
+
+
+class Guard(ExitStack):
+    """The context in which a storage is opened.  Its caches go into the directory `scratch`."""
+
+    def __init__(self, scratch: str) -> None:
+        super().__init__()
+        self._scratch = scratch
+
+    def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
+        """Check and change the options of one section type or URI scheme; None removes an option.
+        `file` is the path of a FileStorage.  A wrapper comes before the storage inside it."""
+        if file is not None:
+            options['create'] = 0
+        if kind == 'pgjsonb':
+            options['blob_temp_dir'] = mkdtemp(dir=self._scratch)   # closing deletes it
+            options['blob_cache_dir'] = None
+            # It warns of a rollback after each iteration.
+            logging.getLogger('psycopg.pool').setLevel(logging.ERROR)
+
+
+class DestinationGuard(Guard):
+
+    _blob_dir: str | None = None
+
+    def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
+        super().adjust(kind, options, file)
+        self._blob_dir = _blob_dir(options) or self._blob_dir
+        if file is None or os.path.exists(file) or not os.path.isdir(self._blob_dir or ''):
+            return
+        if set(os.listdir(self._blob_dir)) - {LAYOUT_MARKER, 'tmp'}:
+            raise MigrationError('%s is not empty, but %s is new: specify an empty blob directory'
+                                 % (self._blob_dir, file))
+
+
+class SourceGuard(Guard):
+
+    def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
+        super().adjust(kind, options, file)
+        options['read_only'] = 1
+        if kind in WITH_BLOB_CACHE:
+            options.update(dict.fromkeys(APPLICATION_FILES))
+        if directory := _blob_dir(options):
+            self._protect_blobs(kind, options, directory)
+        if options.get('before_from_file'):
+            os.stat(options['before_from_file'])
+        if kind in ('sqlite', 'sqlite3'):
+            os.stat(os.path.join(options['data_dir'], 'main.sqlite3'))
+        if kind == 'relstorage':
+            options['create_schema'] = False
+        elif kind in RELSTORAGE_SCHEMES:
+            self._override('relstorage.options:Options', 'create_schema', False)
+        elif kind == 'pgjsonb':
+            # It has no read-only mode, and would lock and alter its tables.
+            self._override('zodb_pgjsonb.storage', 'install_schema', _check_pgjsonb)
+            options['cache_warm_pct'] = 0       # the statistics have a table too
+
+    def _protect_blobs(self, kind: str, options: dict[str, Any], directory: str) -> None:
+        is_shared = str(options.get('shared_blob_dir')).lower() in ('1', 'true', 'yes', 'on')
+        if kind in WITH_BLOB_CACHE and not is_shared:
+            options['blob_dir'] = mkdtemp(dir=self._scratch)
+            options['blob_cache_size'] = BLOB_CACHE_SIZE
+            return
+        if not os.path.isdir(directory):
+            raise MigrationError('there is no blob directory %s' % directory)
+        options['blob_cache_size'] = None
+        create = FilesystemHelper.create
+
+        def create_others(files: Any) -> None:
+            """Even a read-only storage would add a layout marker and a directory for uploads."""
+            if os.path.abspath(files.base_dir) != os.path.abspath(directory):
+                create(files)
+
+        self._override('ZODB.blob:FilesystemHelper', 'create', create_others)
+
+    def _override(self, where: str, name: str, value: object) -> None:
+        """Replace what no option controls, until the storage is open."""
+        owner = resolve_name(where)
+        self.callback(setattr, owner, name, getattr(owner, name))
+        setattr(owner, name, value)
+
+
+def _blob_dir(options: dict[str, Any]) -> str | None:
+    return options.get('blob_dir') or options.get('blobstorage_dir')
+
+
+def _check_pgjsonb(connection: Any, history_preserving: bool) -> None:
+    table = 'object_history' if history_preserving else 'object_state'
+    if not connection.execute('SELECT to_regclass(%s) AS id', [table]).fetchone()['id']:
+        raise MigrationError('there is no table %s: check dsn and history-preserving' % table)

@@ -1,0 +1,95 @@
+"""Open the storage that a URI names, after a guard has seen the options of each of its parts."""
+import io
+import logging
+import re
+from collections.abc import Callable
+from tempfile import TemporaryDirectory
+from typing import Any
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+import ZConfig
+from ZODB.DemoStorage import DemoStorage
+
+from ..copying.sides import MigrationError, StorageSide, reason, shown
+from .guards import DestinationGuard, Guard, SourceGuard
+
+LOGGER = logging.getLogger('neo.migrate')
+SCHEMA = '''<schema>
+  <import package="ZODB"/>
+  <multisection type="ZODB.storage" attribute="storages"/>
+  <multisection type="ZODB.database" attribute="databases"/>
+</schema>'''
+DEMO = re.compile(r'demo:\((?P<base>.*)\)/\((?P<changes>.*)\)(#.*)?')
+KNOWN_SCHEMES = 'file', 'zeo', 'neo', 'neos', 'postgres', 'mysql', 'oracle', 'sqlite'
+
+
+class URISide(StorageSide):
+
+    def __init__(self, uri: str, read_only: bool) -> None:
+        self._scratch = TemporaryDirectory(prefix='neomigrate-', ignore_cleanup_errors=True)
+        guard = (SourceGuard if read_only else DestinationGuard)(self._scratch.name)
+        try:
+            with guard:
+                storage = _resolve(uri, guard)()
+        except Exception as error:      # each storage and each parser has its own
+            self._scratch.cleanup()
+            raise MigrationError('%s cannot be opened: %s' % (uri, reason(error)))
+        super().__init__(shown(uri), storage)
+
+    def close(self) -> None:
+        with self._scratch:
+            super().close()
+
+
+def _resolve(uri: str, guard: Guard) -> Callable[[], Any]:
+    """Return a function that opens the storage."""
+    if uri.startswith('zconfig:'):
+        factory = _configured(uri)
+        _visit(factory, guard)
+        return factory.open
+    if demo := DEMO.fullmatch(uri):
+        base = _resolve(demo['base'], guard)
+        if demo['changes'].startswith('memory:'):       # only its default one supports blobs
+            return lambda: DemoStorage(base=base())
+        changes = _resolve(demo['changes'], guard)
+        return lambda: DemoStorage(base=base(), changes=changes())
+    try:
+        from zodburi import resolve_uri
+    except ImportError:
+        raise MigrationError('zodburi is not installed (pip install zodburi)')
+    place, _, query = uri.strip().partition('?')
+    scheme, _, path = place.partition('://')
+    if scheme not in KNOWN_SCHEMES:
+        factory, _ = resolve_uri(uri)
+        if scheme != 'memory':
+            LOGGER.warning('%s is an unknown kind of storage: opening it may change it', shown(uri))
+        return factory
+    options = {key.lower().replace('-', '_'): value for key, value in parse_qsl(query)}
+    guard.adjust(scheme, options, path if scheme == 'file' else None)
+    query = urlencode({key: value for key, value in options.items() if value is not None})
+    factory, _ = resolve_uri('%s?%s' % (place, query))
+    return factory
+
+
+def _configured(uri: str) -> Any:
+    """Return the factory of the file's first storage, or of the one that the fragment names."""
+    parts = urlsplit(uri)
+    path = parts.path if parts.netloc == 'localhost' else parts.netloc + parts.path
+    config, _ = ZConfig.loadConfig(ZConfig.loadSchemaFile(io.StringIO(SCHEMA)), path)
+    for factory in config.databases + config.storages:
+        if not parts.fragment or parts.fragment.lower() == factory.name:
+            return factory.config.storage if factory in config.databases else factory
+    raise MigrationError('the file has no such storage or database')
+
+
+def _visit(factory: Any, guard: Guard) -> None:
+    """Show the guard a section, and then all sections inside it."""
+    section = getattr(factory, 'config', factory)
+    if isinstance(section, list):
+        for item in section:
+            _visit(item, guard)
+    elif hasattr(section, 'getSectionType'):
+        kind = section.getSectionType()
+        guard.adjust(kind, vars(section), section.path if kind == 'filestorage' else None)
+        for name in section.getSectionAttributes():
+            _visit(getattr(section, name), guard)

@@ -1,0 +1,38 @@
+"""A small site with blobs, and what shows whether it was copied or changed."""
+import os
+from contextlib import closing
+
+import ZODB
+from persistent.mapping import PersistentMapping
+from ZODB.blob import Blob
+
+
+def edit(db):
+    """Add or rewrite some pages and files, one of them empty and one of several chunks."""
+    for size in 0, 1000, 300_000:
+        with db.transaction() as connection:
+            page = connection.root().setdefault(str(size), PersistentMapping(file=Blob()))
+            page['text'] = os.urandom(8).hex() * 50
+            with page['file'].open('w') as file:
+                file.write(os.urandom(size))
+
+
+def read(db, at=None):
+    """Return the state and the serial of every object."""
+    found = {}
+    with closing(db.open(at=at)) as connection:
+        for name, page in connection.root().items():
+            with page['file'].open() as file:
+                found[name] = page['text'], file.read(), page._p_serial, page['file']._p_serial
+    return found
+
+
+def content(storage, at=None):
+    with closing(ZODB.DB(storage)) as db:
+        return read(db, at)
+
+
+def snapshot(directory):
+    """Return all files and directories.  The times also show what was created and removed again."""
+    return {path: (path.stat().st_mtime_ns, path.is_file() and path.read_bytes())
+            for path in [directory, *directory.rglob('*')]}

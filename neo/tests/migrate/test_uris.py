@@ -1,0 +1,124 @@
+"""Opening a URI changes no source, and empties no destination."""
+import os
+import shutil
+from contextlib import closing
+
+import pytest
+import ZODB
+from ZODB.FileStorage import FileStorage
+
+from ...copying.sides import MigrationError
+from ...migrate.uris import URISide
+from ..daemons import Cluster
+from .sites import content, edit, snapshot
+from .test_neomigrate import into, neomigrate
+
+FILE = '<filestorage>\npath {file}\nblob-dir {blobs}\n</filestorage>\n'
+FILE_URI = 'file://{file}?blobstorage_dir={blobs}'
+WRITABLE = {
+    'file': FILE,
+    'create': FILE.replace('path', 'create true\npath'),
+    'zodb': '<zodb main>\n%s</zodb>' % FILE,
+    'blobstorage': '<blobstorage>\nblob-dir {blobs}\n<filestorage>\npath {file}\n</filestorage>\n'
+                   '</blobstorage>',
+    'zlib': '%%import zc.zlibstorage\n<zlibstorage>\n%s</zlibstorage>' % FILE,
+    'uri': FILE_URI,
+    'create-uri': FILE_URI + '&create=1&read_only=0'}
+FORMS = {**WRITABLE,
+         'demo': '<zodb>\n<demostorage>\n%s</demostorage>\n</zodb>' % FILE,
+         'demo-uri': 'demo:(%s)/(memory://)' % FILE_URI}
+
+
+@pytest.fixture
+def site(tmp_path):
+    site = tmp_path / 'site'
+    site.mkdir()
+    with closing(ZODB.DB(str(site / 'Data.fs'), blob_dir=str(site / 'blobs'))) as db:
+        edit(db)
+    return site
+
+
+def uri(form, site, file='Data.fs', blobs='blobs'):
+    text = form.format(file=site / file, blobs=site / blobs)
+    if '://' in text:
+        return text
+    config = site.with_name('storage.conf')
+    config.write_text(text)
+    return 'zconfig:%s' % config
+
+
+def blob_sizes(side):
+    with closing(side):
+        return [blob.size for past in side.transactions() for blob in past.blobs.values()]
+
+
+@pytest.mark.parametrize('form', FORMS)
+def test_a_source_stays_as_it_is(site, form):
+    shutil.rmtree(site / 'blobs' / 'tmp')
+    for path in site.glob('Data.fs.*'):
+        path.unlink()
+    before = snapshot(site)
+    assert blob_sizes(URISide(uri(FORMS[form], site), read_only=True)) == [0, 1000, 300_000]
+    for mistake in {'file': 'mistyped'}, {'blobs': 'mistyped'}:
+        with pytest.raises(MigrationError, match='cannot be opened: .*site/mistyped'):
+            URISide(uri(FORMS[form], site, **mistake), read_only=True)
+    assert snapshot(site) == before
+
+
+@pytest.mark.parametrize('form', WRITABLE)
+def test_a_destination_is_not_emptied(site, form):
+    before = snapshot(site)
+    with pytest.raises(MigrationError, match='blobs is not empty, but .*New.fs is new'):
+        URISide(uri(FORMS[form], site, 'New.fs'), read_only=False)
+    assert snapshot(site) == before
+    assert len(blob_sizes(URISide(uri(FORMS[form], site), read_only=False))) == 3
+    (site / 'empty').mkdir()
+    for name in 'empty', 'missing':
+        with closing(URISide(uri(FORMS[form], site, name + '.fs', name), read_only=False)) as side:
+            assert not side.storage.isReadOnly()
+
+
+def test_a_fragment_chooses_the_database(site):
+    both = uri('<zodb temporary>\n<mappingstorage/>\n</zodb>\n' + FORMS['zodb'], site)
+    assert len(blob_sizes(URISide(both + '#main', read_only=True))) == 3
+    with pytest.raises(MigrationError, match='no such storage'):
+        URISide(both + '#other', read_only=True)
+
+
+@pytest.mark.parametrize('form', [
+    '%import relstorage\n<relstorage>\n<sqlite3>\ndata-dir {blobs}\n</sqlite3>\n</relstorage>',
+    'sqlite://?data_dir={blobs}'], ids=['zconfig', 'uri'])
+def test_no_sqlite_database_is_created(site, form):
+    before = snapshot(site)
+    with pytest.raises(MigrationError, match='main.sqlite3: No such file'):
+        URISide(uri(form, site), read_only=True)
+    assert snapshot(site) == before
+
+
+def test_an_empty_source_is_probably_wrong(site):
+    FileStorage(str(site / 'Empty.fs')).close()
+    with Cluster() as cluster:
+        for source in [site / 'Empty.fs'], [uri(FILE, site, 'Empty.fs'), '--no-history']:
+            assert 'probably the wrong source' in neomigrate(*into(cluster, *source))[2]
+
+
+@pytest.mark.release
+def test_a_cluster_as_a_uri_and_an_export_to_a_uri(site):
+    with Cluster() as cluster:
+        assert neomigrate(*into(cluster, uri(FILE, site)))[0] == 0
+        before = snapshot(site)
+        for form in ('neo://test@%s?blob-dir={blobs}&client=zope&var=%s&read_only_fallback=1',
+                     '%%import neo.client\n<NEOStorage>\nname test\nmaster_nodes %s\n'
+                     'blob-dir {blobs}\nclient zope\nvar %s\n</NEOStorage>'):
+            side = URISide(uri(form % (cluster.masters, site), site, blobs='cache'), True)
+            cache = side.storage.temporaryDirectory()
+            assert side.storage.isReadOnly() and len(blob_sizes(side)) == 3
+            assert not os.path.exists(cache)
+        export = '-s', cluster.masters, '-c', cluster.name, '-d'
+        for destination in [uri(FILE, site, 'New.fs')], [site / 'New.fs', '-b', site / 'blobs']:
+            status, _, errors = neomigrate(*export, *destination)
+            assert status == 1 and 'is not empty' in errors
+        assert snapshot(site) == before
+        assert neomigrate(*export, uri(FILE, site, 'New.fs', 'new'))[0] == 0
+        copy = FileStorage(str(site / 'New.fs'), blob_dir=str(site / 'new'))
+        assert content(copy) == content(cluster.client())
