@@ -76,6 +76,8 @@ class SourceGuard(Guard):
     def _protect_blobs(self, kind: str, options: dict[str, Any], directory: str) -> None:
         is_shared = str(options.get('shared_blob_dir')).lower() in ('1', 'true', 'yes', 'on')
         if kind in WITH_BLOB_CACHE and not is_shared:
+            if kind in ('relstorage', *RELSTORAGE_SCHEMES) and os.path.isdir(directory + '/0x00'):
+                raise MigrationError('%s is not a cache: set shared-blob-dir' % directory)
             options['blob_dir'] = mkdtemp(dir=self._scratch)
             options['blob_cache_size'] = BLOB_CACHE_SIZE
             return

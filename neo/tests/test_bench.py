@@ -8,7 +8,6 @@ import sys
 import tempfile
 from contextlib import closing
 from functools import partial
-from importlib.util import find_spec
 from itertools import pairwise
 from pathlib import Path
 from random import Random
@@ -78,10 +77,10 @@ def test_a_short_round():
         'commit': {'NEO', 'ZEO'}, 'import': {'NEO', 'ZEO'}}
 
 
-if find_spec('psycopg2'):           # where tools/install-postgresql was run
-    def test_postgresql():
-        assert figures('--peers', 'relstorage-postgresql', '--', 'commit') == {
-            'commit': {'NEO', 'RelStorage, PostgreSQL'}}
+@pytest.mark.release
+def test_postgresql():
+    assert figures('--peers', 'relstorage-postgresql', '--', 'commit') == {
+        'commit': {'NEO', 'RelStorage, PostgreSQL'}}
 
 
 def test_with_tls():

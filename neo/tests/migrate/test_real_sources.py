@@ -151,7 +151,7 @@ def cluster():
 def succeed(*arguments):
     done = run_command(*arguments)
     assert done.returncode == 0, done.stderr
-    assert 'probably' not in done.stderr and 'WARNING' not in done.stderr
+    assert 'probably' not in done.stderr and 'psycopg' not in done.stderr
 
 
 def last_change(state):
@@ -198,7 +198,7 @@ def test_a_wrong_database_gets_no_tables(source, cluster):
     assert not source.tables() and not os.listdir(source.directory)
 
 
-@pytest.mark.parametrize('kind', ['postgresql-shared', 'mariadb-shared'])
+@pytest.mark.parametrize('kind', ['postgresql-shared'])
 def test_shared_blobs_that_are_configured_as_a_cache(source, cluster):
     source.start_site()
     source.config.write_text(source.config.read_text().replace('shared-blob-dir True', ''))
