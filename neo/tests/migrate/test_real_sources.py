@@ -27,6 +27,7 @@ PGJSONB = ['pgjsonb', 'pgjsonb-free'] if sys.version_info >= (3, 12) else []
 SQL = ['postgresql', 'postgresql-free', 'postgresql-uri', 'mariadb', 'mariadb-free', *PGJSONB]
 KINDS = ['file', 'zeo', 'zeo-shared', 'zeo-uri', 'postgresql-shared', *SQL]
 WRAPPED = [kind + '-zlib' for kind in KINDS if 'uri' not in kind and 'shared' not in kind]
+OLD_MYSQL = '--version=5.7.40-MariaDB'      # for later ones, RelStorage uses SQL that MariaDB lacks
 
 
 @pytest.fixture(scope='module')
@@ -92,7 +93,7 @@ class Source(ExitStack):
         return self._relstorage(section('postgresql', dsn))
 
     def _mariadb(self):
-        server = databases.server()
+        server = databases.server(OLD_MYSQL)
         self._name = 'site' + os.urandom(4).hex()
         server.execute('CREATE DATABASE ' + self._name)
         return self._relstorage(section('mysql', 'unix_socket %s' % server.socket, 'user root',
@@ -117,7 +118,7 @@ class Source(ExitStack):
 
     def tables(self):
         if self.server == 'mariadb':
-            return databases.server().execute('SHOW TABLES FROM ' + self._name)
+            return databases.server(OLD_MYSQL).execute('SHOW TABLES FROM ' + self._name)
         return self._execute(self._name, "SELECT * FROM pg_tables WHERE schemaname = 'public'")
 
     def forbid_writes(self):
@@ -126,7 +127,19 @@ class Source(ExitStack):
             self._execute('bench', 'ALTER DATABASE %s SET default_transaction_read_only = on'
                           % self._name)
 
+    def _create_mariadb_tables(self):
+        """MariaDB refuses the references without a column, which MySQL ignores."""
+        from relstorage.adapters.mysql import MySQLAdapter
+        from relstorage.options import Options
+        schema = MySQLAdapter(Options(keep_history=self.has_history), user='root', db=self._name,
+                              unix_socket=str(databases.server(OLD_MYSQL).socket)).schema
+        schema.CREATE_OBJECT_STATE_TMPL = schema.CREATE_OBJECT_STATE_TMPL.replace(
+            'REFERENCES "transaction"', '')
+        schema.prepare()
+
     def start_site(self):
+        if self.server == 'mariadb':
+            self._create_mariadb_tables()
         db = ZODB.DB(ZODB.config.storageFromURL(str(self.config)))
         self.callback(db.close)
         edit(db)
