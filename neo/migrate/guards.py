@@ -31,10 +31,18 @@ class Guard(ExitStack):
         if file is not None:
             options['create'] = 0
         if kind == 'pgjsonb':
+            from .pgjsonb import CompleteStorage
+            self._override('zodb_pgjsonb.storage', 'PGJsonbStorage', CompleteStorage)
             options['blob_temp_dir'] = mkdtemp(dir=self._scratch)   # closing deletes it
             options['blob_cache_dir'] = None
             # It warns of a rollback after each iteration.
             logging.getLogger('psycopg.pool').setLevel(logging.ERROR)
+
+    def _override(self, where: str, name: str, value: object) -> None:
+        """Replace what no option controls, until the storage is open."""
+        owner = resolve_name(where)
+        self.callback(setattr, owner, name, getattr(owner, name))
+        setattr(owner, name, value)
 
 
 class DestinationGuard(Guard):
@@ -69,8 +77,9 @@ class SourceGuard(Guard):
         elif kind in RELSTORAGE_SCHEMES:
             self._override('relstorage.options:Options', 'create_schema', False)
         elif kind == 'pgjsonb':
+            from .pgjsonb import check_schema
             # It has no read-only mode, and would lock and alter its tables.
-            self._override('zodb_pgjsonb.storage', 'install_schema', _check_pgjsonb)
+            self._override('zodb_pgjsonb.storage', 'install_schema', check_schema)
             options['cache_warm_pct'] = 0       # the statistics have a table too
 
     def _protect_blobs(self, kind: str, options: dict[str, Any], directory: str) -> None:
@@ -93,18 +102,6 @@ class SourceGuard(Guard):
 
         self._override('ZODB.blob:FilesystemHelper', 'create', create_others)
 
-    def _override(self, where: str, name: str, value: object) -> None:
-        """Replace what no option controls, until the storage is open."""
-        owner = resolve_name(where)
-        self.callback(setattr, owner, name, getattr(owner, name))
-        setattr(owner, name, value)
-
 
 def _blob_dir(options: dict[str, Any]) -> str | None:
     return options.get('blob_dir') or options.get('blobstorage_dir')
-
-
-def _check_pgjsonb(connection: Any, history_preserving: bool) -> None:
-    table = 'object_history' if history_preserving else 'object_state'
-    if not connection.execute('SELECT to_regclass(%s) AS id', [table]).fetchone()['id']:
-        raise MigrationError('there is no table %s: check dsn and history-preserving' % table)

@@ -3,6 +3,7 @@ import os
 from contextlib import closing
 
 import ZODB
+from BTrees.OOBTree import OOBTree
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 
@@ -12,6 +13,7 @@ def edit(db):
     for size in 0, 1000, 300_000:
         with db.transaction() as connection:
             page = connection.root().setdefault(str(size), PersistentMapping(file=Blob()))
+            page['stateless'] = OOBTree()
             page['text'] = os.urandom(8).hex() * 50
             with page['file'].open('w') as file:
                 file.write(os.urandom(size))
@@ -22,6 +24,7 @@ def read(db, at=None):
     found = {}
     with closing(db.open(at=at)) as connection:
         for name, page in connection.root().items():
+            assert not page['stateless']
             with page['file'].open() as file:
                 found[name] = page['text'], file.read(), page._p_serial, page['file']._p_serial
     return found

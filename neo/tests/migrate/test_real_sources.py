@@ -12,6 +12,7 @@ from zc.zlibstorage import ZlibStorage
 from ZODB.FileStorage import FileStorage
 
 from ...local.ports import Port
+from ...migrate.uris import URISide
 from .. import databases
 from ..buckets import use_bucket
 from ..commands import run_command
@@ -202,6 +203,28 @@ def test_following(source, cluster):
     status, _, errors = ended(process)
     assert status == 0, errors
     assert content(cluster.client()) == read(db)
+
+
+@pytest.mark.parametrize('kind', ['postgresql', *PGJSONB[:1]])
+def test_an_undone_creation_is_a_deletion(source, cluster):
+    db = source.start_site()
+    with db.transaction() as connection:
+        db.undo(db.undoLog(0, 1)[0]['id'], connection.transaction_manager.get())
+    succeed('neomigrate', *into(cluster, source.uri, '--verify'))
+    *_, records = map(list, cluster.client().iterator())
+    assert [record.data for record in records].count(None) == 3
+    assert content(cluster.client()) == read(db)
+
+
+@pytest.mark.parametrize('kind', ['postgresql-free', *PGJSONB[1:]])
+def test_a_revision_that_is_replaced_during_the_copy_is_no_deletion(source):
+    db = source.start_site()
+    with closing(URISide(source.uri, read_only=True)) as side:
+        transactions = side.storage.iterator()
+        next(transactions)
+        edit(db)
+        data = [record.data for transaction in transactions for record in transaction]
+    assert data and all(data)
 
 
 @pytest.mark.parametrize('kind', SQL)
