@@ -19,6 +19,7 @@ from ZODB.utils import p64, u64
 
 from ..client.blobs.detection import blob_files_of, is_blob, may_hide_blobs
 from ..client.blobs.imports import blobs_of
+from ..client.importing.other_storages import records_of
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
@@ -88,7 +89,7 @@ class Side:
 
     files = None            # a storage that has the files of its blobs
     blob_lookup = None      # a storage that is asked which records have a file
-    asks_for_all = False    # even for those records that cannot be blobs
+    asks_for_all = False    # for the file of every record, and whether each deletion is one
     may_lack_files = True   # of blobs: else that is an error
     may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
@@ -249,7 +250,8 @@ class StorageSide(Side):
     def transactions(self, start=0):
         """All from this tid on."""
         for transaction in self._iterate(start):
-            past = self.read(transaction, transaction)
+            records = records_of(self.storage, transaction) if self.asks_for_all else transaction
+            past = self.read(transaction, records)
             self.position += 1
             for index, revision in enumerate(past.revisions):
                 if revision.data_tid is not None:

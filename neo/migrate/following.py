@@ -199,7 +199,7 @@ class Following:
         else:
             ours, found = self._migration.comparable(ours, found)
             how = None if is_rest_of(ours, found) else difference(ours, found)
-        if how:
+        if how or found is None:
             raise Differ('%s has a different history: transaction %#018x differs: %s' % (
                 self._destination.name, ours.tid, how))
         self._migration.accept(ours, found)

@@ -9,6 +9,7 @@ from typing import Any, BinaryIO
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
+from ..client.blobs.detection import NO_FILE
 from ..client.blobs.imports import ForeignBlob
 from ..cluster.table.facts import Facts
 from ..copying.filestorage import FileSide, NoFiles
@@ -71,9 +72,9 @@ class SideHistory(History):
                                  % (oid, self.name))
         try:
             return ForeignBlob(partial(self._files.openCommittedBlobFile, p64(oid), p64(tid)))
-        except POSKeyError:
+        except NO_FILE:
             if self.was_packed():
-                raise
+                raise POSKeyError(p64(oid))
             self._side._lost_blob(oid, tid)
             return None
 

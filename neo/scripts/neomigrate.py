@@ -293,6 +293,7 @@ def copy_state(source, options, sides, progress, stop, unavailable):
         source.check_blob_dir()
         history = ClusterHistory(source, options.cluster, spool, not options.no_blobs)
     else:
+        source.asks_for_all = options.verify
         history = SideHistory(source, not options.no_blobs, options.future, warn)
     sides.enter_context(writing(options.destination))
     destination = open_destination(options, unavailable)
@@ -314,6 +315,7 @@ def copy_state(source, options, sides, progress, stop, unavailable):
     for text in suspensions(destination.facts()):
         warn(text)
     report_losses(source, destination, copy.dropped)
+    report_counts(copy)
 
 
 @contextmanager
@@ -345,8 +347,10 @@ def run(migration, options, unavailable):
     except Differ as error:
         if not is_cluster(options.destination):
             raise
-        raise Differ('%s. If an application has used the cluster, see "If Zope was started too'
-                     ' early" in docs/migration.md' % error) from error
+        advice = '' if options.follow else (
+            ' If the source was packed, or keeps no history, --follow continues the copy instead.')
+        raise Differ('%s.%s If an application has used the cluster, see "If Zope was started too'
+                     ' early" in docs/migration.md' % (error, advice)) from error
     except Interrupted:
         raise MigrationError(
             'interrupted. Everything up to transaction %#018x is in %s. To resume, run'
@@ -366,6 +370,19 @@ def report(migration):
     if source.facts().placeholders:
         print('%s: %s' % (target, PLACEHOLDERS), file=sys.stderr)
     report_losses(source, destination, migration.dropped)
+    report_counts(migration)
+
+
+def report_counts(migration: Migration) -> None:
+    ours, theirs = str(migration.source_counts), str(migration.destination_counts)
+    if migration.copied and not migration.checked:
+        theirs = 'not read back'
+    elif theirs != ours:
+        theirs += ' (with what the source has since removed)'
+    sys.stdout.flush()
+    if migration.skipped:
+        print('counted without the first %d transactions:' % migration.skipped, file=sys.stderr)
+    print('source:      %s\ndestination: %s' % (ours, theirs), file=sys.stderr)
 
 
 def report_losses(source, destination, facts):

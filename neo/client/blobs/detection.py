@@ -18,6 +18,7 @@ WRAPPED = re.compile(rb'\.[a-z]')       # the prefix by which wrappers know thei
 COMPRESSED = b'.z'                      # that of zc.zlibstorage
 BLOB_RECORD_SIZES = range(30, 512)      # bytes, with what a cipher may add
 STATELESS = 64                          # bytes: a blob has no state, so its pickle is shorter
+NO_FILE = POSKeyError, AssertionError   # RelStorage on PostgreSQL asserts that the file exists
 
 
 def blob_files_of(storage: Any) -> Any:
@@ -42,7 +43,7 @@ def is_blob(record: Any, files: Any, must_ask: bool = False) -> bool:
         return False
     try:
         files.loadBlob(record.oid, record.tid)
-    except POSKeyError:
+    except NO_FILE:
         return False
     except Unsupported:                 # a ZEO client without a blob directory
         if not is_pickle:

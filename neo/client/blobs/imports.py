@@ -11,6 +11,7 @@ from ZODB.utils import u64
 
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ..exception import BrokenData, NEOStorageError
+from .detection import NO_FILE
 from .transfer import Blobs
 
 LOGGER = logging.getLogger('neo.client')
@@ -86,7 +87,7 @@ def blobs_of(storage, records, lost=copied_without, probes=False):
             found[u64(record.oid)] = ForeignBlob(
                 partial(storage.openCommittedBlobFile, record.oid, record.tid),
                 *_known(storage, record, probes))
-        except POSKeyError:
+        except NO_FILE:
             lost(u64(record.oid), u64(record.tid))
     return found
 

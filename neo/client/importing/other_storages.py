@@ -1,19 +1,38 @@
 """The transactions of another storage, as `Storage.import_transactions` takes them."""
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
+from ...cluster.records.references import class_name
+from ...protocol.types import Encoding
 from ..blobs.detection import blob_files_of, is_blob
 from ..blobs.imports import blobs_of
 from ..commit.commits import described
+from ..history.iteration import ClusterRecord
 
 
 def past(storage, transaction):
     """One of another storage, to be imported."""
-    found = list(transaction)
+    found = list(records_of(storage, transaction))
     files = blob_files_of(storage)
     return (u64(transaction.tid), transaction.status, *described(transaction),
             [(u64(record.oid), record.data, _data_tid(storage, record)) for record in found],
             blobs_of(storage, [record for record in found if is_blob(record, files)]))
+
+
+def records_of(storage: Any, transaction: Any) -> Iterator[Any]:
+    """Yield the records, without trusting the iterator's deletions: zodb-pgjsonb reports one for
+    each object that has no state."""
+    for record in transaction:
+        if record.data is None and not isinstance(record, ClusterRecord):
+            with suppress(POSKeyError):
+                data = storage.loadSerial(record.oid, record.tid)
+                if data and class_name(Encoding.PLAIN, data):
+                    record.data = data
+        yield record
 
 
 def _data_tid(storage, record):
