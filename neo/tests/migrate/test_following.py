@@ -360,6 +360,8 @@ def test_the_command(tmp_path: Path, kind: str) -> None:
             status, output, errors = ended(process)
             assert status == 0 and 'has all' in output and 'following: ' in errors, errors
             assert 'later commits are not copied' in errors
+            ours, theirs = [line.split() for line in errors.splitlines()[-2:]]
+            assert ours[:2] == ['source:', 'transactions'] and theirs == ['destination:', *ours[1:]]
             assert content(ZODB.DB(open_storage(cluster))) == content(db)
         finally:
             process.kill()

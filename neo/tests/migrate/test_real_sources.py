@@ -216,6 +216,15 @@ def test_an_undone_creation_is_a_deletion(source, cluster):
     assert content(cluster.client()) == read(db)
 
 
+@pytest.mark.parametrize('kind', ['postgresql', *PGJSONB])
+def test_copy_transactions_from(source, cluster):
+    db = source.start_site()
+    edit(db)
+    with closing(ZODB.config.storageFromURL(str(source.config))) as other:
+        cluster.client().copyTransactionsFrom(other)
+    assert content(cluster.client()) == read(db)
+
+
 @pytest.mark.parametrize('kind', ['postgresql-free', *PGJSONB[1:]])
 def test_a_revision_that_is_replaced_during_the_copy_is_no_deletion(source):
     db = source.start_site()
