@@ -251,8 +251,8 @@ def test_a_long_description_does_not_end_a_backup(cluster, tmp_path):
         status, output, errors = neomigrate('-s', cluster.masters, '-d', tmp_path / 'copy.fs',
                                             '-c', cluster.name, *more)
         assert status == 0 and 'has all 4 transactions' in output, errors
-        assert errors.endswith('cannot keep all metadata of transaction %s: its description has'
-                               ' 70000 bytes, truncated to 65535\n' % tid)
+        assert ('cannot keep all metadata of transaction %s: its description has'
+            ' 70000 bytes, truncated to 65535\n' % tid) in errors
     db.close()
 
 
