@@ -31,6 +31,7 @@ class FileSide(Side):
 
     def __init__(self, path, blob_dir=None):
         super().__init__(path)
+        self.file = path
         self.files = NoFiles() if blob_dir is None else Files(blob_dir)
         if blob_dir is not None and os.path.exists(os.path.join(blob_dir, LAYOUT_MARKER)):
             self.blob_lookup = self.files
@@ -62,6 +63,16 @@ class FileSide(Side):
                 update(self.position, count)
         self.check_files(missing)
         return highest
+
+    def check_intact(self) -> None:
+        """Raise MigrationError where ZODB's iterators would only log the damage, and end early."""
+        for transaction in self._read():
+            records = iter(transaction)
+            with suppress(CorruptedError):
+                for _ in records:
+                    pass
+            if records._pos != records._tend:
+                raise self._damaged(records._pos)
 
     def _look_at(self, file, transaction, see, mentions):
         """`see(oid, size)` is called for the record with the highest oid, and for the largest.

@@ -87,6 +87,7 @@ class Side:
     the same transaction.  A FileStorage may have both; only the last one is ever read.  `lost` are
     those of blobs whose file is not there."""
 
+    file: str | None = None     # the path of its FileStorage, which a pack replaces
     files = None            # a storage that has the files of its blobs
     blob_lookup = None      # a storage that is asked which records have a file
     asks_for_all = False    # for the file of every record, and whether each deletion is one

@@ -8,6 +8,7 @@ from typing import Any
 
 from ZODB.blob import LAYOUT_MARKER, FilesystemHelper
 
+from ..copying.filestorage import FileSide
 from ..copying.sides import MigrationError
 
 BLOB_CACHE_SIZE = 1 << 30
@@ -24,11 +25,13 @@ class Guard(ExitStack):
     def __init__(self, scratch: str) -> None:
         super().__init__()
         self._scratch = scratch
+        self.file: str | None = None    # of the FileStorage inside the wrappers
 
     def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
         """Check and change the options of one section type or URI scheme; None removes an option.
         `file` is the path of a FileStorage.  A wrapper comes before the storage inside it."""
         if file is not None:
+            self.file = file
             options['create'] = 0
         if kind == 'pgjsonb':
             from .pgjsonb import CompleteStorage
@@ -64,10 +67,13 @@ class SourceGuard(Guard):
     def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
         super().adjust(kind, options, file)
         options['read_only'] = 1
+        options['read_only_fallback'] = None    # with it, ZEO ignores read_only
         if kind in WITH_BLOB_CACHE:
             options.update(dict.fromkeys(APPLICATION_FILES))
         if directory := _blob_dir(options):
             self._protect_blobs(kind, options, directory)
+        if file is not None:
+            FileSide(file).check_intact()
         if options.get('before_from_file'):
             os.stat(options['before_from_file'])
         if kind in ('sqlite', 'sqlite3'):

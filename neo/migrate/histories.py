@@ -12,7 +12,7 @@ from ZODB.utils import p64
 from ..client.blobs.detection import NO_FILE
 from ..client.blobs.imports import ForeignBlob
 from ..cluster.table.facts import Facts
-from ..copying.filestorage import FileSide, NoFiles
+from ..copying.filestorage import NoFiles
 from ..copying.migration import check_ids
 from ..copying.records import Past
 from ..copying.sides import NO_BLOB_DIR, Highest, MigrationError
@@ -87,4 +87,4 @@ class SideHistory(History):
         return self._inode != self._current_inode()
 
     def _current_inode(self) -> int:
-        return os.stat(self.name).st_ino if isinstance(self._side, FileSide) else 0
+        return os.stat(self._side.file).st_ino if self._side.file else 0

@@ -35,6 +35,7 @@ class URISide(StorageSide):
             self._scratch.cleanup()
             raise MigrationError('%s cannot be opened: %s' % (uri, reason(error)))
         super().__init__(shown(uri), storage)
+        self.file = guard.file
 
     def close(self) -> None:
         with self._scratch:

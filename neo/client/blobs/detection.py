@@ -39,7 +39,8 @@ def is_blob(record: Any, files: Any, must_ask: bool = False) -> bool:
     if files is None:
         return False
     is_pickle = PICKLE.match(start)
-    if is_pickle and len(start) > STATELESS and not must_ask:
+    is_ordinary = len(start) > STATELESS or b'BTrees.' in start     # counters and empty trees
+    if is_pickle and is_ordinary and not must_ask:
         return False
     try:
         files.loadBlob(record.oid, record.tid)

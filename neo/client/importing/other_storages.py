@@ -26,8 +26,9 @@ def past(storage, transaction):
 def records_of(storage: Any, transaction: Any) -> Iterator[Any]:
     """Yield the records, without trusting the iterator's deletions: zodb-pgjsonb reports one for
     each object that has no state."""
+    can_load = hasattr(storage, 'loadSerial')       # a FileIterator cannot
     for record in transaction:
-        if record.data is None and not isinstance(record, ClusterRecord):
+        if record.data is None and can_load and not isinstance(record, ClusterRecord):
             with suppress(POSKeyError):
                 data = storage.loadSerial(record.oid, record.tid)
                 if data and class_name(Encoding.PLAIN, data):

@@ -3,12 +3,16 @@ import pickle
 from contextlib import closing
 
 import pytest
+import ZODB
+from BTrees.Length import Length
+from BTrees.OOBTree import OOBTree
 from ZODB.blob import BlobStorage
-from ZODB.FileStorage import FileStorage
+from ZODB.FileStorage import FileIterator, FileStorage
 from ZODB.MappingStorage import MappingStorage
 from ZODB.utils import p64, z64
 
 from ...client.blobs.detection import has_blob_class
+from ...client.importing.other_storages import past
 from ...cluster.records.references import class_name
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Differ, Migration
@@ -73,6 +77,28 @@ def test_a_server_is_asked_about_records_without_state(server, copy, data):
     tid = store_file(server, data)
     migrated(StorageSide('server', server), copy)
     assert content(copy, tid) == b'content'
+
+
+def test_counters_and_empty_trees_cost_no_round_trip(tmp_path, copy):
+    class Server(FileStorage):
+        def loadBlob(self, oid, serial):
+            asked.add(oid)
+            return super().loadBlob(oid, serial)
+
+    asked = set()
+    with closing(ZODB.DB(Server(str(tmp_path / 'Data.fs'), blob_dir=str(tmp_path / 'b')))) as db:
+        with db.transaction() as connection:
+            connection.root.catalog = Length(3), OOBTree()
+        assert migrated(StorageSide('server', db.storage), copy).source_counts.objects == 3
+    assert asked == {z64}       # the empty root is short
+
+
+def test_a_deletion_is_imported_from_a_mere_iterator(files):
+    tid = store_file(files, LONG)
+    with_storage(files, lambda txn: files.deleteObject(p64(1), tid, txn))
+    with closing(FileIterator(files.getName(), files.lastTransaction())) as source:
+        *_, records, _ = past(source, next(source))
+    assert records == [(1, None, None)]
 
 
 def test_verification_asks_about_every_record(server, copy):

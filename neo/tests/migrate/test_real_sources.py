@@ -236,6 +236,12 @@ def test_a_revision_that_is_replaced_during_the_copy_is_no_deletion(source):
     assert data and all(data)
 
 
+@pytest.mark.parametrize('kind', ['zeo-uri'])
+def test_a_fallback_does_not_make_the_source_writable(source):
+    with closing(URISide(source.uri + '&read_only_fallback=1', read_only=True)) as side:
+        assert side.storage.isReadOnly()
+
+
 @pytest.mark.parametrize('kind', SQL)
 def test_a_wrong_database_gets_no_tables(source, cluster):
     status, _, errors = neomigrate(*into(cluster, source.uri))

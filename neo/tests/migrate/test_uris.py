@@ -7,10 +7,14 @@ import pytest
 import ZODB
 from ZODB.FileStorage import FileStorage
 
+from ...copying.filestorage import NewFileSide
 from ...copying.sides import MigrationError
+from ...copying.without_history import StateCopy
+from ...migrate.histories import SideHistory
 from ...migrate.uris import URISide
 from ..daemons import Cluster
-from .sites import content, edit, snapshot
+from .copies import silence
+from .sites import content, edit, read, snapshot
 from .test_neomigrate import into, neomigrate
 
 FILE = '<filestorage>\npath {file}\nblob-dir {blobs}\n</filestorage>\n'
@@ -76,6 +80,41 @@ def test_a_destination_is_not_emptied(site, form):
     for name in 'empty', 'missing':
         with closing(URISide(uri(FORMS[form], site, name + '.fs', name), read_only=False)) as side:
             assert not side.storage.isReadOnly()
+
+
+@pytest.mark.parametrize('form', ['zlib', 'uri'])
+@pytest.mark.parametrize('length', ['transaction', 'record'])
+def test_a_damaged_file_is_not_copied_in_part(site, form, length):
+    with closing(ZODB.DB(str(site / 'Data.fs'), blob_dir=str(site / 'blobs'))) as db:
+        *_, damaged = db.storage.iterator()
+        edit(db)
+    with open(site / 'Data.fs', 'r+b') as file:
+        file.seek(damaged._tpos + 8 if length == 'transaction' else damaged._pos + 34)
+        file.write(b'\0\0\1')
+    with pytest.raises(MigrationError, match='is damaged at byte'):
+        blob_sizes(URISide(uri(FORMS[form], site), read_only=True))
+
+
+@pytest.mark.parametrize('form', ['file', 'uri'])
+def test_a_pack_during_a_copy_without_history(site, tmp_path, form):
+    class PackedOnce(URISide):
+        may_lack_files = False
+        passes = 0
+
+        def transactions(self, start=0):
+            found = list(super().transactions(start))
+            self.passes += 1
+            if self.passes == 2:        # the first pass only makes the index
+                edit(db)
+                db.pack()
+            yield from found
+
+    with (closing(ZODB.DB(str(site / 'Data.fs'), blob_dir=str(site / 'blobs'))) as db,
+          closing(PackedOnce(uri(FORMS[form], site), read_only=True)) as source,
+          closing(NewFileSide(str(tmp_path / 'Copy.fs'), str(tmp_path / 'copies'))) as copy):
+        history = SideHistory(source, True, False, print)
+        StateCopy(history, str(tmp_path), copy, silence(), lambda: False).restore()
+        assert content(copy.storage) == read(db)
 
 
 def test_a_fragment_chooses_the_database(site):
