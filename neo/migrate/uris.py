@@ -2,14 +2,16 @@
 import io
 import logging
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from tempfile import TemporaryDirectory
 from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import ZConfig
 from ZODB.DemoStorage import DemoStorage
+from ZODB.utils import u64
 
+from ..copying.filestorage_limits import may_be_file
 from ..copying.sides import MigrationError, StorageSide, reason, shown
 from .guards import DestinationGuard, Guard, SourceGuard
 
@@ -36,6 +38,16 @@ class URISide(StorageSide):
             raise MigrationError('%s cannot be opened: %s' % (uri, reason(error)))
         super().__init__(shown(uri), storage)
         self.file = guard.file
+
+    def _iterate(self, start: int) -> Iterator[Any]:
+        """A ZEO server only logs the damage at which its iterator ends."""
+        last = self.last_tid() if may_be_file(self.storage) else 0
+        reached = start
+        for transaction in super()._iterate(start):
+            reached = u64(transaction.tid)
+            yield transaction
+        if reached < last and any(u64(later.tid) == last for later in super()._iterate(last)):
+            raise MigrationError('%s is damaged after transaction %#018x' % (self.name, reached))
 
     def close(self) -> None:
         with self._scratch:

@@ -252,7 +252,7 @@ def test_a_long_description_does_not_end_a_backup(cluster, tmp_path):
                                             '-c', cluster.name, *more)
         assert status == 0 and 'has all 4 transactions' in output, errors
         assert ('cannot keep all metadata of transaction %s: its description has'
-            ' 70000 bytes, truncated to 65535\n' % tid) in errors
+                ' 70000 bytes, truncated to 65535\n' % tid) in errors
     db.close()
 
 

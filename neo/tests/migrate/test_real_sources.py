@@ -236,6 +236,20 @@ def test_a_revision_that_is_replaced_during_the_copy_is_no_deletion(source):
     assert data and all(data)
 
 
+@pytest.mark.parametrize('kind', ['zeo'])
+def test_a_damaged_file_on_a_server_is_not_copied_in_part(source, cluster):
+    db = source.start_site()
+    path = source.directory / 'Data.fs'
+    damaged = path.stat().st_size
+    for _ in range(3):
+        edit(db)
+    with open(path, 'r+b') as file:
+        file.seek(damaged + 8)
+        file.write(b'\0\0\1')
+    status, _, errors = neomigrate(*into(cluster, source.uri))
+    assert status == 1 and 'is damaged after' in errors, errors
+
+
 @pytest.mark.parametrize('kind', ['zeo-uri'])
 def test_a_fallback_does_not_make_the_source_writable(source):
     with closing(URISide(source.uri + '&read_only_fallback=1', read_only=True)) as side:
