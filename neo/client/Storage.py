@@ -50,7 +50,7 @@ from .internals import Internals
 from .load.reads import Reads
 from .packing.collector import Garbage
 from .packing.pack import Packer
-from .session.threads import ThreadAccess, ThreadRestoring
+from .session.threads import ThreadAccess, ThreadLedger
 from .session.log import Log
 from .site_options import listed_site, with_other
 from .statistics import statistics
@@ -173,14 +173,14 @@ class Storage(ZodbBase):
             read_only=read_only, topology=topology or '', client_kind=self.client_kind,
             sites=Sites([site[:2] for site in listed], fallback) if chooses else None),
             self._log, *[site.protection for site in listed])
-        self._restoring = ThreadRestoring(self._access)
-        self._reads = Reads(self._access, self._restoring)
-        self._history = History(self._access, self._restoring, self._reads)
+        self._ledger = ThreadLedger(self._access)
+        self._reads = Reads(self._access, self._ledger)
+        self._history = History(self._access, self._ledger, self._reads)
         self._current = CurrentRecords(self._history, self._reads)
         self._packing = Packer(self._access, self._history, self._log, folder.scratch)
-        self._commits = Commits(self, self._access, self._restoring, compressor, retry_after_vote)
+        self._commits = Commits(self, self._access, self._ledger, compressor, retry_after_vote)
         self._blobs = Blobs(self._access, self._commits, self._reads, folder, self._log)
-        self._imports = imports.Imports(self._access, self._restoring, compressor,
+        self._imports = imports.Imports(self._access, self._ledger, compressor,
                                         partial(ImportUploads, self._blobs, verifies=True))
         self.internals = Internals(self._access, self._history, self._reads, self._commits,
                                    self._blobs, self._imports, self._packing, listed[0].protection)
@@ -224,8 +224,7 @@ class Storage(ZodbBase):
             stack.callback(self._reads.loader.end_trail, self._access.session)
             if self._cache_file is not None:
                 stack.callback(self._cache_file.close)
-            self._restoring.settle()
-        self._restoring.close()
+            self._ledger.close()
 
     def getName(self) -> str:
         """Return the cluster name, followed by the cluster id once that is known; or the names of
@@ -288,7 +287,7 @@ class Storage(ZodbBase):
         return self._measure()[1]
 
     def _measure(self) -> Any:
-        self._restoring.settle()
+        self._ledger.settle()
         return self._access.run(lambda core: core.measure())
 
     def cache_statistics(self) -> dict[str, int]:
@@ -321,8 +320,8 @@ class Storage(ZodbBase):
     def sync(self, force: bool = True) -> None:
         """Process the invalidations of other clients' commits: with `server_sync` all of them,
         otherwise those that have already arrived, without a round trip."""
-        if self._restoring.under_way:
-            self._restoring.settle()
+        if self._ledger.under_way:
+            self._ledger.settle()
         access = self._access
         self._reads.loader.end_trail(access.ready())
         if self._server_sync and force:
@@ -332,16 +331,16 @@ class Storage(ZodbBase):
 
     def lastTransaction(self) -> bytes:
         """Return the tid of the last committed transaction of which ZODB has been notified."""
-        if self._restoring.under_way:
-            self._restoring.settle()
+        if self._ledger.under_way:
+            self._ledger.settle()
         access = self._access
         if not here[0]:
             begin_anew()
         if access.connections.adapter is None:      # a connection is about to take its snapshot
             access.connections.watch(access.delivery.db)
         access.ready()
-        if access.last_imported or self._restoring.lost:
-            self._restoring.deliver()
+        if self._ledger.committed or self._ledger.lost:
+            self._ledger.deliver()
         access.delivery.settled()
         return p64(access.core.last_tid)
 
@@ -353,9 +352,10 @@ class Storage(ZodbBase):
 
         With `gc`, return a Garbage: the number of objects, their bytes, and some of their oids.
         With `dry_run`, only compute that result.  A pack overrides `keep-history`, and warns."""
+        self._ledger.settle()
         if not dry_run:
             self._check_writable()
-        self._restoring.settle()
+            self._ledger.admit()        # a lost transaction may refer to what seems to be garbage
         warns = self.client_kind == ClientKind.APPLICATION and not dry_run
         garbage = self._packing.run(pack_time, referencesf, gc is None or gc, dry_run, warns)
         if not dry_run:
@@ -413,8 +413,8 @@ class Storage(ZodbBase):
     # -- transactions -----------------------------------------------------------------------
     def new_oid(self) -> bytes:
         self._check_writable(waits=False)
-        if self._restoring.under_way:
-            self._restoring.settle()    # not one that was restored
+        if self._ledger.under_way:
+            self._ledger.settle()    # not one that was restored
         return p64(self._access.run(lambda core: core.new_oid()))
 
     def _check_writable(self, waits: bool = True) -> None:
@@ -457,7 +457,7 @@ class Storage(ZodbBase):
         has the same data and is newer than the last pack, a back-pointer to it is stored."""
         assert not version
         self._check_writable(waits=False)
-        same = (prev_txn is not None and data is not None
+        same = (prev_txn is not None and prev_txn < serial and data is not None
                 and u64(prev_txn) > self._history.table().packed    # else it may be in a cache only
                 and self._reads.has(oid, prev_txn, data))
         self._commits.restore(transaction, oid, serial, data, u64(prev_txn) if same else None)
@@ -611,7 +611,7 @@ def _begin_anew() -> None:
     for storage in _all():
         if storage._access.inherited:
             storage._log.begin_anew()
-            storage._restoring.forget()
+            storage._ledger.forget()
             storage._packing.forget()
             storage._blobs.folder.begin_anew()
             storage._access.begin_anew()
@@ -627,7 +627,7 @@ def _at_exit() -> None:
         return                          # they are those of the parent
     with ExitStack() as stack:
         for storage in _all():
-            if storage._restoring.under_way:
+            if storage._ledger.under_way or storage._ledger.lost:
                 stack.callback(storage.close)
             elif storage._cache_file is not None:
                 stack.callback(storage._cache_file.close)

@@ -3,7 +3,7 @@ from collections import deque, namedtuple
 from contextlib import contextmanager
 from itertools import chain, islice
 
-from ..client.importing.bulk import BATCH_TRANSACTIONS
+from ..client.importing.batcher import BATCH_TRANSACTIONS
 from ..client.importing.imports import batches
 from ..cluster.ids import moment, tid_at, tid_text
 from ..cluster.table.facts import Facts

@@ -188,9 +188,6 @@ UNDO_OBJECTS = 500
 UNDO_WINDOW = 8
 # Objects that a thread hands over to its client together: others wait for about 5 ms.
 STORED_AT_ONCE = 500
-# Bytes of transactions that are restored one by one and committed together: large enough for the
-# cost of a commit not to show.
-RESTORE_BATCH = MiB
 # Transactions that are committed together, above what a batch has: each is told to every client.
 MAX_IMPORTED = 20_000
 # Loads in flight from one client to one storage.

@@ -8,15 +8,16 @@ from ..client.blobs.import_uploads import ImportUploads
 from ..client.encoding.compression import uncompressed
 from ..client.encoding.records import pack
 from ..client.exception import NEOStorageError
+from ..client.importing.batcher import BATCH_BYTES
 from ..client.importing.imports import Imports
-from ..client.importing.restoring import Loss, Restoring
+from ..client.importing.ledger import ImportLedger
 from ..cluster.ids import term_of
-from ..protocol.limits import BLOB_CHUNK, RESTORE_BATCH
+from ..protocol.limits import BLOB_CHUNK
 from . import history
 from .application import Work, outcome_of
 from .turns import follow, wait
 
-FEW = 3                         # restored transactions that fill a batch
+FEW = 3                         # restored transactions that count as a full batch
 
 
 class Copy(Imports):
@@ -26,7 +27,7 @@ class Copy(Imports):
     def __init__(self, works: list[Work], tids: list[int]) -> None:
         self._application = works[0].application
         access = self._application.access
-        super().__init__(access, Restoring(access), uncompressed, partial(ImportUploads, None))
+        super().__init__(access, ImportLedger(access), uncompressed, partial(ImportUploads, None))
         self._left = works[:len(tids)]          # not known to be committed
         self._first_tids: dict[tuple[int, bytes], int] = {}
         share = len(tids) // len(works) or 1
@@ -72,20 +73,24 @@ class Copy(Imports):
         return tid
 
     def _restore(self) -> None:
-        restoring = self._restoring
-        failure = None
+        ledger = self._ledger
+        failure: Exception | None = None
         try:
             for (tid, *_, revisions, _), in self._batches:
                 records = [pack(uncompressed, oid, None, tid, *rest) for oid, *rest in revisions]
-                restoring.add((tid, 'p', b'', b'', b'', records), RESTORE_BATCH // FEW)
+                ledger.restore((tid, 'p', b'', b'', b'', records))
+                for gathered in list(ledger.under_way)[-1:]:
+                    gathered.batch.size += BATCH_BYTES // FEW
         except NEOStorageError as error:
-            failure = Loss(tid, error)
-        restoring.settle()
-        lost = restoring.lost or failure
+            failure = error
+        ledger.settle()
         for (tid, *_), in self._batches:
-            if lost and tid >= lost.tid:
-                raise lost.error
-            self._committed(tid)
+            if tid <= ledger.committed:
+                self._committed(tid)
+        if ledger.lost:
+            raise ledger.lost[0].error
+        if failure is not None:
+            raise failure
 
     def _committed(self, tid: int) -> None:
         work = self._left.pop(0)

@@ -2,7 +2,8 @@
 from collections.abc import Iterator
 
 from ..client.exception import TransactionFailed
-from ..client.importing.bulk import BulkWriter, is_full
+from ..client.importing.batcher import is_full
+from ..client.importing.bulk import BulkWriter
 from ..client.importing.import_batch import Described
 from ..cluster.ids import without_chunks
 from ..copying.all_copies import HistoryReader, is_dangling, is_loss, is_placeholder, new_chunks

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol
 from ZODB.POSException import ReadOnlyError, StorageError
 
 from ..client.exception import NEOStorageError, RequestRefused, TransactionFailed
-from ..client.importing.bulk import BATCH_TRANSACTIONS
+from ..client.importing.batcher import BATCH_TRANSACTIONS
 from ..client.packing.deletions import is_of_pack, is_packed_elsewhere
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import beyond

@@ -14,7 +14,7 @@ from ...client.blobs.bucket.content import measure
 from ...client.blobs.bucket.names import Reference
 from ...client.commit.part import RECORD_OVERHEAD
 from ...client.encoding.compression import compressor, decompress
-from ...client.importing.bulk import is_full
+from ...client.importing.batcher import is_full
 from ...cluster.ids import without_chunks
 from ...cluster.records import digests
 from ...cluster.table.blob_settings import bucket_of

@@ -19,10 +19,9 @@ from ..encoding.compression import Compressor
 from ..encoding.ids import SIZE, oid_to_write, serial_to_write, tid_to_impose
 from ..encoding.records import checked_status, pack
 from ..exception import ClientReplaced, FailedAfterVote, NEOStorageError, Reentered
-from ..importing.restoring import Restoring
+from ..importing.ledger import ImportLedger
 from ..session.delivery import Own
 from ..session.threads import ThreadAccess
-from .part import RECORD_OVERHEAD, size_of
 from .procedure import Commit, Resolver
 
 EXTENSION_PROTOCOL = 3          # of pickles, as ZODB uses for extensions
@@ -40,6 +39,7 @@ class ZodbCommit(Commit):
     uploads: TransactionUploads | None = None           # once a blob goes to a bucket
     # While it has only restored records, it does not begin: it is imported together with others.
     restored: list[Record] | None = None
+    past: object = None                 # in which its imposed tid was admitted
 
     def _prepare_vote(self) -> None:
         if self.uploads is not None:
@@ -62,11 +62,11 @@ class Commits:
     """References to ZODB's transactions are weak.  If an interrupt prevents `abort`, the garbage
     collector therefore still releases the locks."""
 
-    def __init__(self, storage: Resolver, access: ThreadAccess, restoring: Restoring,
+    def __init__(self, storage: Resolver, access: ThreadAccess, ledger: ImportLedger,
                  compress: Compressor, retry_after_vote: bool) -> None:
         self._storage = storage
         self._access = access
-        self._restoring = restoring
+        self._ledger = ledger
         self._compress = compress
         self._retry_after_vote = retry_after_vote
         self._open: dict[int, ZodbCommit] = {}          # by the id of ZODB's transaction
@@ -95,9 +95,7 @@ class Commits:
                 raise StorageTransactionError('the transaction could not begin: abort it')
             if begin:
                 commit.restored = None
-                self._restoring.settle()
-                assert commit.imposed is not None
-                self._restoring.begin(commit.imposed)   # an earlier one may have been lost
+                self._ledger.settle()
                 commit.begin(restored)
                 commit.flush()
         return commit
@@ -118,10 +116,10 @@ class Commits:
         imposed = None
         if tid is not None:
             imposed = tid_to_impose(tid)
-            self._restoring.begin(imposed)
+            self._ledger.admit(imposed)
             self._access.ready()
-        elif self._restoring.under_way:
-            self._restoring.settle()
+        elif self._ledger.under_way or self._ledger.lost:
+            self._ledger.admit()
         commit = ZodbCommit(self._access, self._storage, self._compress, clock.now, metadata,
                             imposed)
         commit.at_end = []
@@ -135,7 +133,7 @@ class Commits:
                 commit.begin()
                 self._access.delivery.notice_timeline()     # it may have changed meanwhile
             else:
-                commit.session.run(commit.core.check_tid, imposed, self._restoring.last_tid)
+                commit.session.run(commit.core.check_tid, imposed, self._ledger.last_accepted())
                 commit.restored = []
         except BaseException:
             self.abort(transaction)
@@ -181,6 +179,8 @@ class Commits:
     def vote(self, transaction: object) -> list[bytes]:
         commit = self.commit_for(transaction, begin=False)
         if commit.restored is None:
+            if commit.imposed or self._ledger.under_way or self._ledger.lost:
+                commit.past = self._ledger.admit(commit.imposed)
             return commit.vote()
         commit.voted = True
         return []
@@ -203,11 +203,11 @@ class Commits:
         if commit.restored is not None:
             if callback is None:
                 del self._open[id(transaction)]
-                size = sum(map(size_of, commit.restored)) + RECORD_OVERHEAD
                 assert commit.imposed is not None
-                self._restoring.add((commit.imposed, *commit.metadata, commit.restored), size)
+                self._ledger.restore((commit.imposed, *commit.metadata, commit.restored))
                 return None
-            self.commit_for(transaction).vote()
+            self.commit_for(transaction)
+            self.vote(transaction)
         if self._access.delivery.tells():
             raise StorageTransactionError(
                 'cannot commit in a thread that is delivering invalidations to ZODB')
@@ -220,6 +220,8 @@ class Commits:
                 self.abort(transaction)
                 raise
         self._open.pop(id(transaction), None)
+        if commit.imposed:
+            self._ledger.record(tid, commit.past)
         for function in commit.at_end:
             function(tid)
         return p64(tid)

@@ -295,11 +295,9 @@ class Client(ClientNode):
         beginning.fail(self, TransactionFailed('aborted'))
         return DONE if beginning.error is not None else self.abort(beginning.result)
 
-    def restore(self, transaction, size, after=None):
-        """Commit a `Prepared` transaction of `size` bytes soon, together with those that come
-        meanwhile.  `after` is what this has given for the one before, with which this one fails.
-        Result: a tid that is not lower."""
-        return self.restoring.add(self, transaction, size, after)
+    def restore(self, transaction, after=None, past=None):
+        """Commit a `Prepared` transaction soon, in the batch `after` or a later one; return it."""
+        return self.imports.restore(self, transaction, after, past)
 
     def delivered(self, tid):
         """ZODB has been told of all up to `tid`, whose timeline may have ended meanwhile."""

@@ -41,7 +41,7 @@ from ..commit.promises import Promises
 from ..commit.transactions import Transaction
 from ..commit.write_routing import Routing
 from ..exception import ReadOnlyError
-from ..importing.import_batch import Batching, ImportQueue
+from ..importing.import_batch import ImportQueue
 from ..load.prefetch import Prefetches
 from ..load.read_ahead import ReadAhead
 from . import (certificate_renewal, holds, id_blocks, links,
@@ -119,7 +119,6 @@ class ClientNode(Node):
         self.links, self.operations, self.outcomes, self.imports = (
             Links(topology), Operations(), Outcomes(), ImportQueue())
         self.promises = Promises()
-        self.restoring = Batching()
         self.activity, self.slow = Activity(), Slow(slow_after)
         self.conflicts = ConflictReports()
         self.holds = holds.Holds()

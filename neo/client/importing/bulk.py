@@ -3,46 +3,20 @@ bounded memory (docs/design/transactions.md, "Imports")."""
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import Record
 from ..commit.part import size_of
 from ..core.client import Client
 from ..core.operation import Operation, failed
-from ..exception import ClientReplaced, NEOStorageError, StorageClosed
-from ..session.access import Access, Session
-from .import_batch import Described, Import, are_enough
-
-# A batch is large enough to hide the cost of its commit, and small enough that several fit into
-# memory and that a command can stop between two.
-BATCH_BYTES = 1 << 20
-BATCH_TRANSACTIONS = 1000
-BATCH_RECORDS = 5000
+from ..exception import NEOStorageError
+from ..session.access import Session
+from .batcher import are_enough, is_full
+from .import_batch import Described, Import
+from .ledger import ImportLedger
 
 Note = TypeVar('Note')
-
-
-def is_full(size: int, records: int, transactions: int = 0,
-            most: int = BATCH_TRANSACTIONS) -> bool:
-    """Return whether a batch, or a portion of its records, takes no more."""
-    return size >= BATCH_BYTES or records >= BATCH_RECORDS or transactions >= most
-
-
-def wait_for_outcome(access: Access, session: Session, operation: Any) -> None:
-    """Wait for an import.  If its core was replaced, the successor finds out how it has ended."""
-    try:
-        tid = session.wait(operation)
-    except (ClientReplaced, StorageClosed) as error:
-        if operation.error is not None:         # it had failed before
-            raise operation.error from None
-        if isinstance(error, ClientReplaced) or operation.ttid in session.core.outcomes.finishing:
-            tid = access.find_out(operation)
-        elif operation.done:
-            tid = operation.result
-        else:
-            raise
-    access.last_imported = max(access.last_imported, tid)
 
 
 class Batch(Generic[Note]):
@@ -99,11 +73,11 @@ class Batch(Generic[Note]):
 
 class BulkWriter(Generic[Note]):
     """Batches that commit in order, in this `past` of the client (see Import).  With `future`,
-    their tids may be any time ahead of the clock.  The session of a Storage needs its `access`."""
+    their tids may be any time ahead of the clock.  The session of a Storage needs its `ledger`."""
 
     def __init__(self, session: Session, past: object, future: bool,
-                 access: Access | None = None) -> None:
-        self.session, self._past, self._future, self._access = session, past, future, access
+                 ledger: ImportLedger | None = None) -> None:
+        self.session, self._past, self._future, self._ledger = session, past, future, ledger
         self.under_way = deque[Batch[Note]]()
 
     def begin(self, note: Note,
@@ -127,9 +101,8 @@ class BulkWriter(Generic[Note]):
         """Return the note of the oldest batch once that is durable.  If it has failed, raise its
         error, and leave it `under_way`."""
         operation = self.under_way[0].operation
-        if self._access is None:
+        if self._ledger is None:
             self.session.wait(operation)
         else:
-            wait_for_outcome(self._access, self.session, operation)
-            self._access.deliver_until(0)
+            self._ledger.wait(self.session, operation)
         return self.under_way.popleft().note

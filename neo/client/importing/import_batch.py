@@ -1,33 +1,28 @@
 """Importing a batch of existing transactions, with their tids, in one commit."""
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Protocol
+from typing import Any, Protocol
 
 from ...cluster.ids import without_chunks
 from ...cluster.table.partition_table import PartitionTable
-from ...protocol.limits import RESTORE_BATCH
 from ...protocol.types import MAX_ID, MAX_OID, Imported, Record, StoredMetadata
 from ..commit.retry import TIMES
 from ..commit.states import VOTED
 from ..commit.transactions import Committer, Importing, Transaction, Waiting
 from ..core.operation import Operation, failed
 from ..exception import NEOStorageError, StoreAgain, TransactionFailed
+from .batcher import Batcher, is_full
 
 # The tid, status, user, description and extension of a transaction, and its records.
 Prepared = tuple[int, str, bytes, bytes, bytes, Sequence[Record]]
-Batch = Sequence[Prepared]
 Described = tuple[StoredMetadata, Imported]
 FOLLOWS_FAILED = 'an earlier import has failed'
 BROUGHT_BACK = ('the cluster was reverted to an earlier state, or the client has moved to its other'
                 ' site, and earlier imports may be lost: resume after the last transaction')
-WINDOW = 4              # concurrent imports, so that storages always have one to write
-LARGE = 4 << 20         # bytes in flight above which two imports are enough
 
 
 class Importer(Committer, Protocol):
     """The client, as imports need it."""
-
-    restoring: 'Batching'
 
     @property
     def imports(self) -> 'ImportQueue': ...
@@ -74,6 +69,8 @@ class Import(Operation):
         return None if self.transaction is None else self.transaction.ttid
 
     def resume(self, client: Importer) -> None:
+        if self.transaction is not None:
+            return                      # it was repeated together with its predecessor
         if client.can_begin():
             self.past = self.past or client.past
             if self.past != client.past:
@@ -165,32 +162,87 @@ class Import(Operation):
         return self.transaction is None     # its vote and its finish have their own limits
 
 
+class Gathered(Import):
+    """Restored transactions.  The batch grows until it is next or full, so none waits long.  Their
+    caller may never call again, so the batch keeps them, and repeats itself after a StoreAgain."""
+
+    __slots__ = 'batch', 'failures'
+
+    def __init__(self, past: object) -> None:
+        super().__init__(past)
+        self.batch = Batcher()
+        self.failures = 0
+
+    def start(self, client: Importer) -> None:
+        if not (self.is_complete or self.done):
+            transactions = self.batch.transactions
+            self.records = deque([record for *_, found in transactions for record in found])
+            self.add(client, (), describe(transactions, {}))
+            client.attempt(self)
+
+    def fail(self, client: Any, error: Exception) -> None:
+        if isinstance(error, StoreAgain) and self.failures < TIMES and self in client.imports.queue:
+            self.failures += 1
+            client.imports.repeat(client, self, error)
+        else:
+            super().fail(client, error)
+
+    def reset(self, client: Importer) -> None:
+        client.operations.stalled.pop(self, None)
+        if self.transaction is not None:
+            self.transaction.importing = None
+            client.abort(self.transaction)
+        self.transaction = None
+        self.is_complete = False
+        self.waited = 0.0
+
+    def counts(self, client: Importer) -> bool:
+        return self.is_complete and super().counts(client)
+
+
 class ImportQueue:
 
     def __init__(self) -> None:
         self.queue: list[Import] = []
 
-    def begin(self, client: Importer, importing: Import,
-              after: Operation | None = None) -> Import:
-        """Start an import; `after` is its predecessor, which may have ended meanwhile."""
+    def begin(self, client: Importer, importing: Import, after: Operation | None = None) -> None:
+        """Queue an import; `after` is its predecessor, which may have ended meanwhile."""
+        self._start(client, self.queue[-1:])
         self.queue.append(importing)
         if after is not None and after.error is not None:
-            importing.fail(client, following(after.error))
+            Operation.fail(importing, client, following(after.error))   # it must not be repeated
+        elif isinstance(importing, Gathered):
+            client.operations.wait_for(client, importing)
         else:
             client.attempt(importing)
-        return importing
 
-    def begin_whole(self, client: Importer, importing: Import, batch: Batch,
-                    after: Operation | None = None) -> Import:
-        """Start an import whose records are all in memory."""
-        self.begin(client, importing, after)
-        try:
-            described = describe(batch, {})
-        except NEOStorageError as error:
-            importing.fail(client, error)
-        else:
-            importing.add(client, [record for *_, found in batch for record in found], described)
-        return importing
+    def restore(self, client: Importer, transaction: Prepared, last: Gathered | None,
+                past: object) -> Gathered:
+        size = sum([len(record.data) for record in transaction[-1] if record.data])
+        gathered = last
+        if (gathered is None or gathered.is_complete or gathered.done
+                or not gathered.batch.add(transaction, size)):
+            gathered = Gathered(past or client.past)
+            gathered.batch.add(transaction, size)
+            self.begin(client, gathered, last)
+        if self.queue == [gathered] or is_full(gathered.batch.size, gathered.batch.records):
+            gathered.start(client)
+        return gathered
+
+    def repeat(self, client: Importer, first: Gathered, error: StoreAgain) -> None:
+        """Later imports begin again too: with older ttids, they would not yield their locks."""
+        again = self.queue[self.queue.index(first):]
+        for importing in again:
+            if isinstance(importing, Gathered):
+                importing.reset(client)
+            else:
+                importing.fail(client, error)
+        self._start(client, again)
+
+    def _start(self, client: Importer, imports: list[Import]) -> None:
+        for importing in imports:
+            if isinstance(importing, Gathered):
+                importing.start(client)
 
     def is_next(self, importing: Importing) -> bool:
         return self.queue[0] is importing
@@ -205,7 +257,7 @@ class ImportQueue:
             other.fail(client, following(importing.error))
         if importing.error is None and self.queue and self.queue[0].transaction is not None:
             self.queue[0].transaction.end_vote(client)
-        client.restoring.imports_ended(client, ended)
+        self._start(client, self.queue[:1])
 
 
 def following(error: Exception) -> Exception:
@@ -213,7 +265,7 @@ def following(error: Exception) -> Exception:
     return error if isinstance(error, StoreAgain) else TransactionFailed(FOLLOWS_FAILED)
 
 
-def describe(batch: Batch, later: Mapping[int, tuple[int, ...]]) -> list[Described]:
+def describe(batch: Sequence[Prepared], later: Mapping[int, tuple[int, ...]]) -> list[Described]:
     """`later` has the oids that each tid writes besides its records in the batch.  Raises
     NEOStorageError if the batch is invalid."""
     if fault := _fault(batch):
@@ -228,7 +280,7 @@ def describe(batch: Batch, later: Mapping[int, tuple[int, ...]]) -> list[Describ
     return described
 
 
-def _fault(batch: Batch) -> str | None:
+def _fault(batch: Sequence[Prepared]) -> str | None:
     last = 0
     for tid, *_, records in batch:
         if not last < tid < MAX_ID:
@@ -241,94 +293,3 @@ def _fault(batch: Batch) -> str | None:
                     oid, data_tid)
         last = tid
     return None
-
-
-def are_enough(sizes: list[int]) -> bool:
-    """Return whether imports of these sizes, in bytes, fill the window."""
-    return len(sizes) >= WINDOW or len(sizes) > 1 and sum(sizes) > LARGE
-
-
-class Gathered(Operation):
-    """A batch of restored transactions, and its Import once that has begun.  Result: the last tid.
-    Consecutive batches belong to the same `past` (see Import)."""
-
-    __slots__ = 'batch', 'size', 'past', 'importing'
-
-    def __init__(self, past: object) -> None:
-        super().__init__()
-        self.batch: list[Prepared] = []
-        self.size = 0                   # bytes
-        self.past = past
-        self.importing: Import | None = None
-
-    @property
-    def ttid(self) -> int | None:
-        return None if self.importing is None else self.importing.ttid
-
-    @property
-    def is_full(self) -> bool:
-        return self.size >= RESTORE_BATCH
-
-    def waits_for(self, client: Importer) -> str:
-        return 'waiting for restored transactions to be committed'
-
-    def counts(self, client: Importer) -> bool:
-        return False                    # the import has its own limits
-
-
-class Batching:
-    """Transactions that arrive during an import form the next batch, which starts when that import
-    ends or the batch is full.  So none waits long, and they share the cost of a commit.  A batch
-    that is lost with the primary is imported again, ahead of all later ones."""
-
-    def __init__(self) -> None:
-        self._waiting: list[Gathered] = []      # in order; the last one still grows
-        self._under_way: dict[Import, Gathered] = {}
-        self._lost = 0                  # batches lost since the last commit
-
-    def add(self, client: Importer, transaction: Prepared, size: int,
-            after: Gathered | None) -> Gathered:
-        """Add a transaction; `after` is what this method returned for the previous one."""
-        if after is not None and after.error is not None:
-            gathered = Gathered(None)
-            gathered.fail(client, TransactionFailed(FOLLOWS_FAILED))
-            return gathered
-        if not self._waiting:
-            self._waiting.append(Gathered(client.past if after is None else after.past))
-            client.operations.wait_for(client, self._waiting[0])
-        gathered = self._waiting[-1]
-        gathered.batch.append(transaction)
-        gathered.size += size
-        self._start_imports(client)
-        return gathered
-
-    def _start_imports(self, client: Importer) -> None:
-        while self._waiting:
-            if client.imports.queue:
-                may_overlap = self._waiting[0].is_full and not are_enough(
-                    [gathered.size for gathered in self._under_way.values()])
-                if not may_overlap:
-                    break
-            gathered = self._waiting.pop(0)
-            gathered.importing = importing = Import(gathered.past)
-            self._under_way[importing] = gathered
-            client.imports.begin_whole(client, importing, gathered.batch)
-
-    def imports_ended(self, client: Importer, ended: list[Import]) -> None:
-        """Handle imports that have ended together, in order; some may be those of others."""
-        error = ended[0].error
-        own = [importing for importing in ended if importing in self._under_way]
-        gathered = [self._under_way.pop(importing) for importing in own]
-        if error is None:
-            self._lost = 0
-            for one, importing in zip(gathered, own):
-                one.succeed(client, importing.result)
-        elif isinstance(error, StoreAgain) and self._lost < TIMES:
-            self._lost += len(gathered) > 0
-            self._waiting[:0] = gathered
-        elif gathered:
-            gathered[0].fail(client, own[0].error)
-            following, self._waiting = gathered[1:] + self._waiting, []
-            for other in following:
-                other.fail(client, TransactionFailed(FOLLOWS_FAILED))
-        self._start_imports(client)

@@ -11,60 +11,47 @@ from ..core.primary_requests import Question
 from ..encoding.compression import Compressor
 from ..exception import NEOStorageError, RequestRefused, StoreAgain
 from ..session.access import Access
-from .bulk import BATCH_BYTES, BATCH_RECORDS, BATCH_TRANSACTIONS, BulkWriter
+from .batcher import BATCH_TRANSACTIONS, Batcher
+from .bulk import BulkWriter
 from .import_batch import describe
+from .ledger import ImportLedger
 from .preparation import Preparation, Uploaded, new_chunks
-from .restoring import Restoring
 
 Transactions = Sequence[Any]    # a batch of `Storage.import_transactions`
 Writer = BulkWriter[Transactions]
 
-OVERHEAD = 64           # bytes of a record beside its data
-
 
 def batches(transactions: Iterable[Any], most: int = BATCH_TRANSACTIONS) -> Iterator[list[Any]]:
-    """Lists of transactions of about BATCH_BYTES; one that is larger comes alone.  Each is what
-    `Storage.import_transactions` wants it to be."""
-    batch: list[Any] = []
-    size = count = 0
+    """Group transactions into batches for `Storage.import_transactions`."""
+    batch = Batcher(most)
     for transaction in transactions:
-        weight, length = _weight(transaction), len(transaction[5])
-        if batch and (size + weight > BATCH_BYTES or len(batch) == most
-                      or count + length > BATCH_RECORDS):
-            yield batch
-            batch, size, count = [], 0, 0
-        batch.append(transaction)
-        size += weight
-        count += length
-    if batch:
-        yield batch
-
-
-def _weight(transaction: Any) -> int:
-    _, _, user, description, extension, records, *blobs = transaction
-    return (len(user) + len(description) + len(extension) + OVERHEAD * len(records)
-            + sum([len(data) for _, data, _ in records if data is not None])
-            + sum([blob.size for found in blobs for blob in found.values()]))
+        revisions, *blobs = transaction[5:]
+        size = sum([len(data) for _, data, _ in revisions if data is not None])
+        size += sum([blob.size for found in blobs for blob in found.values()])
+        while not batch.add(transaction, size):
+            yield batch.transactions
+            batch = Batcher(most)
+    if batch.transactions:
+        yield batch.transactions
 
 
 class Imports:
     """All that imports and restores need of a Storage in order to write.
 
-    `restoring` are transactions that go before (a Restoring).  Tids may be up to a year ahead of
-    the clock; more, if somebody sets `future`.  `compress` may be set too.  `uploads()` returns a
-    new ImportUploads, which does the I/O for blobs that go to a bucket."""
+    Tids may be up to a year ahead of the clock, or more if `future` is set.  `compress` may be set
+    too.  `uploads()` returns a new ImportUploads, which sends blobs to a bucket."""
 
-    def __init__(self, access: Access, restoring: Restoring, compress: Compressor,
+    def __init__(self, access: Access, ledger: ImportLedger, compress: Compressor,
                  uploads: Callable[[], Any]) -> None:
         self._access = access
         self.uploads = uploads
-        self._restoring = restoring
+        self._ledger = ledger
         self.compress = compress
         self.future = False
 
     def writer(self, past: object) -> BulkWriter[Any]:
         """Return a BulkWriter for records that another cluster has stored and accepted."""
-        return BulkWriter(self._access.ready(), past, True, self._access)
+        return BulkWriter(self._access.ready(), past, True, self._ledger)
 
     def new_chunks(self, size: int) -> tuple[int, ...]:
         """Return oids for the chunks of a blob."""
@@ -81,11 +68,11 @@ class Imports:
     def run(self, batches: Iterable[Transactions]) -> Iterator[int]:
         """Yield the last tid of each batch; see `Storage.import_transactions`."""
         session = self._access.ready()
-        writer = Writer(session, session.core.past, self.future, self._access)
+        writer = Writer(session, session.core.past, self.future, self._ledger)
         with closing(self.uploads()) as uploads:
             for transactions, uploaded in uploads.ahead(session.core, filter(None, batches)):
                 self._write(writer, transactions, uploaded)
-                while writer.must_wait():
+                while writer.must_wait() or writer.under_way and self._ledger.may_have_gap():
                     yield self._wait(writer)
         while writer.under_way:
             yield self._wait(writer)
@@ -96,8 +83,8 @@ class Imports:
         try:
             preparation = Preparation(writer.session, self.compress, uploaded)
             prepared = [preparation.add(*transaction) for transaction in transactions]
-            self._restoring.settle()
-            self._restoring.begin(prepared[0][0])
+            self._ledger.settle()
+            self._ledger.admit(prepared[0][0])
             metadata = describe(prepared, preparation.streamed_oids)
             records = [record for *_, found in prepared for record in found]
             batch.add(records, sum(map(size_of, records)))

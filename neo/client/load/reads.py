@@ -16,7 +16,7 @@ from ..cache.cache import Entry, StoredRevision
 from ..encoding.compression import decompress
 from ..encoding.ids import SIZE, bound, oid_to_read, serial_to_read
 from ..exception import NoBlobFile, NoObject, NoRevision
-from ..importing.restoring import Restoring
+from ..importing.ledger import ImportLedger
 from ..session.access import Session
 from ..session.threads import ThreadAccess
 from .loader import Loader
@@ -28,7 +28,7 @@ pack = Struct('>Q').pack
 class Reads:
     """Reads wait for the transactions that are being restored."""
 
-    def __init__(self, access: ThreadAccess, restoring: Restoring) -> None:
+    def __init__(self, access: ThreadAccess, restoring: ImportLedger) -> None:
         self._access = access
         self._restoring = restoring
         self.loader = Loader(get_ident)

@@ -62,7 +62,6 @@ class Access(ABC):
     """The session in use.  An interrupt or a fork replaces it with a new one."""
 
     session: Session
-    last_imported = 0                   # the highest tid committed by an import or a restore
 
     @abstractmethod
     def current(self) -> Session:

@@ -14,7 +14,7 @@ from ...runtime.system.forks import begin_anew, here
 from ...runtime.system.locks import reentrant_lock
 from ...runtime.threads.threaded import ThreadedNode
 from ..exception import ClientReplaced, NEOStorageError, Reentered, StorageClosed
-from ..importing.restoring import Restoring
+from ..importing.ledger import ImportLedger
 from .access import Access, Session
 from .background_reads import BackgroundReads
 from .delivery import Delivery
@@ -24,7 +24,7 @@ from .read_connections import ReadConnections
 FORK_TIMEOUT = 5.0      # seconds that a fork waits for a thread that tells ZODB something
 
 
-class ThreadRestoring(Restoring):
+class ThreadLedger(ImportLedger):
     """Is shared by threads, and notices a fork."""
 
     def forget(self) -> None:

@@ -15,7 +15,7 @@ from neo.backup.source.source import Source
 from neo.backup.store.entries import STORED
 from neo.backup.store.errors import LostObjects
 from neo.client.exception import BrokenData
-from neo.client.importing.bulk import BATCH_BYTES
+from neo.client.importing.batcher import BATCH_BYTES
 from neo.client.packing.deletions import Change, deletion, return_of
 from neo.copying.migration import Interrupted
 from neo.protocol.limits import BLOB_CHUNK

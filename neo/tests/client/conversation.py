@@ -2,7 +2,8 @@
 import random
 
 from ...client.core.client import Client
-from ...client.importing.import_batch import Import
+from ...client.exception import NEOStorageError
+from ...client.importing.import_batch import Import, describe
 from ...cluster.balancing.balance import first
 from ...cluster.nodes import events
 from ...protocol import limits
@@ -107,7 +108,13 @@ class Conversation(driven.Driven):
 
     def import_batch(self, transactions, after=None):
         self.client.now = self.now
-        operation = self.client.imports.begin_whole(self.client, Import(), transactions, after)
+        operation = Import()
+        self.client.imports.begin(self.client, operation, after)
+        records = [record for *_, found in transactions for record in found]
+        try:
+            operation.add(self.client, records, describe(transactions, {}))
+        except NEOStorageError as error:
+            operation.fail(self.client, error)
         self.act()
         return operation
 

@@ -8,7 +8,7 @@ from ZODB.utils import p64
 from ...client.exception import BrokenData
 from ...client.history.history import History
 from ...client.history.scans import Regroup
-from ...client.importing.restoring import Restoring
+from ...client.importing.ledger import ImportLedger
 from ...client.load.reads import Reads, stored
 from ...client.session.read_connections import ReadConnections
 from ...protocol import limits
@@ -146,7 +146,7 @@ class Access:
 def reads(c, *scripts):
     scripts = iter(scripts)
     access = Access(c, lambda: next(scripts)())
-    return Reads(access, Restoring(access))
+    return Reads(access, ImportLedger(access))
 
 
 def gives(storage, data, oid=0):

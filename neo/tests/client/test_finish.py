@@ -345,7 +345,8 @@ def chunk(number, tid):
 
 
 def begun(c, transaction):
-    importing = c.client.imports.begin(c.client, Import())
+    importing = Import()
+    c.client.imports.begin(c.client, importing)
     importing.add(c.client, transaction[5])
     return importing
 

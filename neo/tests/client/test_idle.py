@@ -94,7 +94,8 @@ def test_who_waits_for_the_cluster_is_not_idle(voted: bool) -> None:
 
 def test_an_import_that_is_not_given_the_rest_fails_with_those_that_follow() -> None:
     c, txn, (storage,) = begun()
-    first = c.client.imports.begin(c.client, Import())
+    first = Import()
+    c.client.imports.begin(c.client, first)
     first.add(c.client, [record(1, None, tid=15)])
     second = c.import_batch([(16, ' ', b'', b'', b'', [record(1, None, tid=16)])], first)
     pass_time(c, 15)

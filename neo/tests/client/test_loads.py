@@ -6,7 +6,7 @@ from ZODB.utils import p64
 from ...client.exception import (BrokenData, ClusterUnavailable, NoObject, NoRevision,
                                  RequestRefused)
 from ...client.history.scans import Regroup
-from ...client.importing.restoring import Restoring
+from ...client.importing.ledger import ImportLedger
 from ...client.load.reads import Reads
 from ...protocol import limits
 from ...protocol.checksum import checksum
@@ -204,7 +204,7 @@ def test_only_what_was_verified_is_taken_for_verified():
     storage.says(LoadSome.Answer((Loaded(1, 5, None, 0, checksum(b'data'), b'dada'),), 1), answer)
     storage.loads(5)
     access = Access(c.client, load)
-    read = Reads(access, Restoring(access))
+    read = Reads(access, ImportLedger(access))
     assert read.load_before(p64(1), p64(11)) == (b'data', p64(5), None)
     data, expected = c.load(1).result[4], c.load(1).result[3]
     assert data == b'data' or expected == checksum(b'data')

@@ -6,7 +6,7 @@ import pytest
 
 from ...client.core.client import Client
 from ...client.packing.pack import Packer
-from ...client.session.threads import ThreadAccess, ThreadRestoring
+from ...client.session.threads import ThreadAccess, ThreadLedger
 from ...client.session.delivery import Delivery
 from ..alarms import alarms
 from ..ports import closed_address
@@ -47,7 +47,7 @@ def take_again_and_again(lock):
 
 
 @pytest.mark.parametrize('make', [
-    new_access, lambda: Delivery(None, None), lambda: ThreadRestoring(None),
+    new_access, lambda: Delivery(None, None), lambda: ThreadLedger(None),
     lambda: Packer(None, None, None)], ids=['access', 'delivery', 'restoring', 'packing'])
 def test_an_interrupt_leaves_no_lock(make):
     rnd, lock = random.Random(1), make()._lock

@@ -1,14 +1,19 @@
 """Transactions that are restored one by one, on their way to the cluster."""
 import pytest
-from neo.client.importing.import_batch import are_enough
+from neo.client.importing.batcher import BATCH_BYTES, BATCH_RECORDS, BATCH_TRANSACTIONS, are_enough
+from neo.client.importing.imports import batches
 
 from neo.client.exception import NEOStorageError, PrimaryLost, TransactionFailed
-from neo.protocol.limits import RESTORE_BATCH
 from neo.protocol.packets import Abort, Finish, HoldFinish, Vote, WhatBecameOf
 from neo.protocol.types import ErrorCode
 
 from .conversation import FIRST_TTID, Conversation, record
 from .test_finish import past
+
+
+def full(tid):
+    """Return a transaction whose description fills a batch."""
+    return tid, ' ', b'', bytes(BATCH_BYTES), b'', past(tid, 0)[-1]
 
 
 class Restoring(Conversation):
@@ -19,7 +24,7 @@ class Restoring(Conversation):
         self.last = None                # what was given for the one before
 
     def restore(self, tid):
-        self.last = self.do('restore', past(tid, 0), 100, self.last)
+        self.last = self.do('restore', past(tid, 0), self.last)
         return self.last
 
     def committed(self, *tids):
@@ -53,6 +58,21 @@ def test_what_comes_during_another_import_follows_it(c):
     assert restored.result == 7
 
 
+@pytest.mark.parametrize('note, records, fitting', [
+    (0, 0, BATCH_TRANSACTIONS), (60_000, 1, 17), (BATCH_BYTES // 2, 0, 2),
+    (BATCH_BYTES // 2 + 1, 0, 1), (BATCH_BYTES + 1, 0, 1), (0, BATCH_RECORDS // 2, 2),
+    (0, BATCH_RECORDS // 2 + 1, 1)])
+def test_restores_have_the_limits_of_imports(c, note, records, fitting):
+    last = c.restore(1)
+    source = []
+    for tid in range(2, fitting + 3):
+        metadata = tid, ' ', b'', bytes(note), b''
+        last = c.do('restore', (*metadata, past(tid, *range(records))[-1]), last)
+        source.append((*metadata, [(oid, b'data', None) for oid in range(records)]))
+    assert [len(it.batch.transactions) for it in c.client.imports.queue[1:]] == [fitting, 1]
+    assert [len(batch) for batch in batches(source)] == [fitting, 1]
+
+
 def test_storages_always_have_something_to_write():
     """And large ones do not fill the memory."""
     mb = 1 << 20
@@ -76,12 +96,12 @@ def test_there_is_no_gap_after_a_failure(c):
 def test_a_failure_while_the_one_before_is_under_way(c):
     """Who restores looks at what waits, however it has ended."""
     first = c.restore(5)
-    large = c.do('restore', past(7, 0), RESTORE_BATCH, first)
+    large = c.do('restore', full(7), first)
     c.storage.hears(Vote)
     c.storage.refuses(Vote, ErrorCode.FULL)
-    following = c.do('restore', past(9, 0), 100, large)
+    following = c.do('restore', past(9, 0), large)
     assert not first.done and large.error is not None
-    assert type(following.error) is TransactionFailed and not following.is_full
+    assert type(following.error) is TransactionFailed
 
 
 # -- the primary is lost -------------------------------------------------------------------------
@@ -89,7 +109,7 @@ def large(c, *tids):
     """Restored transactions each of which is enough for an import."""
     found = []
     for tid in tids:
-        found.append(c.do('restore', past(tid, 0), RESTORE_BATCH, found[-1] if found else None))
+        found.append(c.do('restore', full(tid), found[-1] if found else None))
         c.gives_ids()
     return found
 
@@ -105,7 +125,7 @@ def lose(c, last_tid=0, **welcome):
 
 def test_the_next_primary_imports_what_was_not_in_finish_when_one_leaves(c):
     found = large(c, 5, 7, 9)
-    found.append(c.do('restore', past(11, 0), 100, found[-1]))
+    found.append(c.do('restore', past(11, 0), found[-1]))
     c.storage.votes()
     _, answer = c.master.hears(Finish)
     c.master.says(HoldFinish(), 1)
@@ -168,7 +188,7 @@ def test_primaries_that_are_lost_again_and_again(c):
 @pytest.mark.parametrize('packed', [3, 4])
 def test_data_that_are_elsewhere_too_come_again_if_a_pack_may_remove_them_there(c, packed):
     restored = record(0, None, tid=7)._replace(data_tid=4)
-    found = c.do('restore', (7, ' ', b'', b'', b'', [restored]), 100, None)
+    found = c.do('restore', (7, ' ', b'', b'', b'', [restored]), None)
     c.storage.heard.clear()
     c.table = c.table.to_be_packed(packed)
     lose(c)

@@ -7,12 +7,11 @@ import sys
 from typing import Any
 
 from ...backup.saving import appending
-from ...client.importing import bulk, imports
+from ...client.importing import batcher
 
 
 def main() -> Any:
-    vars(bulk)['BATCH_RECORDS'] = 4
-    vars(imports)['BATCH_RECORDS'] = 4
+    vars(batcher)['BATCH_RECORDS'] = 4
     vars(appending)['FILE_SIZE'] = 1
     del sys.argv[0]
     return importlib.import_module(sys.argv[0]).main()

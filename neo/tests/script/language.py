@@ -288,7 +288,7 @@ class Script:
         self.stage.names.name(tid, name.upper())
         records = [record(int(oid), None, data, tid)
                    for oid, _, data in (word.partition('=') for word in words)]
-        operation = self._operation(client, 'restore', (tid, *METADATA, records), 0)
+        operation = self._operation(client, 'restore', (tid, *METADATA, records))
         self._tell(client, 'imports %s' % name, operation, self.stage.names)
 
     # -- operators --------------------------------------------------------------------------

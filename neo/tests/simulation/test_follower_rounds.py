@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from neo.client.exception import BrokenData, RequestRefused, TransactionFailed
-from neo.client.importing.bulk import BATCH_BYTES, BATCH_RECORDS, BulkWriter
+from neo.client.importing.batcher import BATCH_BYTES, BATCH_RECORDS
+from neo.client.importing.bulk import BulkWriter
 from neo.cluster.ids import tid_at, time_of
 from neo.protocol.checksum import checksum
 from neo.protocol.packets import Follow, SetPackGc

@@ -8,7 +8,7 @@ import pytest
 import ZODB
 from ZODB.utils import p64, z64
 
-from ...client.importing.restoring import Restoring
+from ...client.importing.ledger import ImportLedger
 from ...protocol.limits import STORE_BATCH
 from ..alarms import before_line
 from ..daemons import Cluster
@@ -48,7 +48,7 @@ def test_the_last_tid_includes_a_restore_that_another_thread_awaits(cluster: Clu
         try:
             for number in count(1):
                 restore(storage, FIRST + number, b'data')
-                with before_line(number, [Restoring._end.__code__].__contains__, ask) as struck:
+                with before_line(number, [ImportLedger._end.__code__].__contains__, ask) as struck:
                     storage.sync()
                 if not struck:
                     break

@@ -12,7 +12,7 @@ from ...client.exception import (NEOStorageError, OutcomeUnknown, Reentered, Sto
                                  TidRefused)
 from ..alarms import before_line
 from ..daemons import Cluster, wait_for
-from .calls import commit
+from .calls import begin, commit
 from .reading import frozen
 from .test_interrupts import lose
 from .test_restoring import FIRST, restore
@@ -113,17 +113,68 @@ def test_the_last_tid_includes_an_import_that_another_thread_delivers(cluster: C
         assert answers.pop().result(10) == ([FIRST + 1], p64(FIRST + 1))
 
 
-def test_the_last_tid_does_not_wait_for_commits_after_a_lost_restore(cluster: Cluster) -> None:
-    def ask() -> None:
-        assert pool.submit(storage.lastTransaction).result(3) == z64
-    storage = cluster.client()
-    restore(storage, FIRST + (1 << 61), b'refused')
+def with_a_loss(cluster: Cluster, storage: Any) -> Any:
+    """Commit FIRST, and lose the next two restores, unreported."""
+    restore(storage, FIRST, b'1')
     storage.sync()
-    with ThreadPoolExecutor(1) as pool, on_entering('Delivery.deliver_own', ask) as struck:
-        commit(storage, (z64, z64, b'data'))
-    assert struck
+    with frozen(cluster.storages[0].pid):
+        restore(storage, FIRST + 1, b'2')
+        restore(storage, FIRST + 2, b'3')
+        lose(storage)
+    assert storage.lastTransaction() == p64(FIRST)
+    return storage
+
+
+WRITES: dict[str, Callable[[Any, int], object]] = {
+    'batched': lambda storage, tid: restore(storage, tid, b'data'),
+    'alone': lambda storage, tid: restore(storage, tid, b'data', function=bool),
+    'imported': lambda storage, tid: list(importing(storage, tid, tid + 1))}
+
+
+@pytest.mark.parametrize('way', WRITES)
+def test_no_write_seals_a_loss(cluster: Cluster, way: str) -> None:
+    storage = with_a_loss(cluster, cluster.client())
+    storage.tpc_abort(begin(storage, tid=p64(FIRST + 1)))       # this replaces nothing
+    for write in (lambda: commit(storage, (p64(9), z64, b'data')),
+                  lambda: storage.pack(0, None, gc=False), lambda: WRITES[way](storage, FIRST + 2)):
+        with pytest.raises(NEOStorageError, match='were not committed, from %#x' % (FIRST + 1)):
+            write()
+    WRITES[way](storage, FIRST + 1)
+    assert commit(storage, (p64(9), z64, b'data'))
+
+
+def test_a_transaction_that_began_before_a_loss_cannot_vote(cluster: Cluster) -> None:
+    storage = cluster.client()
+    transaction = begin(storage, (p64(9), z64, b'data'))
+    restore(storage, FIRST + (1 << 61), b'refused')
     with pytest.raises(NEOStorageError, match='were not committed'):
+        storage.tpc_vote(transaction)
+
+
+def test_only_the_same_transaction_of_another_client_makes_up_for_a_loss(cluster: Cluster) -> None:
+    storage = with_a_loss(cluster, cluster.client())
+    other = cluster.client()
+    restore(other, FIRST + 1, b'2')
+    list(importing(other, FIRST + 2))
+    storage.ping()
+    with pytest.raises(NEOStorageError, match='were not committed, from %#x' % (FIRST + 2)):
         storage.close()
+
+
+@pytest.mark.parametrize('way', WRITES)
+def test_a_truncation_leaves_no_gap(way: str) -> None:
+    with Cluster(admin=True) as cluster:
+        storage = cluster.client()
+        restore(storage, FIRST, b'1')
+        WRITES[way](storage, FIRST + 1)
+        storage.sync()
+        cluster.ctl('truncate', hex(FIRST), '--yes')
+        wait_for(lambda: storage.lastTransaction() == p64(FIRST), 'it is truncated')
+        with pytest.raises(NEOStorageError, match='reverted to an earlier state'):
+            WRITES[way](storage, FIRST + 3)
+        WRITES[way](storage, FIRST + 1)
+        WRITES[way](storage, FIRST + 3)
+        assert storage.lastTransaction() >= p64(FIRST + 3)
 
 
 @pytest.mark.parametrize('place, error', [('Import.add', StorageClosed),
@@ -153,7 +204,7 @@ def committed_in_doubt(cluster: Cluster, count: int) -> tuple[Any, Exception]:
         with pytest.raises(KeyboardInterrupt):
             storage.sync()
     with ThreadPoolExecutor(1) as pool, frozen(cluster.master.pid):
-        settled = pool.submit(storage._restoring.settle)
+        settled = pool.submit(storage._ledger.settle)
         wait_for(lambda: settled.done() or lose(storage), 'it gives up')
         with pytest.raises(NEOStorageError) as raised:
             restore(storage, FIRST + count, b'data')
@@ -172,6 +223,14 @@ def test_restores_resume_after_one_in_doubt_that_was_committed(
     assert storage.lastTransaction() == p64(FIRST)
     restore(storage, FIRST + 1, b'data')
     assert storage.lastTransaction() == p64(FIRST + 1)
+
+
+def test_a_doubt_ends_although_another_client_has_committed_since(cluster: Cluster) -> None:
+    storage, _ = committed_in_doubt(cluster, 1)
+    list(importing(cluster.client(), FIRST + 1))
+    assert storage.lastTransaction() == p64(FIRST + 1)
+    restore(storage, FIRST + 2, b'data')
+    assert storage.lastTransaction() == p64(FIRST + 2)
 
 
 def test_a_restore_in_doubt_that_was_committed_allows_no_gap(cluster: Cluster) -> None:

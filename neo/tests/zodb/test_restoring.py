@@ -14,9 +14,8 @@ from ZODB.POSException import StorageTransactionError
 from ZODB.utils import load_current, maxtid, newTid, p64, u64, z64
 
 from ...client.exception import NEOStorageError, Reentered, TidRefused
-from ...client.importing.import_batch import LARGE, WINDOW
-from ...client.importing.restoring import Restoring
-from ...protocol.limits import RESTORE_BATCH
+from ...client.importing.batcher import BATCH_BYTES, LARGE, WINDOW
+from ...client.importing.ledger import ImportLedger
 from ..alarms import before_line
 from ..daemons import Cluster
 from ..forkserver import ROOT
@@ -130,8 +129,8 @@ def test_an_import_follows_it(cluster):
 @pytest.mark.release
 def test_a_signal_handler_reads_while_others_are_taken(cluster):
     """At any line; each is enough for a commit, so that some have to end first."""
-    storage, tids, data = cluster.client(), count(FIRST), bytes(RESTORE_BATCH)
-    codes = Restoring.add.__code__, Restoring._end.__code__
+    storage, tids, data = cluster.client(), count(FIRST), bytes(BATCH_BYTES)
+    codes = ImportLedger.restore.__code__, ImportLedger._end.__code__
 
     def read():
         with suppress(Reentered):
@@ -245,10 +244,10 @@ def test_who_goes_on_after_a_failure_can_close(cluster):
 
 def test_no_more_is_taken_than_is_committed_meanwhile(cluster):
     """Who reads faster than that has to wait, and not to keep it in memory."""
-    storage, data = cluster.client(), bytes(RESTORE_BATCH)
+    storage, data = cluster.client(), bytes(BATCH_BYTES)
     for tid in range(FIRST, FIRST + 30):
         restore(storage, tid, data)
-        assert len(storage._restoring.under_way) <= WINDOW
+        assert len(storage._ledger.under_way) <= WINDOW
 
 
 def test_large_batches_to_import_are_not_kept_in_memory(cluster):
@@ -285,7 +284,7 @@ def test_interrupts(cluster):
         raise KeyboardInterrupt
 
     def is_ours(code):
-        return code.co_filename.endswith(('restoring.py', 'imports.py', 'commit/commits.py')) and (
+        return code.co_filename.endswith(('ledger.py', 'imports.py', 'commit/commits.py')) and (
             'tests' not in code.co_filename)
     storage, next_tid = cluster.client(), FIRST
     for number in count(1, 5):
@@ -318,7 +317,7 @@ def test_two_at_once(cluster):
         storage.restore(z64, p64(tid), b'data', '', None, txns[tid])
         storage.tpc_vote(txns[tid])
     storage.tpc_finish(txns[FIRST + 1])
-    with pytest.raises(StorageTransactionError, match='cannot be restored after'):
+    with pytest.raises(StorageTransactionError, match='is not above the last tid'):
         storage.tpc_finish(txns[FIRST])
     restore(storage, FIRST + 2, b'next')
     assert [u64(tid) for tid, *_ in contents(storage)] == [FIRST + 1, FIRST + 2]
