@@ -11,7 +11,7 @@ from ..commit.states import VOTED
 from ..commit.transactions import Committer, Importing, Transaction, Waiting
 from ..core.operation import Operation, failed
 from ..exception import NEOStorageError, StoreAgain, TransactionFailed
-from .batcher import Batcher, is_full
+from .batcher import BATCH_BYTES, Batcher
 
 # The tid, status, user, description and extension of a transaction, and its records.
 Prepared = tuple[int, str, bytes, bytes, bytes, Sequence[Record]]
@@ -225,7 +225,7 @@ class ImportQueue:
             gathered = Gathered(past or client.past)
             gathered.batch.add(transaction, size)
             self.begin(client, gathered, last)
-        if self.queue == [gathered] or is_full(gathered.batch.size, gathered.batch.records):
+        if self.queue == [gathered] or gathered.batch.size >= BATCH_BYTES:
             gathered.start(client)
         return gathered
 

@@ -2,8 +2,8 @@
 from contextlib import nullcontext
 from typing import Any, NamedTuple
 
-from ...protocol.types import MAX_ID, StoredMetadata
-from ..core.operation import DONE, Operation, failed
+from ...protocol.types import MAX_ID
+from ..core.client import Client
 from ..exception import (ClientReplaced, NEOStorageError, OutcomeUnknown, ReadOnlyError, Reentered,
                          StorageClosed)
 from ..session.access import Access, Session
@@ -41,7 +41,7 @@ class ImportLedger:
         return batches[-1].batch.transactions[-1][0] if batches else 0
 
     def may_have_gap(self) -> bool:
-        return bool(self.lost) or self._past != self._access.core.past
+        return bool(self.lost) or self._past != self._access.session.core.past
 
     def admit(self, tid: int | None = None) -> object:
         """Raise NEOStorageError if a transaction is missing before `tid`, or before an ordinary
@@ -55,7 +55,7 @@ class ImportLedger:
             if self.lost:
                 self._check_lost(tid or MAX_ID, past)
             if tid is not None and tid > self.committed and past != self._past:
-                if self.committed and not self._look_up(self.committed):
+                if self.committed and not self._access.run(Client.transaction_info, self.committed):
                     raise NEOStorageError(BROUGHT_BACK)
                 self._past = past
             return past
@@ -66,7 +66,7 @@ class ImportLedger:
         # A commit in doubt may have succeeded, or another client may have resumed the copy.
         while self.lost and self.lost[0].tid <= self._access.core.heard:
             loss = self.lost[0]
-            found = self._look_up(loss.tid)
+            found = self._access.run(Client.transaction_info, loss.tid)
             if not found or (found.user, found.description, found.extension) != loss.metadata:
                 break
             self._replacement = MAX_ID
@@ -76,9 +76,6 @@ class ImportLedger:
             raise self._report() from self.lost[0].error
         if self.lost and tid > self._access.core.heard:
             self._replacement = tid
-
-    def _look_up(self, tid: int) -> StoredMetadata | None:
-        return self._access.run(lambda core: core.transaction_info(tid))
 
     def _report(self) -> NEOStorageError:
         self._is_reported = True
@@ -120,27 +117,29 @@ class ImportLedger:
             session = self._access.current()
             if self.under_way and session not in self.under_way.values():
                 self.settle()
-            session.run(self._accept, session, transaction, self.admit(transaction[0]))
+            past = self.admit(transaction[0])
+            count = len(self.under_way)
+            if refusal := session.call(self._accept, session, transaction, past):
+                raise refusal
+            if len(self.under_way) == count:
+                return                  # it has joined a batch that still grows
             for first in list(self.under_way):
                 sizes = [gathered.batch.size for gathered in list(self.under_way)[:-1]]
                 if not (first.done or are_enough(sizes)):
                     break
                 self._end(first)
-            if self.lost:
-                self.admit()
 
-    def _accept(self, session: Session, transaction: Prepared, past: object) -> Operation:
+    def _accept(self, session: Session, transaction: Prepared, past: object) -> Exception | None:
         """This is one call of the core, so that no interrupt can hide a batch from the ledger."""
         tid = transaction[0]
-        checked = session.core.check_tid(tid, self.last_accepted())
-        if checked.error is not None:
-            return checked
+        if refusal := session.core.check_tid(tid, self.last_accepted()).error:
+            return refusal
         if self.lost and tid != self._replacement:      # a signal handler has just settled
-            return failed(self._report())
+            return self._report()
         previous = next(reversed(self.under_way), None)
         self.under_way[session.core.restore(transaction, previous, past)] = session
         self.lost = []
-        return DONE
+        return None
 
     def settle(self) -> None:
         """Wait until each restore is committed or lost."""

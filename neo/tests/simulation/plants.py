@@ -780,7 +780,7 @@ LIKELY = {
     'a serial check is not locked': 11, 'locks of gone clients stay': 14,
     'oids are not reserved': 2, 'a committed transaction is denied': 8,
     'recovery drops what is locked': 2, 'a client ignores invalidations': 2,
-    'kept although a readable participant lacks it': 4,
+    'kept although a readable participant lacks it': 12,
     'dropped because an outdated cell lacks it': 20, 'dropped on one storage only': 9,
     'a restored disk is taken as it is': 21, 'unlock forgets told rows': 10,
     'votes of before a crash count': 9, 'a conflict names a wrong serial': 3,

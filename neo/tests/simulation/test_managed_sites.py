@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from neo.client.exception import NEOStorageError
-from neo.client.importing.restoring import Restoring
+from neo.client.importing.ledger import ImportLedger
 from neo.protocol.packets import Collect
 from neo.protocol.types import Outcome
 from neo.simulation.collecting import AtCall, Calls
@@ -74,9 +74,9 @@ def test_a_collection_fails_if_its_site_becomes_read_only(sites: ManagedSites) -
 
 
 def test_a_restore_that_meets_a_read_only_site_does_not_block_reads(sites: ManagedSites) -> None:
-    def restore(calls: Any) -> Restoring:
-        restoring = Restoring(calls)
-        restoring.add((calls.core.last_tid + (1 << 32), ' ', b'', b'', b'', []), 0)
+    def restore(calls: Any) -> ImportLedger:
+        restoring = ImportLedger(calls)
+        restoring.restore((calls.core.last_tid + (1 << 32), ' ', b'', b'', b'', []))
         restoring.settle()
         return restoring
     sites.b.sim.wait(thread := call(sites.b, restore))
