@@ -14,7 +14,6 @@ from typing import Any, BinaryIO
 
 from persistent.TimeStamp import TimeStamp
 from ZODB import interfaces
-from ZODB.blob import is_blob_record
 from ZODB.POSException import ReadOnlyError
 from ZODB.utils import p64, u64
 from zope.interface import implementer
@@ -26,6 +25,7 @@ from ..protocol import limits
 from ..protocol.types import ClientKind
 from ..runtime.system.forks import at_first_use, begin_anew, here
 from .blobs.directory import BlobDir
+from .blobs.detection import has_blob_class
 from .blobs.fshelper import BlobHelper
 from .blobs.import_uploads import ImportUploads
 from .blobs.moved import have_same_content
@@ -315,7 +315,7 @@ class Storage(ZodbBase):
 
     def _is_blob(self, data: bytes) -> bool:
         """… which a wrapper may have changed on their way."""
-        return is_blob_record(self._crs_untransform_record_data(data))
+        return has_blob_class(self._crs_untransform_record_data(data))
 
     def sync(self, force: bool = True) -> None:
         """Process the invalidations of other clients' commits: with `server_sync` all of them,

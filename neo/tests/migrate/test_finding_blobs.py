@@ -9,6 +9,7 @@ from BTrees.OOBTree import OOBTree
 from ZODB.blob import BlobStorage
 from ZODB.FileStorage import FileIterator, FileStorage
 from ZODB.MappingStorage import MappingStorage
+from ZODB.POSException import UndoError
 from ZODB.utils import p64, z64
 
 from ...client.blobs.detection import has_blob_class
@@ -18,6 +19,7 @@ from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Differ, Migration
 from ...copying.sides import MigrationError, StorageSide
 from ...protocol.types import Encoding
+from ..daemons import Cluster
 from .copies import silence
 from .databases import with_storage
 
@@ -134,3 +136,14 @@ def test_each_side_is_counted_when_it_is_read(files, copy):
     for step in migration.check, migration.verify:
         step()
         assert counts() == {'transactions 3, objects 2, blobs 2, bytes in blobs 10'}
+
+
+def test_an_undo_in_a_cluster_does_not_discard_a_later_file(files):
+    tids = [z64]
+    for text in b'first', b'second', b'third':
+        tids.append(store_file(files, PGJSONB, text, tids[-1]))
+    with Cluster() as cluster:
+        storage = cluster.client()
+        storage.copyTransactionsFrom(files)
+        with pytest.raises(UndoError):
+            with_storage(storage, lambda txn: storage.undo(storage.undoLog()[1]['id'], txn))
