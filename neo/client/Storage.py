@@ -553,6 +553,7 @@ class Storage(ZodbBase):
         printed.  A cluster that was empty counts as incomplete until a call has succeeded."""
         self._check_writable()
         if not u64(self.lastTransaction()):
+            self._ledger.committed = 0          # this copy continues none that was truncated
             self._imports.report_migration(finished=False)
         transactions = (past(other, transaction) for transaction in other.iterator())
         for tid in self.import_transactions(imports.batches(transactions)):

@@ -56,7 +56,7 @@ class ImportLedger:
                 self._check_lost(tid or MAX_ID, past)
             if tid is not None and tid > self.committed and past != self._past:
                 if self.committed and not self._access.run(Client.transaction_info, self.committed):
-                    raise NEOStorageError(BROUGHT_BACK)
+                    raise NEOStorageError(BROUGHT_BACK + ', or reopen the storage to give them up')
                 self._past = past
             return past
 

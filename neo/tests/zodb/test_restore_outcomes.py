@@ -2,10 +2,11 @@
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 import pytest
+from ZODB import DB
 from ZODB.utils import p64, z64
 
 from ...client.exception import (NEOStorageError, OutcomeUnknown, Reentered, StorageClosed,
@@ -153,6 +154,7 @@ def test_a_transaction_that_began_before_a_loss_cannot_vote(cluster: Cluster) ->
 
 def test_only_the_same_transaction_of_another_client_makes_up_for_a_loss(cluster: Cluster) -> None:
     storage = with_a_loss(cluster, cluster.client())
+    storage.tpc_abort(begin(storage, tid=p64(FIRST + 1)))       # this replaces nothing
     other = cluster.client()
     restore(other, FIRST + 1, b'2')
     list(importing(other, FIRST + 2))
@@ -167,14 +169,39 @@ def test_a_truncation_leaves_no_gap(way: str) -> None:
         storage = cluster.client()
         restore(storage, FIRST, b'1')
         WRITES[way](storage, FIRST + 1)
-        storage.sync()
-        cluster.ctl('truncate', hex(FIRST), '--yes')
-        wait_for(lambda: storage.lastTransaction() == p64(FIRST), 'it is truncated')
-        with pytest.raises(NEOStorageError, match='reverted to an earlier state'):
+        truncate(cluster, storage, FIRST)
+        with pytest.raises(NEOStorageError, match='reverted to an earlier state.*or reopen'):
             WRITES[way](storage, FIRST + 3)
         WRITES[way](storage, FIRST + 1)
         WRITES[way](storage, FIRST + 3)
         assert storage.lastTransaction() >= p64(FIRST + 3)
+
+
+def truncate(cluster: Cluster, storage: Any, tid: int) -> None:
+    storage.sync()
+    cluster.ctl('truncate', hex(tid), '--yes')
+    wait_for(lambda: storage.lastTransaction() == p64(tid), 'it is truncated')
+
+
+def test_another_history_can_follow_a_truncation() -> None:
+    with Cluster(admin=True) as cluster, closing(DB(None)) as source:
+        storage = cluster.client()
+        list(importing(storage, FIRST, FIRST + 2))
+        truncate(cluster, storage, FIRST)
+        assert list(importing(storage, FIRST + 1, FIRST + 3)) == [FIRST + 1, FIRST + 3]
+        truncate(cluster, storage, 0)
+        storage.copyTransactionsFrom(source.storage)
+        assert storage.lastTransaction() == source.lastTransaction()
+
+
+def test_a_close_reports_a_second_loss(cluster: Cluster) -> None:
+    storage = cluster.client()
+    restore(storage, FIRST + (1 << 61), b'refused')
+    with pytest.raises(NEOStorageError, match='were not committed'):
+        begin(storage)
+    restore(storage, FIRST + (1 << 61), b'refused')
+    with pytest.raises(NEOStorageError, match='were not committed'):
+        storage.close()
 
 
 @pytest.mark.parametrize('place, error', [('Import.add', StorageClosed),
