@@ -3,13 +3,14 @@ import pickle
 from contextlib import closing
 
 import pytest
+import ZEO
 import ZODB
 from BTrees.Length import Length
 from BTrees.OOBTree import OOBTree
 from ZODB.blob import BlobStorage
 from ZODB.FileStorage import FileIterator, FileStorage
 from ZODB.MappingStorage import MappingStorage
-from ZODB.POSException import UndoError
+from ZODB.POSException import UndoError, Unsupported
 from ZODB.utils import p64, z64
 
 from ...client.blobs.detection import has_blob_class
@@ -22,6 +23,7 @@ from ...protocol.types import Encoding
 from ..daemons import Cluster
 from .copies import silence
 from .databases import with_storage
+from .test_neomigrate import into, neomigrate
 
 PGJSONB = b'\x80\x02X\t\0\0\0ZODB.blobX\x04\0\0\0Blob\x86N\x86.\x80\x02N.'
 RENAMED = b'\x80\x03cfiles\nFile\nq\0.\x80\x03N.'
@@ -52,6 +54,17 @@ def files(tmp_path):
 def server(tmp_path):
     """A storage whose files cannot be listed."""
     return BlobStorage(str(tmp_path / 'served'), MappingStorage())
+
+
+@pytest.fixture
+def zeo(tmp_path):
+    """A client of a running ZEO server, and the server's address."""
+    address, stop = ZEO.server(str(tmp_path / 'Served.fs'), str(tmp_path / 'served'))
+    try:
+        with closing(ZEO.client(address, blob_dir=str(tmp_path / 'cache'))) as client:
+            yield client, address
+    finally:
+        stop()
 
 
 def migrated(source, copy):
@@ -108,6 +121,30 @@ def test_verification_asks_about_every_record(server, copy):
     migration = migrated(StorageSide('server', server), copy)
     with pytest.raises(Differ, match='blob 0x1 has no data instead of 7 bytes'):
         migration.verify()
+
+
+@pytest.mark.release
+def test_a_verified_copy_without_history_asks_about_every_record(zeo, tmp_path):
+    client, address = zeo
+    tid = store_file(client, LONG)
+    source = 'zeo://%s:%d?blob_dir=%s' % (*address, tmp_path / 'cache')
+    with Cluster() as cluster:
+        status, _, errors = neomigrate(*into(cluster, source, '--no-history', '--verify'))
+        assert status == 0, errors
+        with cluster.client().openCommittedBlobFile(p64(1), tid) as file:
+            assert file.read() == b'content'
+
+
+def test_a_client_without_a_blob_directory_cannot_rule_out_an_encrypted_blob(zeo):
+    client, address = zeo
+    with_storage(client, lambda txn: client.store(z64, z64, RENAMED, '', txn))
+    store_file(client, b'.e' + bytes(range(60)))
+    with closing(ZEO.client(address)) as source:
+        transactions = source.iterator()
+        *_, blobs = past(source, next(transactions))
+        assert not blobs
+        with pytest.raises(Unsupported):
+            past(source, next(transactions))
 
 
 def test_a_missing_file_is_noticed_by_the_class(files, copy):

@@ -4,6 +4,7 @@ import shutil
 from contextlib import closing
 
 import pytest
+import ZEO
 import ZODB
 from ZODB.FileStorage import FileStorage
 
@@ -115,6 +116,19 @@ def test_a_pack_during_a_copy_without_history(site, tmp_path, form):
         history = SideHistory(source, True, False, print)
         StateCopy(history, str(tmp_path), copy, silence(), lambda: False).restore()
         assert content(copy.storage) == read(db)
+
+
+def test_a_zeo_source_is_read_only_and_leaves_the_caches_of_the_site_alone(site):
+    address, stop = ZEO.server(str(site / 'Data.fs'), str(site / 'blobs'))
+    form = 'zeo://%s:%d?blob_dir={blobs}&client=zope&var=%s&read_only_fallback=1' % (*address, site)
+    try:
+        before = snapshot(site)
+        side = URISide(uri(form, site, blobs='cache'), read_only=True)
+        is_read_only = side.storage.isReadOnly()
+        assert len(blob_sizes(side)) == 3 and is_read_only
+        assert snapshot(site) == before
+    finally:
+        stop()
 
 
 def test_a_fragment_chooses_the_database(site):

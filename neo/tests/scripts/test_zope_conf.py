@@ -70,6 +70,17 @@ def test_as_people_save_it(tmp_path, save):
     assert Path(conf.path).read_text().startswith(mounted)
 
 
+@pytest.mark.parametrize('wrapper', [
+    '<before>\nbefore 2020-01-01\n%s\n</before>',
+    '<zlibstorage>\ncompress false\n%s\n</zlibstorage>',
+    '<encryptingstorage>\nconfig /keys.conf\n%s\n</encryptingstorage>'])
+def test_a_wrapper_stays_with_its_keys(tmp_path, wrapper):
+    conf = conf_of(tmp_path, MAIN % wrapper % FILE % '')
+    conf.switch()
+    included = '%%include %s/storage.conf' % tmp_path
+    assert Path(conf.path).read_text() == MAIN % wrapper % included
+
+
 def test_the_changes_of_a_demo_storage_stay_out_of_the_cluster(tmp_path):
     demo = MAIN % '<demostorage>\n<filestorage changes>\npath /c\n</filestorage>\n%s</demostorage>'
     conf = conf_of(tmp_path, demo % (ZEO % '' + '\n'))
