@@ -292,6 +292,11 @@ class Migration:
             where = self.destination if tid == theirs.tid else self.source
             return Differ('%s has a different history: transaction %#018x, the first that differs,'
                           ' is in %s only' % (self.destination.name, tid, where.name))
+        if ours.blobs.keys() - theirs.blobs.keys():
+            return MigrationError('%s is an incomplete copy: in transaction %#018x, %s. Keep %s,'
+                                  ' which has the missing blobs' % (
+                                      self.destination.name, ours.tid, difference(ours, theirs),
+                                      self.source.name))
         return Differ('%s has a different history, starting at transaction %#018x: %s'
                       % (self.destination.name, ours.tid, difference(ours, theirs)))
 

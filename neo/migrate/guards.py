@@ -13,8 +13,8 @@ from ..copying.sides import MigrationError
 
 BLOB_CACHE_SIZE = 1 << 30
 RELSTORAGE_SCHEMES = 'postgres', 'mysql', 'oracle', 'sqlite'
-WITH_BLOB_CACHE = ('zeo', 'zeoclient', 'clientstorage', 'neo', 'neos', 'neostorage', 'relstorage',
-                   *RELSTORAGE_SCHEMES)
+ZEO_KINDS = 'zeo', 'zeoclient', 'clientstorage'
+WITH_BLOB_CACHE = *ZEO_KINDS, 'neo', 'neos', 'neostorage', 'relstorage', *RELSTORAGE_SCHEMES
 # These options name caches and logs of the application, which may be running.
 APPLICATION_FILES = 'client', 'var', 'cache_path', 'cache_local_dir', 'cache_servers', 'logfile'
 
@@ -72,6 +72,9 @@ class SourceGuard(Guard):
             options.update(dict.fromkeys(APPLICATION_FILES))
         if directory := _blob_dir(options):
             self._protect_blobs(kind, options, directory)
+        elif kind in ZEO_KINDS:         # without a cache, the server cannot be asked for files
+            options['shared_blob_dir'] = None
+            self._protect_blobs(kind, options, self._scratch)
         if file is not None:
             FileSide(file).check_intact()
         if options.get('before_from_file'):

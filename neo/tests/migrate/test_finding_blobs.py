@@ -17,7 +17,7 @@ from ...client.blobs.detection import has_blob_class
 from ...client.importing.other_storages import past
 from ...cluster.records.references import class_name
 from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import Differ, Migration
+from ...copying.migration import Migration
 from ...copying.sides import MigrationError, StorageSide
 from ...protocol.types import Encoding
 from ..daemons import Cluster
@@ -119,7 +119,7 @@ def test_a_deletion_is_imported_from_a_mere_iterator(files):
 def test_verification_asks_about_every_record(server, copy):
     store_file(server, LONG)
     migration = migrated(StorageSide('server', server), copy)
-    with pytest.raises(Differ, match='blob 0x1 has no data instead of 7 bytes'):
+    with pytest.raises(MigrationError, match='incomplete copy.* has no data instead of 7 bytes'):
         migration.verify()
 
 

@@ -251,6 +251,13 @@ def test_a_damaged_file_on_a_server_is_not_copied_in_part(source, cluster):
 
 
 @pytest.mark.parametrize('kind', ['zeo-uri'])
+def test_zeo_needs_no_blob_directory(source, cluster):
+    db = source.start_site()
+    succeed('neomigrate', *into(cluster, source.uri.partition('?')[0], '--verify'))
+    assert content(cluster.client()) == read(db)
+
+
+@pytest.mark.parametrize('kind', ['zeo-uri'])
 def test_a_fallback_does_not_make_the_source_writable(source):
     with closing(URISide(source.uri + '&read_only_fallback=1', read_only=True)) as side:
         assert side.storage.isReadOnly()
