@@ -37,6 +37,7 @@ class NEOSide(StorageSide):
     up; otherwise the operation is retried."""
 
     size: Any
+    replacement = 'a cluster that is new or was emptied by `neoctl truncate 0x0`'
     may_not_have_blobs = False
     stays_incomplete = False            # a restore has only incomplete data for it
 

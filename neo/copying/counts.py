@@ -21,7 +21,8 @@ class Counts:
             self.transactions += 1
             for oid, data, _ in past.revisions:
                 if data is not None:
-                    self._oids[oid // PAGE] |= 1 << oid % PAGE
+                    page, bit = divmod(oid, PAGE)
+                    self._oids[page] |= 1 << bit
             for blob in past.blobs.values():
                 self.blobs += 1
                 self.blob_bytes += blob.size

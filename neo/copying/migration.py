@@ -283,10 +283,10 @@ class Migration:
         if packed:
             return Differ(
                 '%s was packed after the copy was made: %#018x is the first transaction that'
-                ' differs. %s everything again, into a new file, or into a cluster emptied by'
-                ' `neoctl truncate 0x0`' % (
+                ' differs. %s everything again, into %s' % (
                     packed.name, min(ours.tid, theirs.tid), 'Copy' if self.quick else
-                    'If the last %d were not packed, use --quick. Otherwise copy' % self.tail))
+                    'If the last %d were not packed, use --quick. Otherwise copy' % self.tail,
+                    self.destination.replacement))
         if ours is None or ours.tid != theirs.tid:
             tid = theirs.tid if ours is None else min(ours.tid, theirs.tid)
             where = self.destination if tid == theirs.tid else self.source

@@ -94,6 +94,8 @@ class Side:
     may_lack_files = True   # of blobs: else that is an error
     may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
+    keeps_history = True
+    replacement = 'a new file or database'      # if it cannot be continued as a destination
     in_bytes = False
     position = 0
     size = None             # not known
@@ -297,18 +299,22 @@ class StorageSide(Side):
         tid = p64(past.tid)
         transaction = TransactionMetaData(past.user, past.description, past.extension)
         self.storage.tpc_begin(transaction, tid, past.status)
+        paths = []
         for oid, data, data_tid, blob in records:
             data_tid = None if data_tid is None else p64(data_tid)
             if blob is None:
                 self.storage.restore(p64(oid), tid, data, '', data_tid, transaction)
             else:
                 path = self._copy_of(blob)
+                paths.append(path)
                 self.listed_oids.add(p64(oid))
                 if self._is_file and hasattr(self.storage, 'fshelper'):
                     makedirs_as_owner(self.storage.fshelper.getPathForOID(p64(oid)))
                 self.storage.restoreBlob(p64(oid), tid, data, path, data_tid, transaction)
         self.storage.tpc_vote(transaction)
         self.storage.tpc_finish(transaction)
+        for path in filter(os.path.exists, paths):      # RelStorage does not take them
+            os.remove(path)
 
     def _copy_of(self, blob):
         """The path of a file, which the storage takes away."""

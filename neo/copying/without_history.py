@@ -16,7 +16,6 @@ from .records import PACKED, Past, Revision, difference, past_of
 from .sides import Side
 
 RESTARTS = 5                    # after errors that a pack of the source has caused
-START_AGAIN = 'Use a new file, or a cluster that is new or was emptied by `neoctl truncate 0x0`'
 # Returns the objects whose latest revision is in the transaction with this tid.
 Wanted = Callable[[int], set[int]]
 
@@ -72,8 +71,8 @@ def check_has_history(source: Any, destination: Any,
         options = '--no-history' + ' --no-blobs' * has_placeholders(extension)
     else:
         return
-    raise Differ('%s holds a copy made with %s, which can only be continued in the same way. %s'
-                 % (destination.name, options, START_AGAIN))
+    raise Differ('%s holds a copy made with %s, which can only be continued in the same way. Use %s'
+                 % (destination.name, options, destination.replacement))
 
 
 class StateSide(Side):
@@ -297,4 +296,4 @@ class StateCopy(Migration):
             tid, self.source.name))
 
     def _refusal(self, why: str) -> Differ:
-        return Differ('%s %s. %s' % (self.destination.name, why, START_AGAIN))
+        return Differ('%s %s. Use %s' % (self.destination.name, why, self.destination.replacement))

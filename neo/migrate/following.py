@@ -157,7 +157,8 @@ class Following:
                 raise Differ('the last transaction of %s, %#018x, is not in %s' % (
                     self._destination.name, last, source.name))
         if tids:
-            theirs = self._destination.transactions(tids[0])
+            theirs = map(self._migration.destination_counts.add,
+                         self._destination.transactions(tids[0]))
             for ours in takewhile(lambda past: past.tid <= last, self._migration.read(tids[0])):
                 if not self._migration.may_be_pruned(ours):
                     self._find(ours, theirs)

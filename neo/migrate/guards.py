@@ -26,6 +26,7 @@ class Guard(ExitStack):
         super().__init__()
         self._scratch = scratch
         self.file: str | None = None    # of the FileStorage inside the wrappers
+        self.keeps_history = True
 
     def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
         """Check and change the options of one section type or URI scheme; None removes an option.
@@ -33,6 +34,10 @@ class Guard(ExitStack):
         if file is not None:
             self.file = file
             options['create'] = 0
+        if kind in WITH_BLOB_CACHE:
+            self._replace_caches(kind, options)
+        if options.get('keep_history') is not None:
+            self.keeps_history = _is_true(options['keep_history'])
         if kind == 'pgjsonb':
             from .pgjsonb import CompleteStorage
             self._override('zodb_pgjsonb.storage', 'PGJsonbStorage', CompleteStorage)
@@ -40,6 +45,17 @@ class Guard(ExitStack):
             options['blob_cache_dir'] = None
             # It warns of a rollback after each iteration.
             logging.getLogger('psycopg.pool').setLevel(logging.ERROR)
+
+    def _replace_caches(self, kind: str, options: dict[str, Any]) -> None:
+        options.update(dict.fromkeys(APPLICATION_FILES))
+        directory = _blob_dir(options)
+        if _is_true(options.get('shared_blob_dir')):
+            options['blob_cache_size'] = None
+        elif kind in ('relstorage', *RELSTORAGE_SCHEMES) and os.path.isdir('%s/0x00' % directory):
+            raise MigrationError('%s is not a cache: set shared-blob-dir' % directory)
+        elif directory or kind in ZEO_KINDS:    # ZEO cannot be asked for files without a cache
+            options['blob_dir'] = mkdtemp(dir=self._scratch)
+            options['blob_cache_size'] = BLOB_CACHE_SIZE
 
     def _override(self, where: str, name: str, value: object) -> None:
         """Replace what no option controls, until the storage is open."""
@@ -68,13 +84,8 @@ class SourceGuard(Guard):
         super().adjust(kind, options, file)
         options['read_only'] = 1
         options['read_only_fallback'] = None    # with it, ZEO ignores read_only
-        if kind in WITH_BLOB_CACHE:
-            options.update(dict.fromkeys(APPLICATION_FILES))
         if directory := _blob_dir(options):
-            self._protect_blobs(kind, options, directory)
-        elif kind in ZEO_KINDS:         # without a cache, the server cannot be asked for files
-            options['shared_blob_dir'] = None
-            self._protect_blobs(kind, options, self._scratch)
+            self._protect_blobs(directory)
         if file is not None:
             FileSide(file).check_intact()
         if options.get('before_from_file'):
@@ -91,17 +102,11 @@ class SourceGuard(Guard):
             self._override('zodb_pgjsonb.storage', 'install_schema', check_schema)
             options['cache_warm_pct'] = 0       # the statistics have a table too
 
-    def _protect_blobs(self, kind: str, options: dict[str, Any], directory: str) -> None:
-        is_shared = str(options.get('shared_blob_dir')).lower() in ('1', 'true', 'yes', 'on')
-        if kind in WITH_BLOB_CACHE and not is_shared:
-            if kind in ('relstorage', *RELSTORAGE_SCHEMES) and os.path.isdir(directory + '/0x00'):
-                raise MigrationError('%s is not a cache: set shared-blob-dir' % directory)
-            options['blob_dir'] = mkdtemp(dir=self._scratch)
-            options['blob_cache_size'] = BLOB_CACHE_SIZE
+    def _protect_blobs(self, directory: str) -> None:
+        if os.path.dirname(directory) == self._scratch:
             return
         if not os.path.isdir(directory):
             raise MigrationError('there is no blob directory %s' % directory)
-        options['blob_cache_size'] = None
         create = FilesystemHelper.create
 
         def create_others(files: Any) -> None:
@@ -110,6 +115,10 @@ class SourceGuard(Guard):
                 create(files)
 
         self._override('ZODB.blob:FilesystemHelper', 'create', create_others)
+
+
+def _is_true(value: object) -> bool:
+    return str(value).lower() in ('1', 'true', 'yes', 'on')
 
 
 def _blob_dir(options: dict[str, Any]) -> str | None:

@@ -38,6 +38,7 @@ class URISide(StorageSide):
             raise MigrationError('%s cannot be opened: %s' % (uri, reason(error)))
         super().__init__(shown(uri), storage)
         self.file = guard.file
+        self.keeps_history = guard.keeps_history
 
     def _iterate(self, start: int) -> Iterator[Any]:
         """A ZEO server only logs the damage at which its iterator ends."""

@@ -36,6 +36,7 @@ from ..ctl.effects import HARMLESS, declare
 from ..disk import precreate_as_owner
 from ..migrate.following import Following
 from ..migrate.histories import SideHistory
+from ..migrate.history_free import HistoryFreeExport
 from ..migrate.locations import check_masters, is_cluster, is_uri
 from ..migrate.uris import URISide
 from .arguments import hide, keep_private
@@ -246,7 +247,7 @@ def migrate(options, progress, stop):
             print('neomigrate: %s' % notice, file=sys.stderr)
         stop.listen()           # before this, there is nothing to be ended in good order
         is_import = is_cluster(options.destination)
-        migration = Migration(
+        migration = (Migration if destination.keeps_history else HistoryFreeExport)(
             source, destination, progress, stop, to_check=not (options.no_check or options.verify),
             on_copy=partial(destination.report_migration, finished=False) if is_import else None)
         migration.carry_facts()
@@ -377,6 +378,8 @@ def report_counts(migration: Migration) -> None:
     ours, theirs = str(migration.source_counts), str(migration.destination_counts)
     if migration.copied and not migration.checked:
         theirs = 'not read back'
+    elif not migration.destination.keeps_history:
+        theirs += ' (it keeps no history)'
     elif theirs != ours:
         theirs += ' (with what the source has since removed)'
     sys.stdout.flush()

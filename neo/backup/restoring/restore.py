@@ -241,10 +241,10 @@ class Restore(Migration):
 
     def _foreign(self, tid: int) -> Differ:
         return Differ(
-            '%s is not empty, and its transaction %#018x is not part of this restore. Use a new'
-            ' file, or a cluster that is new or was emptied by `neoctl truncate 0x0`%s' % (
-                self.destination.name, tid, '. A restore cannot be resumed once --keep has removed'
-                ' what it had restored' if self.source.rewrite else ''))
+            '%s is not empty, and its transaction %#018x is not part of this restore. Use %s%s' % (
+                self.destination.name, tid, self.destination.replacement,
+                '. A restore cannot be resumed once --keep has removed what it had restored'
+                if self.source.rewrite else ''))
 
 
 def facts_at(directory: Directory, branch: Branch, point: int) -> Facts:

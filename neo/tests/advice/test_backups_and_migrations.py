@@ -79,7 +79,8 @@ def test_a_restore_into_the_cluster_itself(site: Site) -> None:
 def test_a_restore_over_other_data(site: Site, other: Cluster) -> None:
     Site(other, site.directory).commit({2: b'its own'})
     restoring = '--restore', site.folder, *address(other)
-    ctl(other, *advised(fails(*restoring), 'emptied by `neoctl truncate 0x0`', 'restore.py'))
+    ctl(other, *advised(fails(*restoring), 'emptied by `neoctl truncate 0x0`',
+                        'copying/cluster.py'))
     succeeds(*restoring)
     assert data_in(other) == site.contents()
 
@@ -215,14 +216,14 @@ def into(cluster: Cluster, source: Path) -> tuple[Any, ...]:
 def test_a_copy_that_cannot_be_continued(site: Site, other: Cluster, source: Path) -> None:
     migrate(*into(other, source), '--no-history')
     said = migrate(*into(other, source), status=1)
-    ctl(other, *advised(said, 'emptied by `neoctl truncate 0x0`', 'copying/without_history.py'))
+    ctl(other, *advised(said, 'emptied by `neoctl truncate 0x0`', 'copying/cluster.py'))
     migrate(*into(other, source))
     assert len(other.client().history(p64(1), 5)) == 2
 
     with closing(FileStorage(str(source))) as storage:
         storage.pack(time.time() + 1, lambda data, oids=None: references(data))
     said = migrate(*into(other, source), status=1)
-    ctl(other, *advised(said, 'into a cluster emptied by `neoctl truncate 0x0`'))
+    ctl(other, *advised(said, 'emptied by `neoctl truncate 0x0`', 'copying/cluster.py'))
     migrate(*into(other, source))
     assert data_in(other) == site.contents()
 

@@ -263,6 +263,24 @@ def test_a_fallback_does_not_make_the_source_writable(source):
         assert side.storage.isReadOnly()
 
 
+@pytest.mark.parametrize('kind', ['postgresql', 'postgresql-free'])
+def test_the_way_back(source, cluster):
+    db = ZODB.DB(cluster.client())
+    export = '-s', cluster.masters, '-c', cluster.name, '-d', source.uri
+    for options in [], ['--quick'], ['--verify']:
+        edit(db)
+        edit(db)
+        succeed('neomigrate', *export, *options)
+    assert not os.listdir(source.directory)
+    assert content(ZODB.config.storageFromURL(str(source.config))) == read(db)
+    if not source.has_history:
+        for damage, said in [('DELETE FROM object_state WHERE zoid = 1', 'lacks object 0x1'),
+                             ("UPDATE object_state SET state = 'x' WHERE zoid = 0", 'differs')]:
+            source._execute(source._name, damage)
+            status, _, errors = neomigrate(*export)
+            assert status == 1 and said in errors and 'truncate' not in errors, errors
+
+
 @pytest.mark.parametrize('kind', SQL)
 def test_a_wrong_database_gets_no_tables(source, cluster):
     status, _, errors = neomigrate(*into(cluster, source.uri))
