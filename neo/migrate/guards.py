@@ -27,10 +27,12 @@ class Guard(ExitStack):
         self._scratch = scratch
         self.file: str | None = None    # of the FileStorage inside the wrappers
         self.keeps_history = True
+        self.kinds: set[str] = set()    # of the storage and its wrappers
 
     def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
         """Check and change the options of one section type or URI scheme; None removes an option.
         `file` is the path of a FileStorage.  A wrapper comes before the storage inside it."""
+        self.kinds.add(kind)
         if file is not None:
             self.file = file
             options['create'] = 0

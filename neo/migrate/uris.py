@@ -11,9 +11,9 @@ import ZConfig
 from ZODB.DemoStorage import DemoStorage
 from ZODB.utils import u64
 
-from ..copying.filestorage_limits import may_be_file
+from ..copying.records import Past, without_pointers
 from ..copying.sides import MigrationError, StorageSide, reason, shown
-from .guards import DestinationGuard, Guard, SourceGuard
+from .guards import RELSTORAGE_SCHEMES, ZEO_KINDS, DestinationGuard, Guard, SourceGuard
 
 LOGGER = logging.getLogger('neo.migrate')
 SCHEMA = '''<schema>
@@ -39,10 +39,16 @@ class URISide(StorageSide):
         super().__init__(shown(uri), storage)
         self.file = guard.file
         self.keeps_history = guard.keeps_history
+        self._kinds = guard.kinds
+
+    def fit(self, past: Past) -> Past:
+        if self._kinds & {'relstorage', *RELSTORAGE_SCHEMES}:   # it stores the data again
+            past = without_pointers(past, past.tid)
+        return super().fit(past)
 
     def _iterate(self, start: int) -> Iterator[Any]:
         """A ZEO server only logs the damage at which its iterator ends."""
-        last = self.last_tid() if may_be_file(self.storage) else 0
+        last = self.last_tid() if self.file or self._kinds & set(ZEO_KINDS) else 0
         reached = start
         for transaction in super()._iterate(start):
             reached = u64(transaction.tid)

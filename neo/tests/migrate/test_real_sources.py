@@ -9,6 +9,7 @@ import pytest
 import ZEO
 import ZODB.config
 from zc.zlibstorage import ZlibStorage
+from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
 
 from ...local.ports import Port
@@ -236,7 +237,7 @@ def test_a_revision_that_is_replaced_during_the_copy_is_no_deletion(source):
     assert data and all(data)
 
 
-@pytest.mark.parametrize('kind', ['zeo'])
+@pytest.mark.parametrize('kind', ['zeo', 'zeo-zlib'])
 def test_a_damaged_file_on_a_server_is_not_copied_in_part(source, cluster):
     db = source.start_site()
     path = source.directory / 'Data.fs'
@@ -279,6 +280,24 @@ def test_the_way_back(source, cluster):
             source._execute(source._name, damage)
             status, _, errors = neomigrate(*export)
             assert status == 1 and said in errors and 'truncate' not in errors, errors
+
+
+@pytest.mark.parametrize('kind', ['postgresql', 'postgresql-free'])
+def test_the_way_back_after_a_pack_and_an_undo(source, cluster):
+    db = ZODB.DB(cluster.client())
+    edit(db)
+    edit(db)
+    with db.transaction() as connection:
+        del connection.root()['1000']
+    db.pack()
+    for _ in range(2):
+        edit(db)
+        with db.transaction() as connection:
+            connection.root()['0']['file'] = Blob(b'undone')
+        with db.transaction() as connection:
+            db.undo(db.undoLog()[0]['id'], connection.transaction_manager.get())
+        succeed('neomigrate', '-s', cluster.masters, '-c', cluster.name, '-d', source.uri)
+    assert content(ZODB.config.storageFromURL(str(source.config))) == read(db)
 
 
 @pytest.mark.parametrize('kind', SQL)
