@@ -1,5 +1,11 @@
 # A small cluster: one master, two storages that each hold a full copy, and an admin node.
 # docs/containers.md explains it.  Any key of neo.conf can be added as NEO_<KEY>.
+
+# The project owns the volumes.  With the default name, all checkouts would share them.
+name: ${COMPOSE_PROJECT_NAME:?write COMPOSE_PROJECT_NAME=NAME into the file .env, with a name of
+  its own for each checkout. Only a checkout that already has data from NEO 2.4 or older must keep
+  its name, by default container}
+
 x-cluster: &cluster
   NEO_CLUSTER: test
   NEO_MASTERS: master:10000
@@ -14,7 +20,7 @@ x-storage: &storage
   NEO_TOPOLOGY: one machine
 
 x-node: &node
-  image: neo
+  image: neo:${COMPOSE_PROJECT_NAME}
   # If the build fails, no registry's image of that name may take its place.
   pull_policy: never
   read_only: true
@@ -63,7 +69,7 @@ services:
     environment:
       <<: *cluster
       NEO_HTTP: 0.0.0.0:9998
-    ports: ["127.0.0.1:9998:9998"]
+    ports: ["127.0.0.1:${STATUS_PORT:-9998}:9998"]
     # It holds temporary files, and any transactions that are rescued after a takeover.
     volumes: ["admin:/var/lib/neo"]
     # Applications can wait for this check: `depends_on: {admin: {condition: service_healthy}}`.

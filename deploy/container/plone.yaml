@@ -1,7 +1,7 @@
 # Plone on the cluster of compose.yaml: link compose.override.yaml to this file.
 services:
   plone:
-    image: neo-plone
+    image: neo-plone:${COMPOSE_PROJECT_NAME}
     pull_policy: never
     build:
       context: ../..
@@ -10,7 +10,7 @@ services:
     environment:
       NEO_CLUSTER: test
       NEO_MASTERS: master:10000
-    ports: ["127.0.0.1:8080:8080"]
+    ports: ["127.0.0.1:${PLONE_PORT:-8080}:8080"]
     # It holds only caches.
     volumes: ["plone:/data"]
     depends_on:

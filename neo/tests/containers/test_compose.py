@@ -10,6 +10,7 @@ import pytest
 
 from .. import former
 from ..forkserver import ROOT
+from ..pages import text
 from ..rehearsal.plone_image import ZOPE_CONF
 
 DEPLOY = ROOT / 'deploy'
@@ -67,7 +68,7 @@ def test_an_upgrade_finds_the_files_of_2_1(tmp_path: Path) -> None:
     old, new = load('compose.yaml', tmp_path / 'deploy'), load('compose.yaml')
     old_settings = (tmp_path / 'deploy/container/neo.conf').read_text().split()
     # The name of a volume begins with that of the project, by default that of its directory.
-    assert 'name' not in new
+    assert 'COMPOSE_PROJECT_NAME=container > .env\ngit pull' in text('containers.md')
     for name, key in ('master', 'STATE'), ('storage1', 'DATABASE'), ('storage2', 'DATABASE'):
         service = new['services'][name]
         assert service['volumes'] == old['services'][name]['volumes'][1:]
@@ -79,6 +80,13 @@ def test_ports_are_published_only_on_loopback(name: str) -> None:
     services = load(name)['services'].values()
     ports = [port for service in services for port in service.get('ports', ())]
     assert {port.split(':')[0] for port in ports} == {'127.0.0.1'}
+
+
+def test_checkouts_share_no_volumes_and_no_images() -> None:
+    assert load('compose.yaml')['name'].startswith('${COMPOSE_PROJECT_NAME:?')
+    for name in 'compose.yaml', 'plone.yaml':
+        for service in load(name)['services'].values():
+            assert service['image'].endswith(':${COMPOSE_PROJECT_NAME}')
 
 
 def test_the_blob_cache_stays_out_of_the_original_blobs() -> None:

@@ -38,8 +38,10 @@ def rehearse(lab: Lab) -> None:
 
 
 def _try_a_cluster(compose: Compose) -> None:
-    start, show = compose.lab.manual.block(PAGE, 'Compose')
-    compose.type(start)
+    name, start, show = compose.lab.manual.block(PAGE, 'Compose')
+    refusal = compose.run('podman-compose down -v 2>&1 || true')
+    expect('into the file .env' in refusal, 'a checkout without a project name says ' + refusal)
+    compose.type(*compose.lab.adapt([name], {'neo$(date +%s)': 'container'}), start)
     compose.expect_ok()
     summary = compose.type(show)
     expect('RUNNING' in summary and 'any 1 storage, no machine' in summary, summary)
@@ -57,7 +59,7 @@ def _try_a_cluster(compose: Compose) -> None:
 def _start_previous_release(compose: Compose) -> None:
     lab = compose.lab
     plone_image.provide(compose.podman)
-    compose.run('git reset --hard ' + PREVIOUS_COMMIT)
+    compose.run('rm .env; git reset --hard ' + PREVIOUS_COMMIT)
     compose.follow('Plone')
     compose.run("sed -i '1i # The operator has changed this file.' compose.yaml")
     compose.expect_release(PREVIOUS_RELEASE)
