@@ -157,7 +157,8 @@ class Alerts:
             return any(node.state == NodeState.DOWN for node in description.nodes)
         if subject == 'following' and (lag := summary.following(description)):
             return lag['seconds'] is None
-        must_be_relearned = kind == UNREACHABLE or subject in (*POLICIES, BLOB_GRACE, 'site')
+        must_be_relearned = kind == UNREACHABLE or subject in (
+            *POLICIES, BLOB_GRACE, 'site', health.SPLIT_BRAIN)
         return must_be_relearned and event.doubted is not None and now - event.doubted < RELEARNED
 
     def _news(self, now: float, found: Collection[Key], names: dict[str, str]) -> list[Key]:

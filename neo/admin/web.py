@@ -49,8 +49,8 @@ def live(description: DescribeCluster.Answer, activity: Activity, query: dict[st
 
 
 def ready(description: DescribeCluster.Answer, activity: Activity, query: dict[str, str]) -> Answer:
-    status, reason = health.check(description)
-    return plain(reason if status == health.CRITICAL else None)
+    _, reason = health.check(description)
+    return plain(reason if health.is_stalled(description) else None)
 
 
 def may_stop(description: DescribeCluster.Answer, activity: Activity,

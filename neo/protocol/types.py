@@ -353,8 +353,9 @@ is a request to its upstream.  `obstacle` says why it cannot take part in a swit
                     is_importing=FromText(Bool, 'obstacle', older_texts.is_importing),
                     is_transient=FromText(Bool, 'obstacle', older_texts.is_transient))
 SiteStatus = Struct('SiteStatus', """A fence or a drill (`problem`), the last switchover, and
-a recent report of the `other` site.""",
-                    problem=Text, attempt=Optional(Attempt), other=Optional(SiteReport))
+a recent report of the `other` site.  If the pair `is_split`, both sites accept writes.""",
+                    problem=Text, attempt=Optional(Attempt), other=Optional(SiteReport),
+                    is_split=New(Bool, False, since=6))
 Figure = Struct('Figure', """A number for monitoring, which may concern one `node`.""",
                 name=Name, node=Optional(NodeId), value=Count)
 PolicyStatus = Struct('PolicyStatus', """What the policy `name` is doing and will do next (`text`),

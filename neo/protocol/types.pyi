@@ -446,6 +446,7 @@ class SiteStatus(NamedTuple):
     problem: str
     attempt: Attempt | None
     other: SiteReport | None
+    is_split: bool = ...
 
 class Figure(NamedTuple):
     name: str

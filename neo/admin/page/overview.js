@@ -70,7 +70,8 @@ function showOverview(found) {
   document.title = printable(`${found.status} – ${summary.cluster}`)
   fill('name', [element('span', `Cluster ${summary.cluster}`
     + (summary.site?.text ? ` (${summary.site.role} site)` : ''))])
-  showState(found.status, HEADLINES[found.status], found.brief, found.why, found.advice)
+  const headline = found.why.includes('split brain') ? 'Both sites accept writes' : HEADLINES[found.status]
+  showState(found.status, headline, found.brief, found.why, found.advice)
   fill('overview', overview(summary))
   $('automatic').hidden = !policies.length
   fill('policies', policies.map(policy))

@@ -21,21 +21,26 @@ BACKUP_CHECK, MIGRATION, COPY = 'backup check', 'migration', 'copy'       # jobs
 OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'
 SERVES = 'cluster'                      # subject of a problem of the whole cluster
+SPLIT_BRAIN = 'split brain'
 DOWN = '%s is down'
 MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
 
 
 def check(description: DescribeCluster.Answer) -> tuple[int, str]:
     """Return `(status, why)`: WARNING if something needs attention, CRITICAL if applications cannot
-    commit."""
+    commit, or if both sites do."""
     wrong = problems(description)
     if not wrong:
         ids = ', '.join(in_maintenance(description))
         return OK, 'storages running: %d%s' % (summary(description)['storages_running'],
                                                ids and '; in maintenance: ' + ids)
-    stalled = wrong[0][0] == SERVES or any(
+    is_critical = is_stalled(description) or SPLIT_BRAIN in dict(wrong)
+    return (CRITICAL if is_critical else WARNING), '; '.join([text for _, text in wrong])
+
+
+def is_stalled(description: DescribeCluster.Answer) -> bool:
+    return not is_serving(description) or any(
         node.reach == Reach.BLOCKING for node in description.nodes)
-    return (CRITICAL if stalled else WARNING), '; '.join([text for _, text in wrong])
 
 
 def unreachable(description: DescribeCluster.Answer) -> dict[str, str]:
@@ -85,7 +90,8 @@ def problems(description: DescribeCluster.Answer, silences: bool = True) -> list
     if _is_behind(found):
         wrong.append(('following', _following_problem(description, found)))
     if found['site'] and found['site']['problem']:
-        wrong.append(('site', found['site']['problem']))
+        is_split = description.site and description.site.is_split
+        wrong.append((SPLIT_BRAIN if is_split else 'site', found['site']['problem']))
     protection, _ = security(description)
     if protection is Security.NONE:
         wrong.append(('security', 'anyone who can reach the cluster can read and change all data'))

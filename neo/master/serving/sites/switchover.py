@@ -27,7 +27,7 @@ from ..history.completeness import Completeness
 from ..history.holds import Holds
 from ..history.packing import Packing
 from .standby import Standby
-from .takeover import Sites
+from .takeover import SPLIT, Sites
 
 SWITCH = 'switchover'           # timer
 STARTING = 'the change to a standby is in progress'
@@ -78,7 +78,8 @@ class Switching:
         return self._with_obstacle(report)
 
     def status(self) -> SiteStatus | None:
-        status = SiteStatus(as_reason(self._sites.problem()), self._attempt, self._sites.other)
+        status = SiteStatus(as_reason(self._sites.problem()), self._attempt, self._sites.other,
+                            self._sites.danger() == SPLIT)
         return status if any(status) else None
 
     def is_urgent(self) -> bool:

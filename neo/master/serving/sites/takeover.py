@@ -26,6 +26,10 @@ from .drill import Drills
 from .standby import MARKED, Standby
 
 CHECK = 'other site'            # timer
+SPLIT = ('split brain with cluster %s: both sites accept writes. Stop its applications. It turns'
+         ' read-only once its admin nodes reach this cluster: check their `upstream-*` options')
+UNWATCHED = ('cluster %s would not notice a takeover: its admin nodes need `upstream-*` options for'
+             ' this cluster, and must reach it')
 
 
 class Sites:
@@ -42,6 +46,7 @@ class Sites:
         self.drills = Drills(node, cluster_id, tables, notes, standby, holds)
         self._other: SiteReport | None = None
         self._heard = 0.0
+        self._danger, self._danger_since = '', 0.0      # what the last reports have shown
         self._not_following = ''        # why a fenced cluster does not follow by itself
         # After an outage, the standby may have taken over.  Nobody decides that within seconds.
         active = max(time_of(transactions.last_told), tables.in_force.site.time)
@@ -70,6 +75,8 @@ class Sites:
             return                      # admin nodes may watch different clusters
         self._other, self._heard = report, self._node.now
         self._not_following = as_reason(not_following)
+        if (danger := self._danger_in(report)) != self._danger or known is None:
+            self._danger, self._danger_since = danger, self._heard
         self.drills.learn(report)
         if table.follows and report.cluster_id == table.upstream.cluster_id:
             self._completeness.learn_upstream(report)
@@ -79,6 +86,19 @@ class Sites:
               and self._is_plausible(report.site) and outranks(report.site, table.site)):
             self._tables.write(table.with_site(without_fence(report.site)))
         self.allow_commits()
+
+    def _danger_in(self, report: SiteReport | None) -> str:
+        if report is None or not self._is_related(report) or not claim_in(report):
+            return ''
+        role = role_of(self._tables.in_force)
+        if role is SiteRole.ACTIVE:
+            return SPLIT
+        return UNWATCHED if role is SiteRole.STANDBY and report.watches is None else ''
+
+    def danger(self) -> str:
+        """Return SPLIT or UNWATCHED, once the other site has had time to hear from this one."""
+        has_lasted = self._heard - self._danger_since > SITE_FRESH
+        return self._danger if has_lasted and self._danger == self._danger_in(self.other) else ''
 
     def last_site_of(self, cluster_id: bytes) -> Site | None:
         """Return the epoch that this cluster has last reported, however long ago."""
@@ -112,9 +132,11 @@ class Sites:
                     and self._is_related(other) and other.site.epoch >= site.epoch)
 
     def problem(self) -> str:
-        """Return the warning about a fence or a drill, with what ends it, or ''."""
+        """Return the warning about the pair of sites, with what ends it, or ''."""
         table = self._tables.in_force
         site = table.site
+        if self._other and self.danger():
+            return self._danger % self._other.cluster
         if not site.fenced:
             return self.drills.problem(self.other) or self._outdated_standby()
         if is_paused(table):

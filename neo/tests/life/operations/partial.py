@@ -102,11 +102,12 @@ def commands_in(text: str) -> list[list[str]]:
 
 
 def _problems(site: Site) -> dict[str, str]:
-    """Leave out policies: they warn of the backups and standbys that a life leaves behind."""
+    """Leave out policies: they warn of the backups and standbys that a life leaves behind.
+    Most of the time, only the standby watches the other site."""
     site.wait()
     description = site.cluster.describe()
     return {subject: text for subject, text in health.problems(description)
-            if subject not in policies(description)}
+            if subject not in policies(description) and 'would not notice a takeover' not in text}
 
 
 def _follow_advice(life: Life, site: Site, subject: str, text: str) -> None:
