@@ -55,7 +55,8 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
     found = summary.summary(description)
     level, _ = health.check(description)
     lose = found['may_lose'] or {'storages': -1, 'machines': -1}
-    yield 'neo_status', '0: healthy, 1: needs attention, 2: not serving, or split brain', [({}, level)]
+    yield 'neo_status', '0: healthy, 1: needs attention, 2: not serving, or split brain', [
+        ({}, level)]
     yield 'neo_running', '1 while the cluster is RUNNING', [
         ({}, int(description.state == ClusterState.RUNNING))]
     yield 'neo_may_lose', 'Storages, machines or zones that can fail safely; -1: not serving', [
