@@ -6,6 +6,7 @@
 # make check  what to run before each commit; `make lint` and `make types` are parts of it
 # make check-workflows    actionlint on .github/workflows; micromamba installs it
 # make test-python PYTHON=3.14    every test with another interpreter: a version, or its path
+# make test-posix   ZODB's suites in an interpreter without Linux's extras, as root
 # make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
 # make release-check    all that a release must pass, as root; it takes hours, and resumes
 # make docs   the manual as a site with search: open build/docs/index.html
@@ -22,6 +23,8 @@ LINTERS = .venv-actionlint
 VERSIONS = neo/setup/files/tested.txt
 INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
 PYTEST = $(VENV)/bin/python -m pytest -q --dist worksteal
+POSIX_TESTS = neo/tests/posix/tls_suites.py neo/tests/runtime/test_threaded.py \
+    neo/tests/zodb/test_suites.py neo/tests/zodb/test_blobs.py
 
 # pip's cache is outside the checkout.
 export PIP_NO_CACHE_DIR = 1
@@ -29,7 +32,7 @@ export PIP_NO_CACHE_DIR = 1
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: run test test-all test-long test-python rehearsal release-check check lint types \
-    check-workflows install docs dist image clean
+    test-posix check-workflows install docs dist image clean
 
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
@@ -44,6 +47,10 @@ test-all: $(VENV)/.installed-test
 
 test-long: $(VENV)/.installed-test
 	NEO_TEST_CASES=all $(PYTEST) -n $(or $(JOBS),5) -m 'long or release' $(ARGS)
+
+test-posix: $(VENV)/.installed-test
+	$(VENV)/bin/python -m neo.tests.posix.interpreter pytest -q -k 'not (MariaDB or BothDatabases)' \
+	    $(or $(ARGS),$(POSIX_TESTS))
 
 test-python:
 	tools/test-python $(PYTHON) $(ARGS)

@@ -4,6 +4,7 @@ What root creates in another user's directory belongs to that user, who could no
 It is created with that user's file system ids.  A later `chown` would not happen in a process that
 is killed, and a link could direct it to any file.  Changing the user of the whole process would cut
 it off from root's configuration and keys, and the client does not own its process.
+Only Linux has such ids: elsewhere, root opens and creates files as any other program does.
 """
 import ctypes
 import errno
@@ -11,6 +12,8 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from stat import S_ISLNK
+
+from .platforms import IS_LINUX
 
 AnyPath = str | os.PathLike[str]
 ROOT = 0
@@ -40,7 +43,7 @@ def make_directories(path: str) -> None:
 def is_root_a_guest(path: AnyPath) -> bool:
     """Return whether this process runs as root, and this path belongs to another user."""
     try:
-        return os.geteuid() == ROOT and os.stat(path).st_uid != ROOT
+        return IS_LINUX and os.geteuid() == ROOT and os.stat(path).st_uid != ROOT
     except OSError:
         return False
 

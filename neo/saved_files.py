@@ -80,12 +80,18 @@ def read_normalized(path: str | os.PathLike[str]) -> bytes:
 @contextmanager
 def normalized_path(path: str) -> Iterator[str]:
     """Yield a path to the normalized content, for a library such as OpenSSL that only takes paths.
-    A copy is kept in memory, because it may be a private key.  Raises OSError."""
+    A copy is kept in memory if possible, because it may be a private key.  Raises OSError."""
     with open(path, 'rb') as file:
         data = file.read()
     content = normalized(data)
     if content == data.replace(b'\r\n', b'\n') or content == data:      # OpenSSL accepts CRLF
         yield path
+        return
+    if not os.path.isdir('/proc/self/fd'):
+        with tempfile.NamedTemporaryFile() as named:    # only this user can read it
+            named.write(content)
+            named.flush()
+            yield named.name
         return
     has_memfd = hasattr(os, 'memfd_create')     # some portable builds of Python lack it
     with open(os.memfd_create('neo'), 'wb') if has_memfd else tempfile.TemporaryFile() as copy:

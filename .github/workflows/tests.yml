@@ -45,3 +45,23 @@ jobs:
           init-shell: none
       - run: make check-workflows
       - run: make test-all ARGS=--gate
+
+  # The client and the tools.  Their cluster needs Linux, and only Intel runners can virtualize.
+  macos:
+    runs-on: macos-15-intel
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: '3.13'
+      - run: python -m pip install . pytest pytest-timeout hypothesis
+      - run: python -m pytest --noconftest neo/tests/posix/test_poller.py
+      - run: brew install colima docker
+      - run: colima start
+      - run: make image ENGINE=docker
+      # Colima forwards the loopback ports of its virtual machine.
+      - run: docker run --detach --network host neo neosimple --port 24000 --admin-port 24001
+      - run: until neoctl -a 127.0.0.1:24001 print cluster | grep RUNNING; do sleep 1; done
+        timeout-minutes: 3
+      - run: python -m neo.tests.posix.laptop 127.0.0.1:24000 127.0.0.1:24001

@@ -77,10 +77,13 @@ def count_down(text: str, wait: Callable[..., tuple[object, ...]] = select.selec
 
 def _is_output_closed() -> bool:
     """On a shared SSH connection (ControlMaster), Ctrl-C closes stdout, but not stderr."""
+    if not hasattr(select, 'poll'):
+        return False
     poll = select.poll()
     with suppress(OSError):             # the stream has no descriptor
         poll.register(sys.stdout, select.POLLERR)
-    return bool(poll.poll(0))
+    # macOS cannot poll a terminal, and reports POLLNVAL.
+    return any(mask != select.POLLNVAL for _, mask in poll.poll(0))
 
 
 def _watch_keyboard(cleanup: ExitStack) -> list[int]:

@@ -23,19 +23,18 @@ from .network.connecting import Caller
 from .network.connection import Connection, ConnectionLost
 from .network.moved_hosts import Rechecker
 from .network.partial_frames import Unfinished
+from .portable_poller import PortablePoller
 from .security.protection import protection_at
 from .security.tls import Secured
 from .slices import Slices
 from .system import clock
-from .system.greenlets import epoll, is_shared, wait
+from .system.greenlets import IN, OUT, epoll, is_shared, wait
 from .timers import Timers
 from .waker import Waker
 
-IN, OUT = select.EPOLLIN, select.EPOLLOUT
-
 
 class Driver:
-    """Not to be used by two threads at once, `poll` and `wake` excepted.
+    """Not to be used by two threads at once, `poll`, `wait` and `wake` excepted.
 
     `log(level, message)` is called in the midst of a turn: who holds a lock meanwhile gives
     a function that only keeps the line, and writes it later.  `lookup` is one like that of
@@ -73,7 +72,7 @@ class Driver:
         self._last_sent = self._frame = self._spoken = None
         self._heard_at = 0.0            # when a turn began, or `show_life` has done something
         self._buffer = memoryview(bytearray(limits.READ_SIZE))
-        self._epoll = epoll()
+        self._epoll = epoll() if epoll else PortablePoller()
         self.watch(self.waker, IN, self._woken)
         self._do = {
             events.Send: self._send, events.Broadcast: self._broadcast,
@@ -89,9 +88,12 @@ class Driver:
         """Have `function(effect)` carry out the effects of this kind."""
         self._do[kind] = function
 
-    def fileno(self):
-        """Readable when a poll would give something."""
-        return self._epoll.fileno()
+    def wait(self, others, seconds):
+        """Wait until a poll may give something, or one of `others` is readable."""
+        if epoll:
+            wait([self._epoll, *others], seconds)
+        else:
+            self._epoll.wait(others, seconds)
 
     # -- a turn -----------------------------------------------------------------------------
     def next(self):
@@ -109,7 +111,7 @@ class Driver:
         """Wait till something comes, or until then; the result is for `turn`."""
         timeout = 0 if not until else None if until == inf else max(0, until - clock.now())
         if timeout != 0 and is_shared():
-            wait([self._epoll], timeout)
+            self.wait([], timeout)
             timeout = 0
         return self._epoll.poll(timeout, limits.EVENTS_PER_TURN)
 

@@ -25,6 +25,7 @@ from ..local.cluster import LocalCluster
 from ..local.keeper import Keeper
 from ..local.ports import Port, preferred
 from ..local.process import ClusterError
+from ..platforms import exit_if_unsupported
 from ..protocol import limits
 
 SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
@@ -287,4 +288,5 @@ def stop(cluster):
 
 
 if __name__ == '__main__':
+    exit_if_unsupported('neosimple')
     sys.exit(main())

@@ -9,6 +9,8 @@ from functools import partial
 from importlib import import_module
 from io import TextIOWrapper
 
+from ..platforms import exit_if_unsupported
+
 # These pass millions of records, which hold no cycles.
 COPYING = 'neobackup', 'neomigrate'
 YOUNG_OBJECTS = 20_000          # between two garbage collections
@@ -27,6 +29,7 @@ def _use_any_streams() -> None:
 
 def run(command: str) -> int:
     _use_any_streams()
+    exit_if_unsupported(command)
     # If SIGINT is ignored, as in a script's background job, it stays ignored.
     heeded = signal.getsignal(signal.SIGINT) is signal.default_int_handler
     if heeded:

@@ -6,11 +6,14 @@ import sys
 from argparse import Namespace
 
 from ..configuration.conf_syntax import UsageError
+from ..platforms import IS_LINUX, NEEDS_LINUX
 from .bundles.bundle import read_bundle
 from .changes import changing_machine, os_error_text
 
 
 def run(options: Namespace) -> None:
+    if options.command in ('install', 'uninstall') and not IS_LINUX:
+        raise UsageError(NEEDS_LINUX % options.command)
     if options.command != 'init' and getattr(options, 'json', False):
         raise UsageError('%s has no JSON output: its exit status says whether it succeeded'
                          % options.command)

@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[1]                    # of the package
 
 # Each floor may import itself and what is listed.  The longest matching name decides.
 BASE = {'neo.protocol', 'neo.cluster'}
-FILES = {'neo.disk', 'neo.saved_files'}
+FILES = {'neo.disk', 'neo.saved_files', 'neo.platforms'}
 ENGINE_BASE = BASE | FILES | {'neo.storage.engine'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
@@ -26,14 +26,15 @@ ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'ne
                       'neo.configuration', 'neo.procedures', 'neo.setup', 'neo.jobs', 'neo.copying'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
-    'neo.disk': set(),
+    'neo.platforms': set(),
+    'neo.disk': {'neo.platforms'},
     'neo.saved_files': set(),
     'neo.protocol': {'neo.protocol'},
     'neo.cluster': BASE,
     'neo.master': BASE | {'neo.master'},
     'neo.storage': BASE | {'neo.storage'},
     'neo.storage.engine': ENGINE_BASE,
-    'neo.client': BASE | {'neo.client', 'neo.runtime', 'neo.disk'},
+    'neo.client': BASE | {'neo.client', 'neo.runtime', 'neo.disk', 'neo.platforms'},
     'neo.admin': BASE | {'neo.admin'},
     'neo.ctl': BASE | {'neo.ctl'},
     'neo.runtime': BASE | ROLES | {'neo.runtime', *FILES},

@@ -51,5 +51,6 @@ def _file_system(descriptor: int) -> str | None:
 def start_writeback(descriptor: int) -> None:
     """Let the disk write a file now, so that a later flush has little to wait for.  What it has
     written leaves the page cache."""
-    with suppress(OSError):
-        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+    if hasattr(os, 'posix_fadvise'):
+        with suppress(OSError):
+            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)

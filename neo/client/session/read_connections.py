@@ -16,6 +16,7 @@ from weakref import ref
 
 from ...cluster.nodes.node import Peer
 from ...cluster.nodes.roles import why_not_be
+from ...platforms import IS_LINUX
 from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import Error, LeaveTrail, ReadSnapshot
@@ -43,7 +44,8 @@ class Pool:
         self.peer = peer
         self.free: list[BlockingConnection] = []        # the last one was used last
         self._all: set[ref[BlockingConnection]] = set()
-        self.unix_name: str | None = peer.data.readers  # None once that socket has failed
+        # An abstract socket, which only Linux has.  None once it has failed.
+        self.unix_name: str | None = peer.data.readers if IS_LINUX else None
         # Back-off: while `probe_at` is set, only the background thread connects.
         self.probe_at: float | None = None
         self.probe: tuple[BlockingConnection, Iterator[bool]] | None = None

@@ -2,7 +2,6 @@
 import _socket          # not replaced by gevent or eventlet, which would look up addresses again
 import errno
 import os
-import select
 import socket
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -12,6 +11,7 @@ from typing import Any, Protocol
 from ...cluster.nodes import events
 from ...protocol import limits
 from ..system import clock
+from ..system.greenlets import OUT
 from ..timers import Timers
 from ..waker import Waker
 from .connection import Connection, tune
@@ -159,7 +159,7 @@ class Caller:
         if attempt.next():
             self._attempts[attempt] = late = partial(self._late, attempt)
             driver.deadlines.set(late, clock.now() + attempt.timeout)
-            driver.watch(attempt.socket, select.EPOLLOUT, partial(self._tried, attempt))
+            driver.watch(attempt.socket, OUT, partial(self._tried, attempt))
         else:
             driver.later(events.ConnectFailed(attempt.address, attempt.reason))
 

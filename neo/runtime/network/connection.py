@@ -3,12 +3,14 @@
 Nothing above them knows that the bytes go through a socket as they are.  None is used by two
 threads at once.
 """
+import errno
 import socket
 from collections import deque
 from contextlib import suppress
 from itertools import islice
 
 from ...cluster.nodes.events import Accepted, Closed, Progress, Received, Speaks
+from ...platforms import IS_LINUX
 from ...protocol import limits
 from ...protocol.codec import ALIVE, Decoder, encode
 from ...protocol.errors import ObsoletePeer, ProtocolError
@@ -18,7 +20,7 @@ from ...protocol.versions import LISTENING, PRESENT, preamble
 
 IOV_MAX = 1024                  # buffers that Linux takes in one call
 # Whoever embeds a client may have brought back the SIGPIPE that Python ignores.
-_FLAGS = socket.MSG_NOSIGNAL
+NO_SIGNAL = getattr(socket, 'MSG_NOSIGNAL', 0)
 # A Python that was built against older kernel headers, as conda-forge's is, lacks the name.
 _NOTSENT_LOWAT = getattr(socket, 'TCP_NOTSENT_LOWAT', 25)
 
@@ -29,8 +31,14 @@ class ConnectionLost(Exception):
 
 def tune(sock):
     """Set the options of a TCP socket that was connected or accepted."""
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    sock.setsockopt(socket.IPPROTO_TCP, _NOTSENT_LOWAT, limits.OUTPUT_AHEAD)
+    try:
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    except OSError as error:
+        # macOS and BSD refuse options once the peer has reset it.  The next read reports that.
+        if error.errno not in (errno.EINVAL, errno.ECONNRESET):
+            raise
+    if IS_LINUX:
+        sock.setsockopt(socket.IPPROTO_TCP, _NOTSENT_LOWAT, limits.OUTPUT_AHEAD)
 
 
 class Stream:
@@ -131,7 +139,7 @@ class Stream:
             while output:
                 if len(output) == 1:
                     size = len(output[0])
-                    sent = self.socket.send(output[0], _FLAGS)
+                    sent = self.socket.send(output[0], NO_SIGNAL)
                     if sent == size:
                         output.clear()
                         self.queued -= size
@@ -139,7 +147,7 @@ class Stream:
                 else:
                     some = output if len(output) <= IOV_MAX else list(islice(output, IOV_MAX))
                     size = sum(map(len, some))
-                    sent = self.socket.sendmsg(some, (), _FLAGS)
+                    sent = self.socket.sendmsg(some, (), NO_SIGNAL)
                 self._remove(sent)
                 if sent < size:
                     return
@@ -228,7 +236,7 @@ class Connection(Stream):
         sent = 0
         if not self.queued:
             try:
-                sent = self.socket.send(frame, _FLAGS)
+                sent = self.socket.send(frame, NO_SIGNAL)
             except OSError:
                 pass                    # the next `flush` finds out why
         if sent < len(frame):

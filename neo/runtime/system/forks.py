@@ -17,6 +17,7 @@ import sys
 import threading
 from collections.abc import Callable
 
+from ...platforms import IS_LINUX
 from .greenlets import is_shared
 from .locks import reentrant_lock
 
@@ -37,6 +38,8 @@ class Process:
 
 
 def page() -> mmap.mmap | Process:
+    if not IS_LINUX:                    # the number may mean something else there
+        return Process()
     try:
         private = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
         private.madvise(_WIPE_ON_FORK)

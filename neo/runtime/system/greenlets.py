@@ -12,12 +12,14 @@ from math import ceil
 from types import BuiltinFunctionType, ModuleType
 from typing import Protocol
 
+IN, OUT = 1, 4                  # readable and writable, for both epoll and poll
+
 
 class HasFileno(Protocol):
     def fileno(self) -> int: ...
 
 
-def _untouched() -> ModuleType:
+def untouched() -> ModuleType:
     """Return the `select` module as it was before any monkey-patching."""
     spec = select.__spec__
     assert spec is not None and spec.loader is not None
@@ -26,7 +28,7 @@ def _untouched() -> ModuleType:
     return module
 
 
-epoll = getattr(select, 'epoll', None) or _untouched().epoll
+epoll = getattr(select, 'epoll', None) or getattr(untouched(), 'epoll', None)
 
 
 def is_shared() -> bool:

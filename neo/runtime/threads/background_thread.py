@@ -18,7 +18,6 @@ from typing import Any
 
 from ..system import clock
 from ..system.forks import is_master, only_forks
-from ..system.greenlets import wait
 from .fork_and_exit import is_exiting
 from .polling import NAP, Reading
 
@@ -114,7 +113,7 @@ class Background(Reading):
         until = min(self._poll_until, self.node.now + NAP)
         if self._has_news():            # another thread read it just before this one took over
             until = min(until, clock.now() + IDLE)
-        wait([self._driver, self._background_waker], max(0, until - clock.now()))
+        self._driver.wait([self._background_waker], max(0, until - clock.now()))
         self._background_waker.drain()
         self._do_in_background(self._process_in_background)
 

@@ -13,13 +13,14 @@ from time import monotonic
 from traceback import walk_tb
 from typing import Any
 
+from ...platforms import IS_LINUX
 from ...protocol import limits
 from ...protocol.codec import Decoder, encode
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import Error
 from ...protocol.versions import preamble
 from ..network.connecting import UNDER_WAY
-from ..network.connection import ConnectionLost, tune
+from ..network.connection import NO_SIGNAL, ConnectionLost, tune
 from ..system.forks import here
 from ..system.greenlets import is_shared, wait
 
@@ -27,7 +28,7 @@ FIRST_WAIT = struct.pack('ll', 0, 20_000)       # a timeval: seconds and microse
 PIECE = 64 * limits.KiB         # received at a time; allocating more would cost a system call
 LATE_PIECES = 100               # accepted after the deadline, as long as they need no waiting
 SLICE = 1 / 16                  # seconds of one poll
-SEND_FLAGS = _socket.MSG_NOSIGNAL | _socket.MSG_DONTWAIT
+SEND_FLAGS = NO_SIGNAL | _socket.MSG_DONTWAIT
 CLOSED = 'the other side has closed the connection'
 
 
@@ -111,7 +112,7 @@ class BlockingConnection:
             self.role = session.role
             if not session.seals:
                 self._session = None    # a secret only authenticates
-        if not is_shared():
+        if IS_LINUX and not is_shared():        # on macOS, `send` ignores MSG_DONTWAIT
             self._socket.setsockopt(_socket.SOL_SOCKET, _socket.SO_RCVTIMEO, FIRST_WAIT)
             self._socket.setblocking(True)
             self._polls = False

@@ -18,6 +18,8 @@ from ...protocol.packets import ReadSnapshot
 from ..daemons import wait_for
 from .calls import commit
 
+PROC = os.environ.get('NEO_TEST_PROC', '/proc')         # see neo.tests.posix.interpreter
+
 
 def data_of(oid: int) -> bytes:
     return b'object %d' % oid
@@ -70,9 +72,9 @@ class Asker:
 def sockets() -> set[str]:
     """Return the open sockets of this process."""
     found = set()
-    for descriptor in os.listdir('/proc/self/fd'):
+    for descriptor in os.listdir(PROC + '/self/fd'):
         with suppress(OSError):
-            found.add(os.readlink('/proc/self/fd/' + descriptor))
+            found.add(os.readlink(PROC + '/self/fd/' + descriptor))
     return {it for it in found if it.startswith('socket:')}
 
 
@@ -87,7 +89,7 @@ def frozen(*pids: int) -> Iterator[None]:
     try:
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
-        wait_for(lambda: all([') T ' in Path('/proc/%d/stat' % pid).read_text() for pid in pids]),
+        wait_for(lambda: all([') T ' in Path(PROC, str(pid), 'stat').read_text() for pid in pids]),
                  'they have stopped')
         yield
     finally:

@@ -1,0 +1,1 @@
+"""The client and the tools on other systems than Linux."""

@@ -1,0 +1,79 @@
+"""What works without Linux, and what the rest says."""
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from neo.scripts.neosimple import files, make_certificates
+
+from ..buckets import use_bucket
+from ..daemons import Cluster
+from ..forkserver import ROOT
+from ..needs import need_package, need_root
+from ..zodb.reading import reader_of
+
+COMMAND = 'from neo.scripts.start import run; sys.exit(run(%r))'
+
+
+def certificates(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the TLS options of the nodes, and those of an operator."""
+    make_certificates(directory / 'tls', ['node', 'operator'])
+    return files(directory / 'tls', 'node'), files(directory / 'tls', 'operator')
+
+
+def python(*arguments: object) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([sys.executable, *map(str, arguments)], cwd=ROOT, capture_output=True,
+                          text=True, timeout=120)
+
+
+def run_stripped(*arguments: object) -> None:
+    done = python('-m', 'neo.tests.posix.interpreter', *arguments)
+    assert done.returncode == 0 and 'Traceback' not in done.stderr, done.stderr
+
+
+def test_the_client_and_the_tools(tmp_path: Path) -> None:
+    need_root()
+    node, operator = certificates(tmp_path)
+    key = Path(operator['key'])
+    key.write_text(key.read_text(), encoding='utf-16')      # OpenSSL needs a decoded copy
+    with Cluster(admin=True, tls=node) as cluster:
+        run_stripped('neo.tests.posix.laptop', cluster.masters, cluster.admin_port,
+                     *operator.values())
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('order', ['first', 'after'])
+@pytest.mark.parametrize('library', ['gevent', 'eventlet'])
+def test_greenlets(library: str, order: str) -> None:
+    need_root()
+    need_package(library)
+    with Cluster() as cluster:
+        if order == 'first':
+            use_bucket(cluster)
+        run_stripped('neo.tests.applications.greenlets', cluster.masters, cluster.name, library,
+                     order, reader_of(cluster.storages[0]))
+
+
+def refusal(platform: str, code: str, *arguments: object) -> list[str]:
+    done = python('-c', 'import sys; sys.platform = %r; %s' % (platform, code), *arguments)
+    assert done.returncode
+    return done.stderr.splitlines()
+
+
+@pytest.mark.parametrize('command', ['neomaster', 'neostorage', 'neoadmin', 'neosimple'])
+def test_daemons_need_linux(command: str) -> None:
+    line, = refusal('darwin', COMMAND % command, '--help')
+    assert line.startswith(command + ' needs Linux')
+
+
+@pytest.mark.long
+def test_installing_needs_linux(tmp_path: Path) -> None:
+    line, = refusal('posix', COMMAND % 'neoctl', 'install', tmp_path / 'bundle')
+    assert 'install needs Linux' in line
+
+
+def test_windows() -> None:
+    line, = refusal('win32', COMMAND % 'neoctl', '--help')
+    assert 'use WSL' in line
+    assert 'use WSL' in refusal('win32', 'import neo.client.Storage')[-1]
