@@ -23,8 +23,8 @@ LINTERS = .venv-actionlint
 VERSIONS = neo/setup/files/tested.txt
 INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -c $(VERSIONS)
 PYTEST = $(VENV)/bin/python -m pytest -q --dist worksteal
-POSIX_TESTS = neo/tests/posix/tls_suites.py neo/tests/runtime/test_threaded.py \
-    neo/tests/zodb/test_suites.py neo/tests/zodb/test_blobs.py
+POSIX_TESTS = neo/tests/posix/tls_suites.py neo/tests/runtime/test_threaded*.py \
+    neo/tests/zodb/test_suites.py neo/tests/zodb/test_blobs.py neo/tests/zodb/test_interrupts.py
 
 # pip's cache is outside the checkout.
 export PIP_NO_CACHE_DIR = 1

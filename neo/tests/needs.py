@@ -15,6 +15,7 @@ RELEASE_CHECK = 'the release check'
 OLD_PROCESSES = 'processes of a release before the previous one'    # unless marked `formats`
 # Some long tests try only a sample of their cases, unless this is set.
 ALL_CASES = os.environ.get('NEO_TEST_CASES') == 'all'
+PROC = os.environ.get('NEO_TEST_PROC', '/proc')         # see neo.tests.posix.interpreter
 
 # Set by selection.py.  The tools that use the same helpers report missing programs themselves.
 on_need: Callable[[str, bool], None] | None = None

@@ -27,7 +27,7 @@ EXTRAS = {
     'fcntl': r'F_(OFD_.*|[GS]ETLEASE|[GS]ETPIPE_SZ|.*SEAL.*)',
     'mmap': r'MAP_POPULATE|MADV_.*(FORK|HUGEPAGE|DUMP)', 'resource': r'prlimit|RUSAGE_THREAD',
 }
-C_FUNCTIONS = 'prctl', 'setfsuid', 'setfsgid', 'syncfs', 'adjtimex'
+C_FUNCTIONS = {'prctl', 'setfsuid', 'setfsgid', 'syncfs', 'adjtimex'}
 PROC = '/proc/for-tests'
 
 
@@ -98,6 +98,7 @@ def main() -> None:
     remove_extras()
     if sys.argv[0] == 'pytest':
         import pytest
+        C_FUNCTIONS.remove('prctl')     # the tests start their S3 server with it
         sys.exit(pytest.main(sys.argv[1:], [Plugin()]))
     hide_proc()
     runpy.run_module(sys.argv[0], run_name='__main__')

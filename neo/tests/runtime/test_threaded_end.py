@@ -9,6 +9,7 @@ from neo.client.core.operation import Operation
 from neo.local.ports import Port
 from neo.runtime.threads.threaded import ThreadedNode
 
+from ..needs import PROC
 from ..ports import closed_address
 from .peer import until
 from .threads import (ERRORS, Closed, Lost, hears, in_threads, invalidate, join, load,
@@ -17,7 +18,7 @@ from .toys import Core
 
 
 def open_files():
-    return len(os.listdir('/proc/self/fd'))
+    return len(os.listdir(PROC + '/self/fd'))
 
 
 def test_close_with_threads_blocked(server, tiny_switches):

@@ -5,6 +5,7 @@ import threading
 from neo.protocol.packets import Load, Ping, TakeOids
 from neo.runtime.threads.threaded import ThreadedNode
 
+from ..needs import PROC
 from .peer import Peer
 from .toys import Core
 
@@ -67,4 +68,4 @@ def invalidate(server, count):
 
 
 def running_threads():
-    return len(os.listdir('/proc/self/task'))
+    return len(os.listdir(PROC + '/self/task'))

@@ -16,9 +16,8 @@ from ...client.load.request import Request
 from ...client.Storage import Storage
 from ...protocol.packets import ReadSnapshot
 from ..daemons import wait_for
+from ..needs import PROC
 from .calls import commit
-
-PROC = os.environ.get('NEO_TEST_PROC', '/proc')         # see neo.tests.posix.interpreter
 
 
 def data_of(oid: int) -> bytes:
