@@ -5,4 +5,5 @@
 from ..platforms import IS_WINDOWS, NOT_ON_WINDOWS
 
 if IS_WINDOWS:
-    raise ImportError(NOT_ON_WINDOWS % "NEO's client")
+    # ZConfig would bury an ImportError in a message about its schema.
+    raise RuntimeError(NOT_ON_WINDOWS % "NEO's client")
