@@ -20,6 +20,7 @@ from .saving.repair import Repair, read_marked
 from .source.source import Source, State
 from .store.directory import Directory
 from .store.errors import BackupError
+from .verifying.report import divergence
 
 # Intervals of --follow, in seconds:
 ROUND = .5                      # between two polls of the cluster
@@ -53,6 +54,7 @@ class Backup:
         self._blob_problem = ''
         self._repair_at, self._marked = 0.0, set[str]()
         self._in_drill = False
+        self._divergence: str | None = None     # the last warning of it
         self._stop_at = 0.0
         self._running_chores: Generator[None, None, None] | None = None     # of `follow`
         self.copying = Copying(directory, connect(), notify, self._should_stop, share)
@@ -81,6 +83,7 @@ class Backup:
                 self._coordination.confirm()
                 self._report(state)
                 self._run_chores(state)
+                self._report_divergence()       # a new full backup may have ended it
                 if self._blob_problem:
                     raise ChoreFailed('the backup has all transactions, but may lack blobs')
                 if self.chores.pin_problem or self.copying.pinning.was_unpinned:
@@ -241,8 +244,18 @@ class Backup:
         if warning and warning != self._warning:
             self._notify(warning)
         self._warning = warning
+        self._report_divergence()
         with suppress(NEOStorageError):     # the backup is complete, even if the cluster is lost
             self._warn_of_drill()
+
+    def _report_divergence(self) -> None:
+        warning = divergence(self._directory)
+        if warning and warning != self._divergence and not self.copying.makes_default:
+            self._notify(warning)
+        if warning or warning != self._divergence:
+            with suppress(NEOStorageError):
+                self.copying.source.report_divergence(self._directory.full_path, bool(warning))
+        self._divergence = warning
 
     def _warn_of_drill(self) -> None:
         source = self.copying.source

@@ -13,7 +13,7 @@ from .retention.merging import remove_merged, remove_old_extents, remove_spare, 
 from .retention.old_full_backups import remove_expired, unfinished_copy
 from .retention.unused_contents import sweep
 from .saving.appending import Copying
-from .store.branches import Branch
+from .store.branches import Branch, not_diverged
 from .store.directory import Directory
 from .store.errors import BackupError, Damaged, LostObjects
 from .verifying.losses import check_no_loss, lost_objects, predecessors, set_uncompared, uncompared
@@ -56,6 +56,9 @@ class Chores:
     def run(self, copy: Callable[[], Iterator[None]]) -> Generator[None, None, None]:
         """Run the chores; `copy` makes a full backup.  New commits wait for each step, so a call
         that can take long belongs `in_thread`."""
+        if self._directory.undecided and self._copying.is_diverged(self._copying.read_state()):
+            yield from self._tidy()
+            return
         yield from self._maintain_pins()
         if not self._coordination.has_other_expiry:
             yield from try_to_merge(self._directory, self._keep, self._notify)
@@ -65,6 +68,12 @@ class Chores:
         if time.monotonic() >= self._retry_at and self._wants_new_copy():
             yield from self._make_full_copy(copy)
         yield from self._complete()
+
+    def _tidy(self) -> Iterator[None]:
+        """Run the chores of a diverged cluster, which cannot speak for the default branch."""
+        if not self._coordination.has_other_expiry:
+            yield from try_to_merge(self._directory, self._keep, self._notify)
+        yield from self._remove(self._coordination.now())
 
     def _complete(self) -> Iterator[None]:
         state = self._copying.read_state()
@@ -164,7 +173,7 @@ class Chores:
         # A chore may have found damage in the only file that had completed a backup.
         if current is None or current.copy == self._outdated:
             return True
-        is_damaged = current.problem or self._directory.branches[-1].problem
+        is_damaged = current.problem or not_diverged(self._directory.branches)[-1].problem
         # One that a pack or a truncation has overtaken starts again: until it has a successor, it
         # keeps the current backup from expiring.
         return bool(is_damaged or unfinished_copy(self._directory))
@@ -208,7 +217,7 @@ class Chores:
         if self._keep is None or time.monotonic() < self._retry_at or not self._may_expire():
             return
         state = self._copying.read_state()
-        if state.incomplete or self._directory.ends_incomplete:
+        if state.incomplete or self._directory.ends_incomplete or self._directory.undecided:
             return
         if self._clock and self._directory.current and not self._clock.allows(
                 state.time, self._notify):

@@ -6,8 +6,9 @@ from ..cluster.nodes.node import Peer, handles, refused
 from ..cluster.table.incomplete import is_partial
 from ..protocol.packets import (AlertsSent, BackupKept, ConflictsMet, DescribeActivity,
                                 DescribeConflicts, DescribeVitals, DiskFull, ForgetAdmin, KeepNotes,
-                                ReportBackup, ReportBackupCheck, ReportMigration, TidsAcknowledged)
-from ..protocol.types import Backup, ClusterState, NodeKind
+                                ReportBackup, ReportBackupCheck, ReportDivergence, ReportMigration,
+                                TidsAcknowledged)
+from ..protocol.types import Backup, ClusterState, HoldKind, NodeKind
 from .serving.parts import MasterWithServing
 
 ADMIN = NodeKind.ADMIN
@@ -63,8 +64,17 @@ def report_backup(master: MasterWithServing, peer: Peer, packet: ReportBackup,
 @handles(ReportBackupCheck, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def report_check(master: MasterWithServing, peer: Peer, packet: ReportBackupCheck,
                  request_id: int) -> None:
-    master.backups.checked(packet.directory, packet.passed)
+    known = [entry.path for entry in master.serving.registry.of_kind(HoldKind.BACKUP)]
+    if not packet.is_missing or packet.directory in known:
+        master.backups.checked(packet.directory, packet.passed)
     answer_when_durable(master, peer, request_id, ReportBackupCheck.Answer())
+
+
+@handles(ReportDivergence, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def report_divergence(master: MasterWithServing, peer: Peer, packet: ReportDivergence,
+                      request_id: int) -> None:
+    master.backups.set_diverged(packet.directory, packet.is_undecided)
+    master.answer(peer, request_id, ReportDivergence.Answer())
 
 
 @handles(BackupKept, sender=NodeKind.STORAGE)

@@ -16,6 +16,7 @@ from .notes import Notes, Record
 from .tables import Tables
 
 TIMELINE, FAILED_CHECK = 'backup timeline', 'failed backup check'       # notes
+DIVERGENCE = 'diverged backups'         # a note too
 MAX_FAILURES = 8                # directories; their descriptions have to fit in one Text
 FAILURE_LIFETIME = 30 * 86400   # seconds; several weekly checks, so only a retired directory ends
 
@@ -61,16 +62,23 @@ class Backups:
         self._imports.record(previous, last)
 
     def checked(self, directory: str, passed: bool) -> None:
-        failures = [(texts, numbers) for texts, numbers in self._failures()
-                    if texts != (directory,)]
-        if not passed:
-            failures.append(((directory,), (int(self._node.now),)))
-        self._notes.put_records(FAILED_CHECK, failures[-MAX_FAILURES:])
+        self._record(FAILED_CHECK, directory, not passed, int(self._node.now))
 
-    def _failures(self) -> list[Record]:
+    def set_diverged(self, directory: str, is_undecided: bool) -> None:
+        hour = int(self._node.now) // 3600 * 3600       # --follow reports every few seconds
+        self._record(DIVERGENCE, directory, is_undecided, hour)
+
+    def _record(self, note: str, directory: str, has_failed: bool, time: int) -> None:
+        failures = [(texts, numbers) for texts, numbers in self._failures(note)
+                    if texts != (directory,)]
+        if has_failed:
+            failures.append(((directory,), (time,)))
+        self._notes.put_records(note, failures[-MAX_FAILURES:])
+
+    def _failures(self, note: str) -> list[Record]:
         """Return the directory and time of recent failures, oldest first.  An earlier primary's
         clock may have been ahead, but a time in the far future is invalid."""
-        return [(texts, times) for texts, times in self._notes.records(FAILED_CHECK, 1, 1)
+        return [(texts, times) for texts, times in self._notes.records(note, 1, 1)
                 if abs(self._node.now - times[0]) < FAILURE_LIFETIME][-MAX_FAILURES:]
 
     def failed_check(self) -> str:
@@ -78,7 +86,12 @@ class Backups:
         return ', and '.join(
             'the check of the backup in %s failed at %s' % (
                 printable(directory)[-MAX_NAME:], utc(time))
-            for (directory,), (time,) in self._failures())
+            for (directory,), (time,) in self._failures(FAILED_CHECK))
+
+    def diverged(self) -> str:
+        """Return the directories that have undecided branches, or ''."""
+        return ' and '.join(sorted(printable(directory)[-MAX_NAME:]
+                                   for (directory,), _ in self._failures(DIVERGENCE)))
 
     def learn(self, backup: Backup) -> None:
         """Record a backup, unless it is dated in the future: it would hide all later ones."""

@@ -1147,9 +1147,23 @@ class BackupKept:
 class ReportBackupCheck:
     """Report the result of `neobackup --check`.  A failure is a problem of the cluster until a
     check of that directory has passed, or for 30 days.  Read-only clients may send this.  Answered
-    once storages have recorded it."""
+    once storages have recorded it.  A backup that `is_missing` counts only if the cluster knows its
+    directory: the path may be mistyped."""
     directory: Label
     passed: Bool
+    is_missing: New(Bool, False, since=6)
+
+    class Answer:
+        pass
+
+
+@request(code=607, route='client -> master', since=6)
+class ReportDivergence:
+    """Report whether a backup has a diverged branch that awaits the operator's decision.  That is a
+    problem of the cluster until the next report, or for 30 days.  Read-only clients may send this.
+    """
+    directory: Label
+    is_undecided: Bool
 
     class Answer:
         pass

@@ -670,6 +670,12 @@ class BackupKept(_Packet):
 class ReportBackupCheck(_Packet):
     directory: str
     passed: bool
+    is_missing: bool = ...
+    class Answer(_Packet): ...
+
+class ReportDivergence(_Packet):
+    directory: str
+    is_undecided: bool
     class Answer(_Packet): ...
 
 class ReportMigration(_Packet):

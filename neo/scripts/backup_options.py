@@ -39,7 +39,8 @@ REPOZO_DATE = re.compile(r'(\d{4}-\d\d-\d\d)-(\d\d)(?:-(\d\d))?(?:-(\d\d))?')
 # The options of each job, in addition to the common ones.
 TAKES = {
     'a backup': (*CLUSTER, 'follow', 'interval', 'keep', 'trust_clock', 'dry_run', 'full',
-                 'background_share', 'reference_blobs', 'include_blobs', 'lost_blobs'),
+                 'background_share', 'reference_blobs', 'include_blobs', 'lost_blobs',
+                 'make_default'),
     '--expire': ('expire', 'keep', 'trust_clock', 'dry_run'),
     EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'trust_clock', 'dry_run'),
     '--list': ('list',),
@@ -126,6 +127,8 @@ def parser() -> Parser:
         ' a tenth of their commits)')
     add('--full', action='store_true', help='read all records from the cluster again, into a new'
         ' full backup')
+    add('--make-default', action='store_true', help='after branches have diverged: make a full'
+        ' backup of this cluster, which restores then use by default')
     choose_one = result.add_mutually_exclusive_group().add_argument
     choose_one('--reference-blobs', action='store_true', help='leave the blobs that are in a bucket'
                ' there, and pin them; later backups into this directory do so too')
@@ -201,6 +204,8 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
         reader.error(str(error))
     if options.lost_store and not options.lost_blobs:
         reader.error('--lost-store is an option of --lost-blobs')
+    if options.make_default and (options.follow or options.dry_run):
+        reader.error('--make-default is for a single backup: omit --follow and -n')
     if options.trust_clock and options.keep is None:
         reader.error('--trust-clock is an option of --keep')
     if options.interval is None:

@@ -104,6 +104,8 @@ class Command:
         with directory.reading(), closing(self.referenced_blobs(directory)) as self.referenced:
             for warning in losses.warnings(directory):
                 self.notify(warning)
+            if warning := report.divergence(directory):
+                self.notify(warning)
             yield
 
     def referenced_blobs(self, directory: Directory) -> ReferencedBlobs:
@@ -185,14 +187,16 @@ class Command:
 
     def back_up(self, directory: Directory) -> int:
         options = self.options
+        full = options.full or options.make_default and bool(directory.undecided)
         with closing(Backup(directory, self.connect, self.progress, self.notify, self.stop,
-                            options.keep, options.full, self.share, self.inform,
+                            options.keep, full, self.share, self.inform,
                             options.trust_clock)
                      ) as backup, self.closed_on_stop(backup):
             if options.keep and not (options.yes or options.follow or is_service()):
                 self.guard_expiry(directory, backup.copying.read_state())
             self.stop.listen()
             backup.copying.may_lack_blobs = options.lost_blobs
+            backup.copying.makes_default = options.make_default
             if not directory.branches:
                 self.inform('starting a new backup in %s' % directory.path)
             if options.reference_blobs or options.include_blobs:
@@ -215,6 +219,8 @@ class Command:
                 state = backup.run()
             except Interrupted:
                 raise BackupError('interrupted. To resume, run the same command')
+            if directory.undecided:
+                self.explain_undecided(backup.copying, state)
         self.progress.clear()
         for line in report.accepted_losses(directory):
             self.inform(line)
@@ -225,6 +231,13 @@ class Command:
             if state.last else 'cluster %s is empty: nothing to back up' % options.cluster)
         return 0
 
+    def explain_undecided(self, copying: Copying, state: State) -> None:
+        if self.options.make_default:
+            raise BackupError('the default has not changed: the cluster is empty or incomplete')
+        if copying.is_diverged(state) and (tip := copying.diverged_tip(state)):
+            self.notify('this cluster is saved in branch %d, which is NOT the default%s'
+                        % (tip.branch, '. --full was ignored' * self.options.full))
+
     def expire(self, directory: Directory, has_cluster: bool) -> int:
         keep, is_preview = self.options.keep, self.options.dry_run
         if has_cluster:
@@ -234,7 +247,7 @@ class Command:
             state = self.own_state(directory) if has_cluster else state_of_backup(directory, keep)
             if not is_preview and self.guard_expiry(directory, state) and has_cluster:
                 state = self.own_state(directory)
-            if is_preview or state.incomplete or directory.ends_incomplete:
+            if is_preview or state.incomplete or directory.ends_incomplete or directory.undecided:
                 return self.preview(directory, state)
             self.stop.listen()
             try:
@@ -262,6 +275,8 @@ class Command:
         """Return why nothing may expire."""
         if state.incomplete or directory.ends_incomplete:
             return 'nothing expires until the cluster has all of its data, and is backed up'
+        if directory.undecided:
+            return 'nothing expires until you decide between the diverged branches: see --list'
         clock = ClockGuard(directory, self.options.keep, self.options.trust_clock)
         return clock.objection(state.time)
 
@@ -316,12 +331,18 @@ class Command:
             source = self.connect()
             with closing(source.storage):
                 if directory.branches or source.read_state().last:
-                    path = directory.path
-                    source.report_check(path if self.options.bucket else os.path.abspath(path),
-                                        passed)
+                    source.report_check(directory.full_path, passed, not directory.branches)
         except NEOStorageError as error:
             if not (passed and isinstance(error, RequestRefused)):  # older releases have no alert
                 self.notify('this check could not be reported to the cluster: %s' % reason(error))
+
+    def own_branch(self, directory: Directory, source: Source) -> int | None:
+        """Return the branch with the cluster's present data, unless that is the default."""
+        copying, state = Copying(directory, source, self.notify, self.stop), source.read_state()
+        if (tip := copying.diverged_tip(state)) and copying.is_diverged(state):
+            return tip.branch
+        newest = directory.branches[-1]
+        return newest.number if newest.is_incomplete and not newest.is_diverged else None
 
     def compare(self, directory: Directory) -> int:
         source = self.connect()
@@ -329,8 +350,8 @@ class Command:
             source.read_state()         # before the long part
             is_damaged = bool(self.show(directory))
             number = self.options.branch
-            if number is None and directory.branches and directory.branches[-1].is_incomplete:
-                number = directory.branches[-1].number      # the others are of earlier data
+            if number is None:
+                number = self.own_branch(directory, source)
             try:
                 branch, _ = choose(directory.branches, None, number)
             except BackupError:

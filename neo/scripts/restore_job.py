@@ -17,7 +17,7 @@ from ..backup.restoring.seeding import Seeding
 from ..backup.restoring.without_history import BackupHistory, StateRestore
 from ..backup.retention.merging import read_merged
 from ..backup.source.source import Source
-from ..backup.store.branches import Branch, choose
+from ..backup.store.branches import Branch, candidates, choose
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError, Damaged, DamagedContent
 from ..backup.store.file_format import LOST_BLOB, LOST_METADATA, LOST_RECORD, Loss
@@ -89,8 +89,7 @@ class RestoreJob:
         """Return the advice for a damaged or missing file of transactions."""
         options = self.options
         self.inform('the backup is damaged: reading it to find the latest intact point')
-        branches = [branch for branch in directory.branches
-                    if options.branch in (None, branch.number)]
+        branches = candidates(directory.branches, options.branch)
         found = latest_intact(directory, branches, options.at[1] if options.at else MAX_TID)
         if found is None:
             return 'No earlier point is intact: --check names the files to replace'
@@ -151,7 +150,7 @@ class RestoreJob:
                     self.notify('the restore will count as unfinished. ' + ACCEPT)
             elif directory.ends_incomplete:
                 self.notify('later backups have incomplete data: --list shows them')
-            elif len(directory.branches) > 1 and is_default:
+            elif len(directory.branches) > 1 and is_default and not directory.undecided:
                 self.notify('that is the newest of %d branches: --list shows the others'
                          % len(directory.branches))
             if not (self.options.no_blobs or self.options.standby) and (notice := copy_notice(

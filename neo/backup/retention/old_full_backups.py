@@ -3,7 +3,7 @@ expire by consolidation."""
 from collections.abc import Callable, Iterator
 
 from ..source.source import State
-from ..store.branches import Branch
+from ..store.branches import Branch, not_diverged
 from ..store.directory import Directory
 from ..store.file_format import Summary
 from ..verifying.losses import check_no_loss
@@ -23,7 +23,7 @@ def replaced_for(directory: Directory, copy: int, state: State) -> float | None:
 
 def unfinished_copy(directory: Directory) -> int | None:
     """Return the number of the newest full backup, unless that was completed."""
-    newest = max([branch.copy for branch in directory.branches], default=None)
+    newest = max([branch.copy for branch in not_diverged(directory.branches)], default=None)
     if any(branch.complete for branch in directory.branches if branch.copy == newest):
         return None
     return newest
@@ -65,7 +65,7 @@ def remove_expired(directory: Directory, state: State, keep: float,
 
 def _completions(directory: Directory) -> Iterator[tuple[Branch, Summary]]:
     """Yield each intact branch with the first file that has completed a backup in it."""
-    for branch in directory.branches:
+    for branch in not_diverged(directory.branches):
         file = next((file for file in branch.files if file.complete), None)
         if file is not None and not branch.problem:
             yield branch, file

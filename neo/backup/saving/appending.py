@@ -21,7 +21,7 @@ from ..source.holes import Holes
 from ..source.pauses import Pace, PaceBeside
 from ..source.salvage import Consent
 from ..source.source import Source, State
-from ..store.branches import Branch
+from ..store.branches import Branch, not_diverged
 from ..store.directory import Directory
 from ..store.entries import LOST, NO_DIGEST, REMOVED, STORED, STORED_BLOB, Entry, Oids
 from ..store.errors import ACCEPT_LOSS, FIND_COPY, BackupError
@@ -29,6 +29,7 @@ from ..store.file_format import FORMAT, FORMAT_OF_2_2, LOST_METADATA, Loss, Name
 from ..store.overlap import refuse_blobs_of_cluster
 from ..store.tasks import in_thread
 from ..verifying.losses import set_uncompared
+from .divergence import has_diverged
 from .forgotten import Completion, ForgottenBlobs
 from .ownership import check_owner
 from .pinning import Pinning
@@ -56,6 +57,7 @@ class Tip(NamedTuple):
     complete: bool = False      # was a backup completed in this branch?
     pruned: int = 0
     incomplete_after: int | None = None
+    diverged: bool = False
 
 
 class Copying:
@@ -72,6 +74,8 @@ class Copying:
         self.completion = Completion(directory, notify)
         self._failures: dict[Reference, int] = {}       # see Downloads
         self.may_lack_blobs = False
+        self.makes_default = False      # the operator has decided for this cluster
+        self._diverged: tuple[bytes, int] | None = None         # this timeline, from this branch
         self._pace_beside = PaceBeside(share, lambda: self.source.count_commits())
         self._beside: Tip | None = None         # of the file that another thread is writing
         self._file_beside: Generator[None, None, Summary | None] | None = None
@@ -99,7 +103,7 @@ class Copying:
         """Add a file to a new full backup, while the current one waits.  Return whether it is
         complete."""
         state = self.read_state()
-        return not state.last or self._advance(
+        return not state.last or self.is_diverged(state) or self._advance(
             self.unfinished(state) or self._new_copy(state), state, seconds)
 
     def copy_beside(self) -> Generator[None, None, None]:
@@ -108,7 +112,7 @@ class Copying:
         handover, has_begun, pace = HANDOVER, False, self._pace_beside
         pace.cancelled.clear()
         while (state := self.read_state()).last and not pace.cancelled.is_set():
-            if state.incomplete:
+            if state.incomplete or self.is_diverged(state):
                 return
             tip = self.unfinished(state) or self._new_copy(state)
             if self._may_start(tip, state):
@@ -156,8 +160,13 @@ class Copying:
     # -- to which branch ------------------------------------------------------------------------
     def _tip(self, state: State) -> Tip:
         current = self._directory.current
-        tip = current and self._continued(current, state) or self.unfinished(state)
-        if tip:
+        if current and (tip := self._continued(current, state)):
+            return tip
+        if self.is_diverged(state):
+            if self.makes_default:
+                return self.unfinished(state) or self._new_copy(state)
+            return self.diverged_tip(state) or self._new_copy(state)._replace(diverged=True)
+        if tip := self.unfinished(state):
             return tip
         if current is None:
             return self._new_copy(state)
@@ -171,6 +180,22 @@ class Copying:
             or 'the cluster was rolled back to an earlier state'))
         return self._new_copy(state)
 
+    def is_diverged(self, state: State) -> bool:
+        current = self._directory.current
+        if current is None or not state.last or self._continued(current, state):
+            return False
+        pair = state.history, current.number
+        if pair != self._diverged and has_diverged(
+                self._directory, self.source, state,
+                lambda tid: self._has(tid, state, state.pruned)):
+            self._diverged = pair
+        return pair == self._diverged
+
+    def diverged_tip(self, state: State) -> Tip | None:
+        """Return the tip of a diverged branch that the cluster can continue."""
+        tips = (self._continued(branch, state) for branch in reversed(self._directory.undecided))
+        return next(filter(None, tips), None)
+
     def _announce(self, text: str) -> None:
         """Notify once until the next file is written: a full backup may have to wait."""
         if text not in self._announced:
@@ -180,7 +205,7 @@ class Copying:
     def unfinished(self, state: State) -> Tip | None:
         """Return the tip of the newest branch if that is unfinished and can be continued."""
         branches = self._directory.branches
-        if branches and not branches[-1].complete:
+        if branches and not (branches[-1].complete or branches[-1].is_diverged):
             return self._continued(branches[-1], state)
         return None
 
@@ -189,7 +214,7 @@ class Copying:
 
     def spare_copies(self, state: State) -> list[Branch]:
         """Return the unfinished full backups of timelines that have an intact backup."""
-        current, branches = self._directory.current, self._directory.branches
+        current, branches = self._directory.current, not_diverged(self._directory.branches)
         if current is None:
             return []
         if not self.can_continue(current) and self.unfinished(state):
@@ -207,7 +232,7 @@ class Copying:
             return None
         return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
                    max([hole.stop for hole in branch.holes], default=0), branch.complete,
-                   origin.pruned, branch.incomplete_after)
+                   origin.pruned, branch.incomplete_after, branch.is_diverged)
 
     def _forked(self, branch: Branch, state: State) -> Tip | None:
         history = branch.origin.history if branch.origin else b''
@@ -317,7 +342,8 @@ class Copying:
         if summary is None:
             return False
         current = self._directory.current
-        if summary.complete and current and current.copy != summary.name.copy:
+        is_default = summary.complete and not summary.diverged
+        if is_default and current and current.copy != summary.name.copy:
             set_uncompared(self._directory, current, True)
         self._directory.add(writer, summary)
         self._announced.clear()
@@ -397,7 +423,7 @@ class Copying:
             Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
-            losses=tuple(consent.found),
+            losses=tuple(consent.found), diverged=tip.diverged,
             upto=last, began=state.time, time=state.time, level=0, facts=facts, pruned=tip.pruned)
         return _marked(summary, tip, state)
 

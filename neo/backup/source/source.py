@@ -29,7 +29,7 @@ from ...copying.pages import RecordsWithChunks
 from ...protocol.checksum import matches
 from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import (DescribeSite, IsPacking, ListTransactions, Load, ObjectHistory,
-                                 ReportBackupCheck)
+                                 ReportBackupCheck, ReportDivergence)
 from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind, Incomplete,
                                StoredMetadata, StoredRecord)
 from ...protocol.versions import FINALIZED
@@ -128,9 +128,16 @@ class Source:
                 HoldKind.BACKUP, tid, key, FINALIZED, printable(name)[-MAX_NAME:], pin, 0, new_key))
             self._held = tid, key
 
-    def report_check(self, directory: str, passed: bool) -> None:
+    def report_check(self, directory: str, passed: bool, is_missing: bool = False) -> None:
         """Report the result of a check.  A primary older than NEO 2.3 raises RequestRefused."""
-        self._cluster.ask(ReportBackupCheck(printable(directory)[-MAX_NAME:], passed))
+        self._cluster.ask(ReportBackupCheck(printable(directory)[-MAX_NAME:], passed, is_missing))
+
+    def report_divergence(self, directory: str, is_undecided: bool) -> None:
+        """Raise or end the alert.  A primary older than NEO 2.5 raises RequestRefused."""
+        self._cluster.ask(ReportDivergence(printable(directory)[-MAX_NAME:], is_undecided))
+
+    def has_transactions(self, upto: int) -> bool:
+        return any(self._cluster.scan(SalvagedTransactions(upto + 1), 1))
 
     def metadata(self, tid: int) -> StoredMetadata | None:
         """Return the metadata of a transaction, or None: see `State.pruned`.  It is blank if all

@@ -37,6 +37,7 @@ class Branch:
         found = [intact[name] for name in names if name in intact]
         self.origin = found[0] if found else None       # every file records the branch point
         self.complete = any(file.complete or file.incomplete_after for file in found)
+        self.is_diverged = any(file.diverged for file in found)
         self.files: list[Summary] = []
         self.chain: list[tuple[Summary, int]] = []
         self.last = 0
@@ -165,14 +166,25 @@ def branches_of(names: Iterable[Name], extents: Iterable[Extent],
     return list(found.values())
 
 
+def not_diverged(branches: list[Branch]) -> list[Branch]:
+    return [branch for branch in branches if not branch.is_diverged]
+
+
+def candidates(branches: list[Branch], number: int | None) -> list[Branch]:
+    """Return the branches that a restore may use.  A diverged one has to be named."""
+    if number is None:
+        return not_diverged(branches)
+    return [branch for branch in branches if branch.number == number]
+
+
 def choose(branches: list[Branch], wanted: Span | None, number: int | None = None) -> tuple[
         Branch, int]:
     """Return the branch and the point to restore: within `wanted`, or else the latest.  Raises
     BackupError rather than substitute another point."""
-    if number is not None:
-        branches = [branch for branch in branches if branch.number == number]
-        if not branches:
-            raise BackupError('there is no branch %d: see --list' % number)
+    branches = candidates(branches, number)
+    if not branches:
+        raise BackupError('there is no %s: see --list' % (
+            'default branch' if number is None else 'branch %d' % number))
     if isinstance(wanted, OrLatest) and all(branch.end < wanted.first for branch in branches):
         wanted = None
     if wanted is None:

@@ -1,4 +1,5 @@
 """A backup directory: its files, and the locks for reading, adding and removing them."""
+import os
 from bisect import bisect_left
 from collections.abc import Collection, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
@@ -11,7 +12,7 @@ from ..medium.coordination import Identity, LeaseLost
 from ..medium.interface import UNFINISHED, Listed, Medium
 from ..medium.local import as_medium
 from ..medium.read_ahead import ReadAhead
-from .branches import Branch, branches_of
+from .branches import Branch, branches_of, not_diverged
 from .catalog import Catalog, Stamp
 from .contents import Contents
 from .entries import METADATA, Entry, stored
@@ -38,6 +39,7 @@ class Directory:
     def __init__(self, path: str | Medium, key: bytes | None = None) -> None:
         self.medium, self.key = as_medium(path), key
         self.path, self.location = self.medium.path, self.medium.location
+        self.full_path = self.path if self.medium.is_remote else os.path.abspath(self.path)
         self.contents = Contents(self.medium, key)
         self.intact: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
@@ -264,8 +266,16 @@ class Directory:
 
     @property
     def current(self) -> Branch | None:
-        """The newest branch in which a backup was completed."""
-        return next((branch for branch in reversed(self.branches) if branch.complete), None)
+        """The newest branch in which a backup was completed, except for diverged ones."""
+        branches = reversed(not_diverged(self.branches))
+        return next((branch for branch in branches if branch.complete), None)
+
+    @property
+    def undecided(self) -> list[Branch]:
+        """The branches that have diverged since the current full backup.  They stop the expiry."""
+        current = self.current
+        return [branch for branch in self.branches
+                if branch.is_diverged and (current is None or branch.number > current.copy)]
 
     @property
     def ends_incomplete(self) -> bool:
@@ -392,9 +402,9 @@ class Directory:
         self.medium.publish(folders=[''])
 
     def record_extent(self) -> None:
-        current = self.current
-        if current is not None and not current.problem:
-            self._add_extent(Extent(current.copy, current.number, current.last))
+        for branch in self.current, *self.undecided:
+            if branch is not None and not branch.problem:
+                self._add_extent(Extent(branch.copy, branch.number, branch.last))
 
     def _add_extent(self, extent: Extent) -> None:
         if extent not in self.extents:

@@ -140,6 +140,7 @@ class Summary(NamedTuple):
     losses: tuple[Loss, ...] = ()
     format: int = FORMAT        # from the header: `Writer.finish` ignores it
     incomplete_after: int | None = None     # later points of the branch have only part of the data
+    diverged: bool = False      # its branch never becomes the default: saving/divergence.py
 
 
 class IndexedBlob(NamedTuple):
@@ -338,7 +339,10 @@ class Writer:
         self._flush()
         self._write(0)
         fields = {**summary._asdict(), 'end': self.size, 'index': self._index}
-        del fields['format']
+        del fields['format'], fields['diverged']
+        if summary.diverged:            # earlier releases must not take it for the latest backup
+            fields.update(diverged=(summary.complete, summary.incomplete_after),
+                          complete=False, incomplete_after=0)
         if not summary.losses:
             del fields['losses']
         if not summary.name.rewrite:
@@ -584,6 +588,9 @@ def summary_of(packed: bytes, format: int) -> Summary:
     found['facts'] = facts and _facts_of(facts)
     found.setdefault('pruned', 0)
     found.setdefault('incomplete_after', None)
+    if 'diverged' in found:
+        found['complete'], found['incomplete_after'] = found['diverged']
+    found['diverged'] = 'diverged' in found
     found['losses'] = tuple([Loss(*loss) for loss in found.get('losses', ())])
     return Summary(*[found[field] for field in Summary._fields])
 

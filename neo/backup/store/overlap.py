@@ -1,8 +1,10 @@
 """A backup never shares a prefix with blobs: whatever clears or expires one would hit the other.
 
 A store has many addresses, so its objects decide, as far as the credentials can read them."""
+import os
 from collections.abc import Iterable
 from contextlib import suppress
+from pathlib import Path
 
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import BucketRefused
@@ -16,11 +18,35 @@ from .contents import BLOBS
 from .errors import BackupError
 from .file_format import Extent, Name
 
+SQLITE = b'SQLite format 3\0'
+OWN_DIRECTORY = 'give the backup a directory of its own, preferably on another disk'
+
+
+def _refuse_live_data(path: str) -> None:
+    """Raise BackupError if a new backup would be among the files of a database."""
+    directory = Path(path).resolve()
+    if any(directory.glob('*.neobackup')):
+        return
+    if any(os.path.exists(parent / '.layout') for parent in (directory, *directory.parents)):
+        raise BackupError('%s belongs to a blob directory: %s' % (path, OWN_DIRECTORY))
+    for file in directory.glob('*'):
+        if _is_sqlite(file):
+            raise BackupError('%s holds the database %s: %s' % (path, file.name, OWN_DIRECTORY))
+
+
+def _is_sqlite(path: Path) -> bool:
+    with suppress(OSError):
+        if path.is_file():
+            with path.open('rb') as file:
+                return file.read(len(SQLITE)) == SQLITE
+    return False
+
 
 def refuse_any_blobs(medium: Medium) -> None:
     """Raise BackupError if any cluster has its blobs at or above the backup, or below a new one.
     It is not among the blobs of another backup either, which would remove its files."""
     if not isinstance(medium, BucketMedium):
+        _refuse_live_data(medium.path)
         return
     client = medium.client
     for prefix in client, *client.parents():

@@ -10,7 +10,7 @@ from ...cluster.table.timelines import since
 from ...protocol.types import CHUNKS
 from ..source.source import State
 from ..store import flags
-from ..store.branches import Branch
+from ..store.branches import Branch, not_diverged
 from ..store.directory import Directory
 from ..store.entries import CHUNK, METADATA, REMOVED, STORED, Oids
 from ..store.errors import Damaged, LostObjects
@@ -26,7 +26,8 @@ def set_uncompared(directory: Directory, old: Branch, value: bool) -> None:
 
 def predecessors(directory: Directory) -> list[Branch]:
     """Return the last complete branch of each full backup before the current one, newest first."""
-    by_copy = {branch.copy: branch for branch in directory.branches if branch.complete}
+    by_copy = {branch.copy: branch for branch in not_diverged(directory.branches)
+               if branch.complete}
     return [*reversed(by_copy.values())][1:]
 
 
@@ -52,7 +53,7 @@ def check_no_loss(directory: Directory, old: Branch, new: Branch, state: State,
     lost_records = new.lost_records()
     if not (new.packed_holes() or lost_records):
         return
-    if old.origin is None or state.lacks_deletions(old.origin.history):
+    if old.origin is None or old.is_diverged or state.lacks_deletions(old.origin.history):
         return
     if new.absent and shared_with(old, state) < new.absent:
         return                          # what has deleted the objects may be in neither backup

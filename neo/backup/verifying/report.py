@@ -3,11 +3,12 @@ from collections.abc import Iterator
 
 from ...cluster.formatting import duration
 from ...cluster.ids import tid_text, utc
+from ...cluster.monitoring.health import DECIDE, WHY_DIVERGED
 from ...cluster.table.facts import Facts
 from ...cluster.table.policies import POLICIES
 from ...copying.progress import MB
 from ...protocol.types import NO_POLICIES
-from ..store.branches import Branch
+from ..store.branches import Branch, not_diverged
 from ..store.directory import Directory
 from ..store.file_format import Name
 from .checking import contents_size
@@ -40,6 +41,8 @@ def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
     else:
         yield ('full backup' if branch.number == branch.copy
                else 'based on full backup %d' % branch.copy)
+    if branch.is_diverged:
+        yield 'DIVERGED'
     if branch.has_placeholders:
         yield 'COPY WITHOUT BLOBS'
     yield '%d file%s' % (len(branch.names), 's' * (len(branch.names) != 1))
@@ -58,6 +61,16 @@ def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
     if branch.files:
         last = branch.files[-1].time
         yield 'last written %s (%s ago)' % (utc(last), duration(max(0, int(now - last))))
+
+
+def divergence(directory: Directory) -> str:
+    """Return the warning of undecided branches, or ''."""
+    if not directory.undecided or directory.current is None:
+        return ''
+    others = ' and '.join('branch %d' % branch.number for branch in directory.undecided)
+    return ('%s diverged from branch %d: %s. A restore without --branch still uses branch %d, and'
+            ' nothing expires. %s' % (others, directory.current.number, WHY_DIVERGED,
+                                      directory.current.number, DECIDE))
 
 
 def accepted_losses(directory: Directory) -> Iterator[str]:
@@ -87,7 +100,7 @@ def problems(directory: Directory) -> list[str]:
 def lost_settings(directory: Directory) -> Iterator[str]:
     """Yield a warning if the last file has only settings, and is unusable.  A restore of any point
     in time takes the latest settings."""
-    for branch in [branch for branch in directory.branches if branch.files][-1:]:
+    for branch in [branch for branch in not_diverged(directory.branches) if branch.files][-1:]:
         name = Name(branch.copy, branch.number, branch.last, branch.last)
         problem = directory.damaged.get(name)
         if name not in branch.names and directory.has_had_settings(name):

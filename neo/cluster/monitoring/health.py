@@ -17,6 +17,10 @@ MIGRATING = UNFINISHED + ': keep the applications stopped'
 MIGRATION_IN_USE = ('a migration did not finish, and applications have committed since, so data may'
                     ' be missing: this warning ends with the next backup')
 BACKUP_CHECK, MIGRATION, COPY = 'backup check', 'migration', 'copy'       # jobs
+DIVERGED = 'diverged backup'            # a job too
+WHY_DIVERGED = 'the cluster was emptied, cloned, or started from an old copy of its disks'
+DECIDE = ('Stop the backup job of any clone. Then run `neobackup --make-default` once, with this'
+          ' backup and the cluster that has the right data. If none has, restore the backup.')
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'
@@ -212,6 +216,8 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     if BACKUP_CHECK in found['jobs']:
         result.append('Run `neobackup --check` with the cluster again for each directory that'
                       ' failed, and follow its advice until it passes.')
+    if DIVERGED in found['jobs']:
+        result.append(DECIDE)
     if _lacks_backup(found):
         result.append('Make a backup with `neobackup`, once no migration or restore is running.'
                       if _why_obsolete(description) else

@@ -10,8 +10,8 @@ from ...cluster.balancing import balance
 from ...cluster.balancing.change_text import moves_text
 from ...cluster.formatting import rows_text
 from ...cluster.ids import node_order
-from ...cluster.monitoring.health import (BACKUP_CHECK, COPY, MIGRATING, MIGRATION,
-                                          MIGRATION_IN_USE, UNFINISHED)
+from ...cluster.monitoring.health import (BACKUP_CHECK, COPY, DIVERGED, MIGRATING, MIGRATION,
+                                          MIGRATION_IN_USE, UNFINISHED, WHY_DIVERGED)
 from ...cluster.nodes.context import Gathering
 from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
 from ...cluster.table.incomplete import ACCEPT, incomplete_text
@@ -96,6 +96,9 @@ def job_problems(backups: Backups, imports: Imports, last_tid: int | None,
     found = []
     if failure := backups.failed_check():
         found.append(JobProblem(BACKUP_CHECK, failure))
+    if directories := backups.diverged():
+        found.append(JobProblem(DIVERGED, 'the backup in %s has diverged, so a restore may return'
+                                ' other data: %s' % (directories, WHY_DIVERGED)))
     if incomplete is Incomplete.PROMOTED:
         found.append(JobProblem(COPY, '%s: restore a backup. %s' % (
             incomplete_text(incomplete), ACCEPT)))

@@ -215,3 +215,12 @@ def test_an_older_branch_does_not_stand_in_for_one_that_was_once_completed() -> 
     found = branches(summary(0, 10), marked(summary(0, 20, 2, 2)), summary(20, 20, 2, 2),
                      marked(summary(20, 30, 2, 2)))
     assert choose(found, None)[0].number == 2
+
+
+def test_a_diverged_branch_has_to_be_named() -> None:
+    files = {file.name: file for file in (summary(0, 1), summary(0, 2, 2, 2, diverged=True))}
+    default, diverged = both = branches_of(files, (), files)
+    assert choose(both, None) == choose(both, (1, 2)) == (default, 1)
+    assert choose(both, None, 2) == (diverged, 2)
+    with pytest.raises(BackupError, match='there is no default branch'):
+        choose([diverged], None)

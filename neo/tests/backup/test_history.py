@@ -259,7 +259,9 @@ def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
     site.commit({oid: b'another object'})
     assert 'a different database' in fails('--restore', site.folder, *address(cluster),
                                        '-y', '--object', hex(oid), '--at', hex(lost))
-    assert 'starting a new full backup' in site.back_up()
+    assert 'branch 2 diverged' in site.back_up()
+    assert site.restored() == then
+    site.back_up('--make-default')
     assert site.restored() == site.contents()
     assert site.restored('--at', hex(lost)) == then
 

@@ -68,3 +68,9 @@ def test_only_the_first_oids_are_named(folder: Directory) -> None:
     write(folder, [begun(1), *[(RECORD, oid, b'data', None) for oid in oids]],
           [begun(1), *[(REMOVED, oid) for oid in oids]])
     assert 'objects 0x0, 0x1,' in complaint(folder) and '0x9 and 2 more' in complaint(folder)
+
+
+def test_the_objects_of_a_diverged_branch_are_not_lost(folder: Directory) -> None:
+    add(folder, summary(0, 9, diverged=True), [begun(1), DATA])
+    add(folder, summary(0, 9, 2, 2, holes=(Hole(1, 5, True),)), [begun(1), GONE])
+    assert not complaint(folder)

@@ -169,6 +169,10 @@ def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
     succeeds(*advised(advice(cluster), 'Run `neobackup --check`', 'health.py'), site.folder,
              *address(cluster))
     assert not problems(cluster)
+    fails('--check', site.directory / 'mistyped', *address(cluster))
+    assert not problems(cluster)
+    succeeds(site.directory / 'not mounted', *address(cluster))
+    (site.directory / 'not mounted').rename(site.directory / 'elsewhere')
     fails('--check', site.directory / 'not mounted', *address(cluster))
     fails(*check, '--encryption-key', site.directory / 'missing.key')
     assert str(site.folder) + ' failed' in problems(cluster)[health.BACKUP_CHECK]

@@ -102,3 +102,10 @@ def test_a_postponed_removal_is_not_reported(folder: Directory) -> None:
     night(folder, 1, {}, **SECOND)
     with Directory(folder.path).reading():
         assert expire_on(folder, 20) == []
+
+
+@pytest.mark.parametrize('complete', [False, True])
+def test_a_diverged_branch_is_no_successor(folder: Directory, complete: bool) -> None:
+    night(folder, 1, {})
+    night(folder, 2, {}, after=0, diverged=True, complete=complete, **SECOND)
+    assert expire_on(folder, 100) == [] and unfinished_copy(folder) is None

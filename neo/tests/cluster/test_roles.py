@@ -15,7 +15,8 @@ READS = {
     'TableTaken', 'UndosTaken', 'Load', 'LoadSome', 'ObjectHistory', 'ListTransactions',
     'SumObjects', 'SumRecords', 'FetchCandidates',
     'ListRecords', 'Measure', 'ListObjects', 'FoundBroken', 'PrepareUndo', 'FindEarlier',
-    'NextOid', 'ReportBackup', 'ReportBackupCheck', 'ReadSnapshot', 'LeaveTrail'}
+    'NextOid', 'ReportBackup', 'ReportBackupCheck', 'ReadSnapshot', 'LeaveTrail',
+    'ReportDivergence'}
 
 
 def test_each_packet_of_clients_reads_or_writes() -> None:

@@ -191,6 +191,7 @@ class Registry:
         # Checks are reported by path, which another host may use too.
         if entry.path not in [other.path for other in self.of_kind(BACKUP)]:
             self._backups.checked(entry.path, passed=True)
+            self._backups.set_diverged(entry.path, is_undecided=False)
 
     def release(self, holder: str) -> str:
         """Carry out `neoctl release`, and return what it has released.  Raises Refused."""
