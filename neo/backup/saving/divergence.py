@@ -9,6 +9,8 @@ from ..store.directory import Directory
 from ..store.entries import METADATA
 from ..store.errors import Damaged
 
+UNPROVEN = 1                    # in place of a tid: the cluster may have had a part of the branch
+
 
 def has_diverged(directory: Directory, source: Source, state: State,
                  has: Callable[[int], bool]) -> bool:
@@ -24,7 +26,7 @@ def has_diverged(directory: Directory, source: Source, state: State,
     shared = _shared(directory, default, state, has)
     if not shared:
         return True
-    proven = shared if shared > state.pruned else 1
+    proven = shared if shared > state.pruned else UNPROVEN
     return any(_shared(directory, other, state, has) >= proven for other in directory.undecided)
 
 
@@ -36,7 +38,10 @@ def _shared(directory: Directory, branch: Branch, state: State, has: Callable[[i
         return 0
     fork = min([branch.end, *[cut.tid for cut in cuts]])
     if fork == branch.end:
-        return fork if has(fork) else 0
+        if has(fork):
+            return fork
+        is_forced = any(cut.kept for cut in cuts)       # such a start may not know what it loses
+        return UNPROVEN if is_forced else 0
     if not max(branch.absent, state.pruned) < fork <= branch.last:
         return fork                     # one side has nothing to compare
     try:
