@@ -254,7 +254,7 @@ class Backup:
             self._notify(warning)
         if warning or warning != self._divergence:
             with suppress(NEOStorageError):
-                self.copying.source.report_divergence(self._directory.full_path, bool(warning))
+                self.copying.source.report_divergence(self._directory.medium, bool(warning))
         self._divergence = warning
 
     def _warn_of_drill(self) -> None:

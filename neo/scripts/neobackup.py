@@ -331,7 +331,7 @@ class Command:
             source = self.connect()
             with closing(source.storage):
                 if directory.branches or source.read_state().last:
-                    source.report_check(directory.full_path, passed, not directory.branches)
+                    source.report_check(directory.medium, passed, not directory.branches)
         except NEOStorageError as error:
             if not (passed and isinstance(error, RequestRefused)):  # older releases have no alert
                 self.notify('this check could not be reported to the cluster: %s' % reason(error))

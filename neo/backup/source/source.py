@@ -1,4 +1,5 @@
 """Reading a cluster as entries, in bounded memory, while it serves and packs."""
+import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
@@ -33,6 +34,7 @@ from ...protocol.packets import (DescribeSite, IsPacking, ListTransactions, Load
 from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind, Incomplete,
                                StoredMetadata, StoredRecord)
 from ...protocol.versions import FINALIZED
+from ..medium.interface import Medium
 from ..store.entries import (CHUNK, LOST, METADATA, NO_DIGEST, REFERENCED, REMOVED, STORED,
                              STORED_BLOB, Entry)
 from ..store.errors import FIND_COPY, REPLACE_RECORD
@@ -128,13 +130,13 @@ class Source:
                 HoldKind.BACKUP, tid, key, FINALIZED, printable(name)[-MAX_NAME:], pin, 0, new_key))
             self._held = tid, key
 
-    def report_check(self, directory: str, passed: bool, is_missing: bool = False) -> None:
+    def report_check(self, medium: Medium, passed: bool, is_missing: bool = False) -> None:
         """Report the result of a check.  A primary older than NEO 2.3 raises RequestRefused."""
-        self._cluster.ask(ReportBackupCheck(printable(directory)[-MAX_NAME:], passed, is_missing))
+        self._cluster.ask(ReportBackupCheck(_label(medium), passed, is_missing))
 
-    def report_divergence(self, directory: str, is_undecided: bool) -> None:
+    def report_divergence(self, medium: Medium, is_undecided: bool) -> None:
         """Raise or end the alert.  A primary older than NEO 2.5 raises RequestRefused."""
-        self._cluster.ask(ReportDivergence(printable(directory)[-MAX_NAME:], is_undecided))
+        self._cluster.ask(ReportDivergence(_label(medium), is_undecided))
 
     def has_transactions(self, upto: int) -> bool:
         return any(self._cluster.scan(SalvagedTransactions(upto + 1), 1))
@@ -357,6 +359,11 @@ class Source:
         answers = self._ask_each_copy(ObjectHistory(oid, state.whole_from + 1, 1))
         serials = [revision.tid for _, revisions in answers for revision in revisions]
         return max(serials, default=0)
+
+
+def _label(medium: Medium) -> str:
+    path = medium.path if medium.is_remote else os.path.abspath(medium.path)
+    return printable(path)[-MAX_NAME:]
 
 
 def _state(core: Client, now: float, last: int, packs: IsPacking.Answer) -> State:

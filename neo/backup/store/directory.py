@@ -1,5 +1,4 @@
 """A backup directory: its files, and the locks for reading, adding and removing them."""
-import os
 from bisect import bisect_left
 from collections.abc import Collection, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
@@ -39,7 +38,6 @@ class Directory:
     def __init__(self, path: str | Medium, key: bytes | None = None) -> None:
         self.medium, self.key = as_medium(path), key
         self.path, self.location = self.medium.path, self.medium.location
-        self.full_path = self.path if self.medium.is_remote else os.path.abspath(self.path)
         self.contents = Contents(self.medium, key)
         self.intact: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}

@@ -71,7 +71,8 @@ def test_both_are_saved_night_after_night(single: Site, clone: Site) -> None:
     for number, site in enumerate([single, clone], 1):
         assert 'branch %d equals' % number in succeeds('--check', site.folder,
                                                        *address(site.cluster))
-        assert has_alert(site)
+        alert = dict(health.problems(described(site.cluster)))[health.DIVERGED]
+        assert 'the backup in %s has' % site.open().path in alert
 
     decide_for(single)
     night(single)
