@@ -6,7 +6,7 @@ from neo.backup.store.directory import Directory
 from neo.backup.store.entries import BLOB, CHUNK, RECORD, REMOVED, Entry
 from neo.backup.store.errors import LostObjects
 from neo.backup.store.file_format import Hole
-from neo.backup.verifying.losses import NAMED, check_no_loss
+from neo.backup.verifying.losses import NAMED, check_no_loss, predecessors
 from neo.protocol.types import Cut
 
 from .handmade import add, begun, path_of, summary
@@ -68,6 +68,12 @@ def test_only_the_first_oids_are_named(folder: Directory) -> None:
     write(folder, [begun(1), *[(RECORD, oid, b'data', None) for oid in oids]],
           [begun(1), *[(REMOVED, oid) for oid in oids]])
     assert 'objects 0x0, 0x1,' in complaint(folder) and '0x9 and 2 more' in complaint(folder)
+
+
+def test_unfinished_and_diverged_backups_are_no_predecessors(folder: Directory) -> None:
+    for copy in range(1, 5):
+        add(folder, summary(0, 1, copy, copy, complete=copy != 2, diverged=copy == 3))
+    assert predecessors(folder) == folder.branches[:1]
 
 
 def test_the_objects_of_a_diverged_branch_are_not_lost(folder: Directory) -> None:
