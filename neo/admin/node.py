@@ -224,6 +224,7 @@ class Admin(Node):
             self.primary.id if self.primary else None, self._node_infos(), self.partitions,
             self.table, *told, protocols=() if ids is None else ids.protocols,
             jobs=() if ids is None else ids.jobs,
+            staging=None if ids is None else ids.staging,
             pack_awaits_standby=ids is not None and ids.pack_awaits_standby,
             awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
 

@@ -36,13 +36,7 @@ class FileSide(Side):
         if blob_dir is not None and os.path.exists(os.path.join(blob_dir, LAYOUT_MARKER)):
             self.blob_lookup = self.files
         with open(path, 'rb') as file:
-            start = file.read(4)
-            if start == OF_PYTHON_2:
-                raise MigrationError(
-                    '%s was written by Python 2. Convert a copy of it first: `zodbupdate'
-                    ' --convert-py3 --file COPY` (pip install zodbupdate)' % path)
-            if start != packed_version:
-                raise MigrationError('%s is not a FileStorage' % path)
+            _check_format(path, file.read(4))
             self.size = os.fstat(file.fileno()).st_size
         self._places = OrderedDict()    # tid: (place, length), of those that were read last
 
@@ -204,6 +198,9 @@ class NewFileSide(StorageSide):
         folder = os.path.dirname(os.path.abspath(path))
         if not os.path.isdir(folder):
             raise MigrationError('%s: there is no directory %s' % (path, folder))
+        if os.path.exists(path) and os.path.getsize(path):
+            with open(path, 'rb') as file:
+                _check_format(path, file.read(4))
         if blob_dir is not None and not os.path.exists(path):
             _begin(path, blob_dir)
         _precreate(path, blob_dir)
@@ -225,6 +222,18 @@ class NewFileSide(StorageSide):
         if not self._has_files:
             raise MigrationError(NO_BLOB_DIR)
         return super()._copy_of(blob)
+
+
+def _check_format(path: str, start: bytes) -> None:
+    if start == OF_PYTHON_2:
+        raise MigrationError(
+            '%s was written by Python 2. Convert a copy of it first: `zodbupdate'
+            ' --convert-py3 --file COPY` (pip install zodbupdate)' % path)
+    if start == b'SQLi':
+        raise MigrationError('%s is not a FileStorage, but an SQLite database. To name a cluster,'
+                             ' give its masters or its configuration file (-f)' % path)
+    if start != packed_version:
+        raise MigrationError('%s is not a FileStorage' % path)
 
 
 def _precreate(path: str, blob_dir: str | None) -> None:

@@ -1,6 +1,6 @@
 """What neoctl prints for people, from the description of a cluster;
 neo/cluster/monitoring/summary.py has the same for programs."""
-from ..cluster.formatting import count, duration, rows_text
+from ..cluster.formatting import count, duration, printable, rows_text
 from ..cluster.monitoring.health import RESTORING, is_restoring
 from ..cluster.monitoring.summary import (Nothing, has_room, ids, nodes, pack, primary, pt,
                                           state_of, summary, table_of)
@@ -167,6 +167,10 @@ def summary_lines(description):
     extra += [(name, text(one)) for name, text in (
         ('leaving', leaving_text), ('drained', drained_text), ('kept', kept_text),
         ('filling', filling_text), ('maintenance', maintenance_text)) for one in found.pop(name)]
+    if staging := found.pop('staging'):
+        state = 'unfinished since' if staging['unfinished'] else 'refreshed at'
+        extra.append(('staging', 'a copy of %s, %s %s' % (
+            printable(staging['source']), state, staging['refreshed'])))
     if found.pop('placeholders'):
         extra.append(('copy', PLACEHOLDERS))
     if found.pop('pack_gc') is False:

@@ -3,12 +3,13 @@ from typing import Any
 
 from ..cluster.nodes.misdirection import ANOTHER_NODE, names_a_storage
 from ..cluster.nodes.node import Peer, Refused, make_room
-from ..cluster.nodes.roles import FOLLOWER, WATCHER
+from ..cluster.nodes.roles import FOLLOWER, WATCHER, parse_client_label
 from ..cluster.table.cluster_version import PREVIOUS, TOO_OLD, is_too_old
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
-from ..protocol.types import ClusterState, ErrorCode, NodeKind
+from ..protocol.types import ClientKind, ClusterState, ErrorCode, NodeKind
 from . import site_watchers
+from .serving.reachability.writers import kind_by_name
 
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING
 STOPPING = ClusterState.STOPPING
@@ -132,6 +133,8 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     if master.cluster.is_another(packet):
         raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is another cluster of the same name')
     _check_release(master, peer, packet)    # it may have come before the table was known
+    if master.serving.staging.is_unfinished() and _is_application(packet):
+        raise Refused(ErrorCode.NOT_READY, 'the refresh of this staging copy has not finished')
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
         raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'
@@ -142,6 +145,11 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     master.serving.holds.joined(peer, packet, master.serving.standby.last_shown)
     master.announcements.describe_to(peer)
     master.application_certificates.joined(peer)
+
+
+def _is_application(packet: Identify) -> bool:
+    kind, _ = parse_client_label(packet.database)
+    return (kind or kind_by_name(packet.name, packet.cluster)) == ClientKind.APPLICATION
 
 
 def _join(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:

@@ -22,10 +22,12 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     NodeProtocol, Note, ObjectSerial, Oid, Origin, Pack, Packing, Part,
                     PinnedStandby, Policies, PolicyStatus, ProtectionType, Record, RecordPosition,
                     Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session, Site,
-                    SiteReport, SiteStatus, SlowOperation, Span, Spent, StorageActivity, StorageId,
+                    SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging, StorageActivity,
+                    StorageId,
                     StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Term, Text, Tid,
                     Time, TombstoneSegment, Trail, Trust, Ttid, Undone, Unfinished, Unreached,
                     Upstream, Uuid, Version, Vitals, VoterId)
+from .versions import NEO_2_5
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -813,6 +815,7 @@ class DescribeCluster:
         jobs: New(List(JobProblem, 8), (), since=4)
         pack_awaits_standby: New(Bool, False, since=4)
         awaits_start: FromText(Bool, 'reason', older_texts.awaits_start)
+        staging: New(Optional(Staging), None, since=NEO_2_5)
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
@@ -869,6 +872,7 @@ class DescribeIds:
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
         pack_awaits_standby: New(Bool, False, since=4)
+        staging: New(Optional(Staging), None, since=NEO_2_5)
 
 
 @request(code=104, route='master -> client, master -> storage')
@@ -2000,6 +2004,30 @@ class NoteRestore:
 
     class Answer:
         numbers: List(Count, 8)
+
+
+@request(code=570, route='client -> master', since=NEO_2_5, writes=True)
+class BeginRefresh:
+    """Refused unless the cluster may be refreshed from this source, whose blobs are in `buckets`.
+    If `history` and `last_tid` are the current ones, erase the cluster and mark it as a staging
+    copy, which closes the connection.  Otherwise return the current ones."""
+    source: Label
+    source_id: Optional(Uuid)
+    buckets: List(Bucket, MAX_BUCKETS)
+    history: Optional(Uuid)
+    last_tid: Tid
+
+    class Answer:
+        history: Uuid
+        last_tid: Tid
+        staging: Optional(Staging)
+
+
+@request(code=571, route='ctl -> admin, admin -> master', since=NEO_2_5)
+class UnmarkStaging:
+    """Remove the mark of a staging copy."""
+    class Answer:
+        message: Text
 
 
 # -- applications that list two sites -------------------------------------------------------

@@ -391,6 +391,8 @@ Note = Struct('Note', """Numbers and texts that a primary leaves for its success
 with the highest `term`, then `serial`, counts.""",
               name=Name, term=Term, serial=Count, numbers=List(Count, limits.NOTE_NUMBERS),
               texts=Default(List(Label, limits.NOTE_TEXTS), ()))
+Staging = Struct('Staging', """The mark of a staging copy: its `source`, and the `time` at which its
+last refresh began.""", source=Label, time=Time, is_unfinished=Bool)
 SentAlert = Struct('SentAlert', """The last alert that was delivered to a `destination` about a
 problem, which `subject` and `kind` identify.  It `is_open` unless that alert reported its end.
 `time` is in seconds since 1970, and `times` counts how often the problem was reported.  Damage

@@ -21,7 +21,7 @@ from ..configuration.options import Parser, UsageError, typed
 from ..ctl import tids
 from ..ctl.effects import HARMLESS, declare
 from ..protocol.types import MAX_OID, Bucket
-from .neomigrate import add_state_options, check_state_options
+from .neomigrate import REFRESH_HELP, REFRESHED, add_state_options, check_state_options
 
 EXAMPLE = """\
   neobackup /backup/test -f /etc/neo/neo.conf --keep 90d
@@ -47,6 +47,8 @@ TAKES = {
     COMPARE: (*CLUSTER, 'check', 'branch', 'background_share', *LOCATION),
     '--restore': (*CLUSTER, 'restore', 'at', 'branch', 'compress', 'no_history', 'no_blobs',
                   'lost_blobs', 'lost_store', *LOCATION),
+    '--refresh': (*CLUSTER, 'restore', 'refresh', 'dry_run', 'at', 'branch', 'compress',
+                  'no_history', 'no_blobs', 'lost_blobs', 'lost_store', *LOCATION),
     '--standby': (*CLUSTER, 'restore', 'standby', 'at', 'branch'),
     '--to-filestorage': ('restore', 'to_filestorage', 'blob_dir', 'at', 'branch', 'no_history',
                          'no_blobs', 'lost_blobs', 'lost_store', *LOCATION),
@@ -56,7 +58,7 @@ EXPIRED = 'with --keep, old points in time'
 DESTROYS = {'a backup': EXPIRED, '--expire': EXPIRED, EXPIRE_WITH_CLUSTER: EXPIRED,
             '--list': HARMLESS, '--check': HARMLESS, COMPARE: HARMLESS,
             '--restore': HARMLESS, '--standby': HARMLESS, '--to-filestorage': HARMLESS,
-            '--object': "with --object, the object's current state"}
+            '--refresh': REFRESHED, '--object': "with --object, the object's current state"}
 
 
 def points(text: str) -> Span:
@@ -143,6 +145,7 @@ def parser() -> Parser:
         ' -c, also compare the backup with that cluster')
     add('--restore', action='store_true', help='restore into an empty cluster; see also'
         ' --to-filestorage and --object')
+    add('--refresh', action='store_true', help=REFRESH_HELP)
     add('--standby', action='store_true', help='make the restored cluster a standby of the cluster'
         ' that was backed up')
     add('--to-filestorage', metavar='PATH', help='restore into this new FileStorage')
@@ -151,7 +154,7 @@ def parser() -> Parser:
     add('--object', metavar='OID', type=typed(oid), help='restore only this object, and any deleted'
         ' objects that it refers to, in a new transaction; requires --at')
     declare(result, '; '.join(sorted({*DESTROYS.values()} - {HARMLESS})),
-            'change nothing: show what --keep would remove, or what --object would restore')
+            'change nothing: show what --keep would remove, or what --object or --refresh would do')
     add('--at', metavar='WHEN', type=points, help='point in time to restore: a tid, or a time, in'
         ' UTC unless it has an offset; also `yyyy-mm-dd-hh[-mm[-ss]]`, as for repozo (default: the'
         ' latest)')
@@ -207,7 +210,7 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
         options.interval = BUCKET_INTERVAL if options.bucket and options.follow else 0
     elif not options.follow:
         reader.error('--interval is an option of --follow')
-    if job in ('--object', '--standby') and not options.restore:
+    if job in ('--object', '--standby', '--refresh') and not options.restore:
         reader.error('%s is an option of --restore' % job)
     if job == '--object' and options.at is None:
         reader.error('--object needs a point in time: specify --at')

@@ -17,6 +17,8 @@ from ZODB.POSException import POSError
 from .. import __version__
 from ..backup.restoring.without_history import ClusterHistory
 from ..backup.verifying.report import suspensions
+from ..client.Storage import Storage
+from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.formatting import printable
 from ..cluster.table.blob_settings import copy_notice
 from ..cluster.table.incomplete import incomplete_text, is_partial
@@ -27,23 +29,29 @@ from ..configuration.client_options import (add_client_options, check_config, co
 from ..configuration.option_sources import CREDENTIALS
 from ..configuration.option_values import boolean, path
 from ..configuration.options import Parser, UsageError
+from ..copying.cluster import NEOSide
 from ..copying.filestorage import FileSide, NewFileSide
 from ..copying.migration import Differ, Interrupted, Migration, survey
 from ..copying.progress import Progress
 from ..copying.sides import MigrationError, reason
 from ..copying.without_history import StateCopy, check_has_history
-from ..ctl.effects import HARMLESS, declare
+from ..ctl.effects import declare
 from ..disk import precreate_as_owner
 from ..migrate.following import Following
 from ..migrate.histories import SideHistory
 from ..migrate.history_free import HistoryFreeExport
 from ..migrate.locations import check_masters, is_cluster, is_uri
 from ..migrate.uris import URISide
+from ..procedures.confirmation import Declined
 from .arguments import hide, keep_private
+from .refresh import Refresh
 
 INTERRUPTED = 130       # exit status, as of a program that SIGINT has ended
 # The options that have a variable, in addition to those of the connection.
 VARIABLES = {'compress': compression, 'logfile': path, 'verbose': boolean}
+REFRESHED = 'with --refresh, all data of a staging copy'
+REFRESH_HELP = ('replace all data of a cluster that is marked as a staging copy; the first refresh'
+                ' marks an empty cluster')
 EXAMPLE = """\
 One side is a FileStorage path or a URI (zconfig:…, or any other scheme if zodburi is installed).
 The other side lists the masters of a NEO cluster, or is omitted with -f:
@@ -61,7 +69,6 @@ def parser():
                     ' it, with its full history or without.',
                     epilog=EXAMPLE, formatter_class=argparse.RawDescriptionHelpFormatter,
                     allow_abbrev=False)
-    declare(result, HARMLESS)           # it only appends, and only to its own copy
     result.add_argument('-s', '--source', help='a FileStorage, a URI, or the masters of a cluster'
                         ' (default: those of -f); it is never modified')
     result.add_argument('-d', '--destination', help='specified like the source; must be empty, or'
@@ -77,6 +84,8 @@ def parser():
                      ' read back what was copied, and compare checksums)')
     how.add_argument('--no-check', action='store_true', help='compare nothing at the end')
     add_state_options(result)
+    result.add_argument('--refresh', action='store_true', help=REFRESH_HELP)
+    declare(result, REFRESHED, 'change nothing: show what --refresh would do')
     result.add_argument('-b', '--blob-dir', metavar='DIR', help='blob directory of the FileStorage')
     result.add_argument('--lost-blobs', action='store_true', help='copy objects whose blob file is'
                         ' missing, or corrupt in a bucket (default: copy nothing)')
@@ -114,6 +123,10 @@ def parse(arguments):
     reader = parser()
     options = reader.parse_args(arguments, argparse.Namespace(masters=None))
     check_state_options(reader, options, 'follow', 'quick')
+    if options.dry_run and not options.refresh:
+        reader.error('-n is an option of --refresh')
+    if options.refresh and (options.follow or options.quick):
+        reader.error('--refresh cannot be combined with --follow or --quick')
     print_hints('neomigrate', ['cluster', 'masters', *CREDENTIALS, *VARIABLES])
     if options.source is not None and options.destination is not None:
         options.masters = next(filter(is_cluster, (options.source, options.destination)), None)
@@ -147,11 +160,10 @@ def parse(arguments):
 
 # -- the sides ------------------------------------------------------------------------------
 def open_cluster(masters, options, unavailable, read_only):
-    from ..client.Storage import Storage
-    from ..client.tool_storages import BackupStorage
-    from ..copying.cluster import NEOSide
     # An import writes in place of the application.
     open_storage = BackupStorage if read_only else Storage
+    if options.refresh:                 # applications are refused until it has finished
+        open_storage = WorkerStorage
     storage = open_storage(master_nodes=masters, name=options.cluster, read_only=read_only,
                            compress=options.compress, ca=options.ca, cert=options.cert,
                            key=options.key, secret_file=options.secret_file)
@@ -163,6 +175,18 @@ def open_source(options, unavailable):
     if is_cluster(side):
         return open_cluster(side, options, unavailable, read_only=True)
     return URISide(side, read_only=True) if is_uri(side) else FileSide(side, options.blob_dir)
+
+
+def as_cluster(source, unavailable):
+    """Return the cluster behind a URI, which has facts and holds; any other source as it is."""
+    storage = getattr(source, 'storage', None)
+    return NEOSide(source.name, storage, unavailable) if isinstance(storage, Storage) else source
+
+
+def cluster_id_of(source):
+    """Return the id of the source's cluster, also behind a wrapper, or None."""
+    cluster = getattr(getattr(source, 'storage', None), 'internals', None)
+    return cluster and cluster.access.ready().core.cluster_id
 
 
 def open_destination(options, unavailable):
@@ -186,6 +210,8 @@ def check_sides(options):
                 options.source, options.destination))
     if options.follow and is_cluster(options.source):
         raise MigrationError('--follow copies into a cluster, not out of one')
+    if options.refresh and is_cluster(options.source):
+        raise MigrationError('--refresh copies into a cluster, not out of one')
     if options.no_history and is_uri(options.destination):
         raise MigrationError('--no-history copies into a cluster or a FileStorage, not into a URI')
     if options.follow and options.verify:
@@ -211,7 +237,17 @@ class Stop:
         signal.signal(signum, signal.SIG_DFL)
 
 
+def notify(progress, text):
+    progress.clear()
+    print('neomigrate: %s' % printable(text), file=sys.stderr)
+
+
 def migrate(options, progress, stop):
+    refresh = Refresh(options, progress, stop, partial(notify, progress))
+    refresh.run(partial(copy_database, options, progress, stop, refresh))
+
+
+def copy_database(options, progress, stop, refresh):
     def unavailable(error):
         if stop():
             raise MigrationError('interrupted while waiting for the cluster: %s' % error)
@@ -223,22 +259,27 @@ def migrate(options, progress, stop):
     with ExitStack() as sides:
         source = open_source(options, unavailable)
         sides.callback(source.close)
+        if options.refresh:
+            source = as_cluster(source, unavailable)
         source.may_lack_files = source.may_lack_objects = options.lost_blobs
-        source.may_not_have_blobs = options.blob_dir is None and not is_uri(options.destination)
+        source.may_not_have_blobs = options.blob_dir is None and not (
+            options.refresh or is_uri(options.destination))
         is_incomplete = warn_if_incomplete(source, options)
         warn_if_empty(source)
         if options.no_history:
-            return copy_state(source, options, sides, progress, stop, unavailable)
+            return copy_state(source, options, sides, progress, stop, unavailable, refresh)
         warning = survey(source, progress, time.time(), options.future)
         if warning:
             print('neomigrate: %s' % printable(warning), file=sys.stderr)
         sides.enter_context(writing(options.destination))
         destination = open_destination(options, unavailable)
         sides.callback(destination.close)
+        if options.refresh and not refresh.prepare(source, cluster_id_of(source), destination):
+            return
         check_has_history(source, destination, lambda tid: next(source.transactions(tid), None))
         source.position = 0
         policies = destination.facts().policies
-        if policies and POLICIES[KEEP_HISTORY].active(policies) is not None:
+        if policies and not options.refresh and POLICIES[KEEP_HISTORY].active(policies) is not None:
             print('neomigrate: keep-history is set in %s, which will pack this copy a minute after'
                   ' this command ends. A later run may then be unable to continue it: run `neoctl'
                   ' set keep-history all` until the migration is complete' % destination.name,
@@ -256,6 +297,10 @@ def migrate(options, progress, stop):
         if is_import:
             destination.report_migration(finished=True)
         is_incomplete = is_incomplete or warn_if_incomplete(source, options)
+        if options.refresh:
+            destination.mark_restore(False)
+            for text in suspensions(destination.facts()):
+                notify(progress, text)
         if isinstance(destination, NewFileSide) and not is_incomplete:
             from ..copying.cluster import report_backup
             warning = report_backup(source.storage, migration.last, time.monotonic() - began)
@@ -272,25 +317,24 @@ def warn_if_empty(source):
 
 def warn_if_incomplete(source, options):
     """Return whether the source is a cluster with incomplete data."""
-    if not is_cluster(options.source):
+    if not isinstance(source, NEOSide):
         return False
     incomplete = source.incomplete()
     if not is_partial(incomplete):
         return False
+    if options.refresh:
+        raise MigrationError('in %s, %s' % (source.name, incomplete_text(incomplete)))
     print('neomigrate: %s. So is this export, which does not count as a backup'
           % incomplete_text(incomplete), file=sys.stderr)
     source.name = 'the incomplete ' + source.name
     return True
 
 
-def copy_state(source, options, sides, progress, stop, unavailable):
+def copy_state(source, options, sides, progress, stop, unavailable, refresh):
     """Copy without history.  The result is not reported to the cluster as a backup."""
-    def warn(text):
-        progress.clear()
-        print('neomigrate: %s' % printable(text), file=sys.stderr)
-
+    warn = partial(notify, progress)
     spool = sides.enter_context(tempfile.TemporaryDirectory(prefix='neomigrate-'))
-    if is_cluster(options.source):
+    if isinstance(source, NEOSide):
         source.check_blob_dir()
         history = ClusterHistory(source, options.cluster, spool, not options.no_blobs)
     else:
@@ -299,6 +343,8 @@ def copy_state(source, options, sides, progress, stop, unavailable):
     sides.enter_context(writing(options.destination))
     destination = open_destination(options, unavailable)
     sides.callback(destination.close)
+    if options.refresh and not refresh.prepare(history, cluster_id_of(source), destination):
+        return
     stop.listen()
     copy = StateCopy(history, spool, destination, progress, stop,
                      to_check=not (options.no_check or options.verify))
@@ -437,7 +483,8 @@ def main(given=None):
     try:
         migrate(options, progress, stop)
         return 0
-    except (MigrationError, POSError, TransientError, LockError, OSError, ValueError) as e:
+    except (MigrationError, POSError, TransientError, LockError, OSError, ValueError,
+            Declined) as e:
         progress.clear()
         used = 'the destination is in use: ' if isinstance(e, LockError) else ''
         print('neomigrate: %s%s' % (used, options.settings.explained(reason(e))), file=sys.stderr)

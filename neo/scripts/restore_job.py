@@ -5,6 +5,8 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
+from copy import copy
+from functools import partial
 from typing import Any
 
 from ..backup.restoring.blob_search import BlobSearch
@@ -39,6 +41,7 @@ from ..procedures.confirmation import guard
 from ..protocol.types import MAX_TID
 from .backup_options import with_point
 from .neomigrate import Stop, writing
+from .refresh import Refresh
 
 
 class RestoreJob:
@@ -51,6 +54,7 @@ class RestoreJob:
                  inform: Callable[[str], None]) -> None:
         self.options, self.connect, self.progress, self.stop = options, connect, progress, stop
         self.notify, self.inform = notify, inform
+        self._refresh = Refresh(options, progress, stop, notify)
         self._reached = 0               # the last tid that a restore has written before a failure
         self._losses: list[Loss] = []   # except for those of `blobs`
 
@@ -71,8 +75,13 @@ class RestoreJob:
             text = "the cluster's data was incomplete when this point was backed up"
             if options.standby:
                 raise BackupError(text + ': seed the standby from another one')
+            if options.refresh:
+                raise BackupError(text + ': refresh from another one')
             self.notify(text)
-        restore = self.restore if options.object is None else self.restore_object
+        return self._refresh.run(partial(self.restore_with_retries, directory, branch, point))
+
+    def restore_with_retries(self, directory: Directory, branch: Branch, point: int) -> int:
+        restore = self.restore if self.options.object is None else self.restore_object
         while True:
             try:
                 with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
@@ -139,7 +148,14 @@ class RestoreJob:
         self.accept_losses(branch.losses(point))
         source = BackupSide(directory, branch, point, spool, self.blobs.available)
         again = '--at %#018x --branch %d' % (point, branch.number)
+        history = BackupHistory(directory, branch, point, spool, not self.options.no_blobs,
+                                self.blobs.available)
         with self.destination(directory, branch, source, spool) as destination:
+            if self.options.refresh:
+                self.blobs.forget()
+                needed = history if self.options.no_history else copy(source)
+                if not self._refresh.prepare(needed, branch.files[0].cluster_id, destination):
+                    return 0
             if not self.options.no_blobs:
                 self.blobs.begin(branch, point, destination, not self.options.no_history)
             self.inform('restoring %s from branch %d' % (tid_text(point), branch.number))
@@ -160,8 +176,6 @@ class RestoreJob:
             was_empty = not destination.last_tid()       # never advise removing other data
             self.stop.listen()
             restore: Any = Restore(source, destination, self.progress, self.stop)
-            history = BackupHistory(directory, branch, point, spool, not self.options.no_blobs,
-                                    self.blobs.available)
             if self.options.no_history:
                 restore = StateRestore(history, spool, destination, self.progress, self.stop,
                                        self.options.compress)
@@ -179,7 +193,7 @@ class RestoreJob:
                 raise BackupError('interrupted: %s is incomplete. To resume, run the command with'
                                   ' %s' % (destination.name, again))
             except Damaged:
-                if was_empty or self._reached:
+                if (was_empty or self._reached) and not self.options.refresh:
                     self._reached = destination.last_tid()
                 raise
             for text in () if self.options.standby else report.suspensions(destination.facts()):
@@ -219,7 +233,7 @@ class RestoreJob:
             side = stack.enter_context(closing(ClusterSide(cluster, spool, self.unavailable)))
             state, file = cluster.read_state(), branch.files[0]
             refuse_blobs_of_cluster(directory.medium, state.buckets)
-            if state.cluster_id == file.cluster_id:
+            if state.cluster_id == file.cluster_id and not self.options.refresh:
                 # Half of a restore must not be taken for the last backup.
                 if state.history == file.history:
                     text = ('%s is not empty: branch %d is the backup of its current data. For a'

@@ -23,6 +23,7 @@ from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, ChangeMasters, Check,
                                 Conflict, Drill, DropStorage, Error, Finalize, Finish, ForceStart,
                                 ForgetBucket, GaveWay, GiveWay, Identify, KillNode, Lock,
+                                BeginRefresh, UnmarkStaging,
                                 MarkPlaceholders, MasterListKnown, MastersKnown, MayBeAhead,
                                 OrderPack, Ping, RelaySite, ReportTakeover, ResumePolicies, Retire,
                                 RetireHolder, SetBlobStore, SetClusterState, SetDeletion, SetPackGc,
@@ -496,6 +497,8 @@ class Liar:
         elif kind in (ForceStart, Truncate, MayBeAhead, AdoptFacts, SetPolicy, SetPackMetadata):
             return None
         elif kind in (AdoptPolicies, MarkPlaceholders, RelaySite, ReportTakeover):
+            return None
+        elif kind in (BeginRefresh, UnmarkStaging):
             return None
         elif kind is SetDeletion:
             packet.grace = None

@@ -53,9 +53,8 @@ class BlobSearch:
     def begin(self, branch: Branch, point: int, destination: Any, needs_all: bool) -> None:
         """Note the losses of earlier runs.  If the restore `needs_all` blobs, search for those that
         are known to be missing, so that it fails before it writes.  Raises BackupError."""
+        self.forget()
         self._destination, self._restored = destination, destination.last_tid()
-        self._intact.clear()
-        self._elsewhere.clear()
         earlier, self.lost = self.lost, {}
         for file, last in branch.chain if needs_all or self._restored else ():
             for blob in blobs_of(self._directory, file, min(last, point)):
@@ -67,6 +66,12 @@ class BlobSearch:
                     self._lose_again(blob, earlier.get(revision, EARLIER))
                 elif needs_all and self._is_suspect(blob):
                     self._search(blob)
+
+    def forget(self) -> None:
+        """Rely neither on the destination, nor on what an earlier attempt has found."""
+        self._restored = 0
+        self._intact.clear()
+        self._elsewhere.clear()
 
     def can_retry(self, error: DamagedContent) -> bool:
         """Note that a content has failed while it was being restored.  Return whether to resume."""

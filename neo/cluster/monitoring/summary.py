@@ -323,6 +323,13 @@ def policies(description: DescribeCluster.Answer) -> dict[str, Data]:
     return found
 
 
+def staging(description: DescribeCluster.Answer) -> dict[str, Any] | None:
+    if description.staging is None:
+        return None
+    source, time, is_unfinished = description.staging
+    return {'source': source, 'refreshed': utc(time), 'unfinished': is_unfinished}
+
+
 def blob_store(description: DescribeCluster.Answer) -> Data | None:
     """Return where new blobs go, or None if the cluster has never had a bucket."""
     settings = Policies.of(description.table.policies).blobs if description.table else NO_BUCKETS
@@ -415,6 +422,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             if description.table else None,
             'placeholders': Policies.of(description.table.policies).placeholders
             if description.table else None,
+            'staging': staging(description),
             'policies': policies(description),
             'blob_store': blob_store(description),
             'maintenance': maintenance(description),

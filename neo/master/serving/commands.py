@@ -87,6 +87,7 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         jobs=job_problems(master.backups, master.imports,
                           serving.transactions.last_told if serving else None,
                           serving.completeness.reason if serving else Incomplete.NO),
+        staging=serving.staging.read() if serving else None,
         pack_awaits_standby=bool(serving and serving.packing.awaits_standby())))
 
 

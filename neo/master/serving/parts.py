@@ -35,6 +35,7 @@ from .history.holds import Holds
 from .history.packing import PACK, Packing
 from .history.pruning import PRUNE, Pruning
 from .history.registry import Registry
+from .history.staging_mark import StagingMark
 from .history.standby_waits import StandbyWaits
 from .history.truncation import Truncation
 from .reachability.reachability import REACH, Reachability
@@ -114,6 +115,7 @@ class Serving:
         self.dropped = DroppedStorages(node, members, storages, announcements)
         self.retiring = Retiring(node, members, tables, storages, self.dropped, self.kept_cells,
                                  self.last_copies, self.commands)
+        self.staging = StagingMark(tables, master.notes)
         self.truncation = Truncation(node, tables, transactions, self.packing, master.truncations,
                                      master.notes)
         self.standby = Standby(node, members, tables, transactions, self.packing,

@@ -1,0 +1,80 @@
+"""Erasing a staging copy for a refresh, and removing its mark (docs/design/backups.md)."""
+from ....cluster.formatting import printable
+from ....cluster.nodes.node import Peer, handles, refused
+from ....cluster.nodes.roles import may_send_commands
+from ....cluster.table.blob_settings import overlap, url_of
+from ....cluster.table.collecting import SWEEPER, WORKER
+from ....cluster.table.incomplete import ACCEPT
+from ....protocol.packets import BeginRefresh, UnmarkStaging
+from ....protocol.types import ClientKind, ClusterState, NodeKind
+from ...announcements import ordered
+from ..parts import MasterWithServing
+
+
+@handles(BeginRefresh, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def begin_refresh(master: MasterWithServing, peer: Peer, packet: BeginRefresh,
+                  request_id: int) -> None:
+    if not may_send_commands(peer.role):
+        raise refused('a refresh requires an operator certificate')
+    master.check_no_change()
+    _check_cluster(master, packet)
+    _check_users(master, peer)
+    serving, history = master.serving, master.tables.history
+    assert history is not None
+    last = serving.transactions.last
+    if (packet.history, packet.last_tid) != (history, last):
+        master.answer(peer, request_id, BeginRefresh.Answer(history, last, serving.staging.read()))
+        return
+    serving.truncation.check(0)
+    ordered(master, peer, 'removing all transactions, to become a staging copy of %s',
+            printable(packet.source))
+    timeline = master.rnd.randbytes(16)
+    serving.staging.put(timeline, packet.source, master.now)
+    table = master.tables.newest.suspending_deletion('a refresh')
+    # The term ends with this table.  The client reconnects, and repeats its request.
+    serving.truncation.cut(table.amended(restoring=True), 0, timeline)
+
+
+def _check_cluster(master: MasterWithServing, packet: BeginRefresh) -> None:
+    table = master.tables.newest
+    if packet.source_id == master.cluster.id:
+        raise refused("it is the source's own cluster, or a clone of its disks")
+    if table.upstream is not None:
+        raise refused('it is or was a standby of cluster %s', table.upstream.cluster)
+    master.check_writable()
+    if master.serving.transactions.last and not master.serving.staging.read():
+        raise refused('it has data, and is not marked as a staging copy. The first refresh needs'
+                      ' an empty cluster')
+    for own in table.policies.blobs.buckets:
+        if any(own.id == other.id or overlap(own, other) for other in packet.buckets):
+            raise refused('it shares %s with the source. A staging cluster needs its own prefix'
+                          ' for blobs', url_of(own))
+
+
+def _check_users(master: MasterWithServing, sender: Peer) -> None:
+    registry = master.serving.registry
+    for entry in registry.dependents():
+        raise refused('%s depends on it. If this cluster needs that no more, run `neoctl retire %s`'
+                      ' there', entry.title, registry.argument(entry))
+    for client in master.members.clients.values():
+        if client is sender or client.data.name in (WORKER, SWEEPER):
+            continue
+        name = master.members.describe(client.id)
+        if client.data.client_kind in (ClientKind.BACKUP, ClientKind.STANDBY):
+            raise refused('%s is copying its data, for a backup, an export or a standby', name)
+        if not client.data.read_only:
+            raise refused('%s is connected, and may write: stop it first', name)
+
+
+@handles(UnmarkStaging, sender=NodeKind.ADMIN)
+def unmark_staging(master: MasterWithServing, peer: Peer, packet: UnmarkStaging,
+                   request_id: int) -> None:
+    master.status.check_runs()
+    master.check_no_change()
+    if master.serving.staging.is_unfinished():
+        raise refused('a refresh has not finished: complete it first. %s', ACCEPT)
+    text = 'this cluster is not a staging copy from now on: --refresh cannot erase its data'
+    ordered(master, peer, '%s', text)
+    master.serving.staging.remove()
+    master.serving.commands.write(peer, request_id, master.tables.newest.next(),
+                                  UnmarkStaging.Answer(text))

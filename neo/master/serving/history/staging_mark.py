@@ -1,0 +1,38 @@
+"""The mark of a staging copy (docs/design/backups.md, "Refreshing a staging cluster")."""
+from ....protocol.types import MAX_TIME, Staging
+from ...notes import Notes
+from ...tables import Tables
+
+NOTE = 'staging'                # records of a timeline, a source and a time
+
+
+class StagingMark:
+    """It holds for one timeline.  Write a table after each change, to make the change durable."""
+
+    def __init__(self, tables: Tables, notes: Notes) -> None:
+        self._tables, self._notes = tables, notes
+
+    @property
+    def _timeline(self) -> str:
+        assert self._tables.history is not None
+        return self._tables.history.hex()
+
+    def read(self) -> Staging | None:
+        table = self._tables.in_force
+        for (timeline, source), (time,) in self._notes.records(NOTE, 2, 1):
+            if timeline == self._timeline and table.upstream is None:
+                return Staging(source, float(min(time, MAX_TIME)), table.restoring)
+        return None
+
+    def is_unfinished(self) -> bool:
+        mark = self.read()
+        return mark is not None and mark.is_unfinished
+
+    def put(self, timeline: bytes, source: str, now: float) -> None:
+        """Mark the next timeline.  The present one keeps its mark, in case that never begins."""
+        kept = [(texts, numbers) for texts, numbers in self._notes.records(NOTE, 2, 1)
+                if texts[0] == self._timeline]
+        self._notes.put_records(NOTE, [*kept, ((timeline.hex(), source), (int(now),))])
+
+    def remove(self) -> None:
+        self._notes.put(NOTE)

@@ -1,0 +1,229 @@
+"""--refresh of neobackup and neomigrate, with real clusters of the same name."""
+import io
+import json
+from argparse import Namespace
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from ZODB.FileStorage import FileStorage
+
+from neo.client.exception import ClusterUnavailable
+from neo.client.tool_storages import WorkerStorage
+from neo.copying.cluster import NEOSide
+from neo.copying.filestorage import FileSide
+from neo.copying.migration import Differ
+from neo.copying.progress import Progress
+from neo.copying.sides import MigrationError
+from neo.procedures.confirmation import Declined
+from neo.protocol.packets import AdoptFacts, DescribeCluster
+from neo.protocol.types import NodeKind
+from neo.scripts import neomigrate
+from neo.scripts.refresh import Refresh
+
+from ..advice import advised
+from ..daemons import Cluster, wait_for
+from .sites import Contents, Site, address, contents, fails, run, succeeds
+
+
+class Staging:
+
+    def __init__(self, cluster: Cluster, production: Site) -> None:
+        self.cluster, self.production = cluster, production
+        self.first = production.commit({0: b'root 1 2', 1: b'one'}, {2: b'old' * 1000})
+        self.earlier = production.contents()
+        production.commit({1: b'changed'}, {2: b'new' * 1000})
+        production.back_up()
+
+    def wait_until_unused(self) -> None:
+        wait_for(lambda: all(node.kind != NodeKind.CLIENT
+                             for node in self.cluster.ask(DescribeCluster()).nodes))
+
+    def command(self) -> tuple[Any, ...]:
+        self.wait_until_unused()
+        return '--restore', self.production.folder, '--refresh', '-y', *address(self.cluster)
+
+    def migrate(self, source: object, *options: Any) -> tuple[int, str]:
+        self.wait_until_unused()
+        return run('-s', source, '-d', self.cluster.masters, '-c', self.cluster.name, '--refresh',
+                   '-y', *options, main=neomigrate.main)
+
+    def contents(self) -> Contents:
+        with closing(self.cluster.client(read_only=True, cache_size=0)) as storage:
+            return contents(storage, Site.OIDS)
+
+    def edit(self) -> Contents:
+        site = Site(self.cluster, self.production.directory)
+        with closing(site.storage):
+            site.commit({7: b'staging'})
+            return site.contents()
+
+    def mark(self) -> Any:
+        return json.loads(self.cluster.ctl('--json', 'print', 'summary').stdout)['staging']
+
+    def leave_unfinished(self) -> None:
+        with closing(WorkerStorage(self.cluster.masters, self.cluster.name)) as storage:
+            storage.internals.ask(AdoptFacts(0, 0, 0, True))
+
+    def exported(self) -> tuple[str, str, str]:
+        path = str(self.production.directory / 'Data.fs')
+        succeeds('--restore', self.production.folder, '--to-filestorage', path, '-b', path + '.b')
+        return path, '-b', path + '.b'
+
+
+@pytest.fixture
+def staging(single: Site) -> Iterator[Staging]:
+    with Cluster(admin=True) as cluster:
+        cluster.wait_running()
+        yield Staging(cluster, single)
+
+
+def uri_of(cluster: Cluster, directory: Path) -> str:
+    path = directory / 'source.conf'
+    path.write_text('%%import neo.client\n<NEOStorage>\nmaster_nodes %s\nname %s\n</NEOStorage>\n'
+                    % (cluster.masters, cluster.name))
+    return 'zconfig://%s' % path
+
+
+def test_refreshes_from_a_backup(staging: Staging) -> None:
+    production = staging.production
+    files = sorted(production.folder.rglob('*'))
+    assert 'would become a staging copy' in succeeds(*staging.command(), '-n')
+    assert staging.mark() is None
+    assert 'would become a staging copy' in succeeds(*staging.command())
+    assert staging.contents() == production.contents()
+    summary = staging.cluster.ctl('print', 'summary').stdout
+    assert 'a copy of %s, refreshed at 2' % production.folder in summary
+    staging.edit()
+    said = succeeds(*staging.command(), '--no-history', '--no-blobs')
+    assert 'would be replaced' in said and 'resuming' not in said
+    assert staging.contents()[2][2] == b''
+    succeeds(*staging.command(), '--at', hex(staging.first))
+    assert staging.contents() == staging.earlier
+    assert sorted(production.folder.rglob('*')) == files
+    assert "the source's own cluster" in fails(
+        '--restore', production.folder, '--refresh', '-y', *address(production.cluster))
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('options', [(), ('--no-history',)])
+@pytest.mark.parametrize('pattern', ['*.neobackup', 'blobs/*/*'])
+def test_a_damaged_backup_erases_nothing(staging: Staging, pattern: str,
+                                         options: tuple[str, ...]) -> None:
+    succeeds(*staging.command())
+    before = staging.edit()
+    for path in staging.production.folder.glob(pattern):
+        data = bytearray(path.read_bytes())
+        data[100] ^= 1
+        path.chmod(0o600)
+        path.write_bytes(data)
+    fails(*staging.command(), *options)
+    assert not staging.mark()['unfinished']
+    assert staging.contents() == before
+
+
+@pytest.mark.release
+def test_an_unfinished_refresh_is_hidden_and_resumes(staging: Staging) -> None:
+    succeeds(*staging.command(), '--at', hex(staging.first))
+    staging.leave_unfinished()
+    for node in staging.cluster.master, *staging.cluster.storages:
+        node.kill()
+    staging.cluster.start()
+    staging.cluster.wait_running()
+    with pytest.raises(ClusterUnavailable, match='refresh of this staging copy has not finished'):
+        staging.cluster.client(read_only=True, wait_timeout=.5).lastTransaction()
+    said = succeeds(*staging.command())
+    assert 'resuming' in said and 'would be replaced' not in said
+    assert staging.contents() == staging.production.contents()
+    staging.leave_unfinished()
+    assert 'starting over' in succeeds(*staging.command(), '--at', hex(staging.first))
+    assert staging.contents() == staging.earlier
+    staging.leave_unfinished()
+    status, said = staging.migrate(*staging.exported())
+    assert status == 0 and 'resuming' not in said
+
+
+@pytest.mark.release
+def test_a_backup_of_staging_protects_it_and_has_no_mark(staging: Staging, tmp_path: Path) -> None:
+    succeeds(*staging.command())
+    succeeds(tmp_path / 'of-staging', *address(staging.cluster))
+    words = advised(fails(*staging.command()), 'needs that no more, run `neoctl retire %s`')
+    done = staging.cluster.ctl(*words, '-y')
+    assert done.returncode == 0, done.stderr
+    succeeds(*staging.command())
+    staging.cluster.ctl('truncate', '0x0', '-y')
+    succeeds('--restore', tmp_path / 'of-staging', *address(staging.cluster))
+    assert 'is not marked' in fails(*staging.command())
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('options', [(), ('--no-history',)])
+def test_neomigrate(staging: Staging, tmp_path: Path, options: tuple[str, ...]) -> None:
+    production = staging.production
+    for source in staging.exported(), (uri_of(production.cluster, tmp_path),):
+        status, said = staging.migrate(*source, *options)
+        assert status == 0, said
+        assert staging.contents() == production.contents()
+        assert staging.mark()['source'] == source[0]
+        before = staging.edit()
+        assert staging.migrate(*source, *options, '-n')[0] == 0
+    assert "source's own" in staging.migrate(uri_of(staging.cluster, tmp_path), *options)[1]
+    FileStorage(str(tmp_path / 'empty.fs')).close()
+    assert 'nothing was changed' in staging.migrate(tmp_path / 'empty.fs', *options)[1]
+    for path in tmp_path.glob('Data.fs.b/**/*.blob'):
+        path.unlink()
+    assert staging.migrate(tmp_path / 'Data.fs', '-b', tmp_path / 'Data.fs.b', *options)[0] == 1
+    assert staging.contents() == before
+
+
+@pytest.mark.release
+def test_the_last_moment(staging: Staging) -> None:
+    cluster = staging.cluster
+    path, _, blobs = staging.exported()
+    options = Namespace(dry_run=False, yes=True, cluster=cluster.name, masters=cluster.masters)
+
+    def prepare(stop: Callable[[], bool]) -> None:
+        staging.wait_until_unused()
+        storage = WorkerStorage(cluster.masters, cluster.name)
+        with closing(NEOSide('staging', storage, print)) as side:
+            refresh = Refresh(options, Progress(io.StringIO()), stop, print)
+            refresh.prepare(FileSide(path, blobs), None, side)
+
+    def empty() -> bool:
+        return bool(cluster.ctl('truncate', '0x0', '-y').returncode)
+
+    def edit() -> bool:
+        staging.edit()
+        wait_for(lambda: [node.kind for node in cluster.ask(DescribeCluster()).nodes].count(
+            NodeKind.CLIENT) == 1)
+        return False
+
+    succeeds(*staging.command())
+    with pytest.raises(Declined):
+        prepare(lambda: True)
+    with pytest.raises(MigrationError, match='has changed meanwhile'):
+        prepare(edit)
+    assert sorted(staging.contents()) == [0, 1, 2, 7]
+    with pytest.raises(MigrationError, match='has changed meanwhile'):
+        prepare(empty)
+
+
+def test_only_a_resumed_refresh_starts_over() -> None:
+    said: list[str] = []
+
+    def differ() -> None:
+        raise Differ
+
+    with pytest.raises(Differ):
+        Refresh(Namespace(), Progress(io.StringIO()), bool, said.append).run(differ)
+    assert not said
+
+
+def test_the_database_of_a_storage_is_no_destination(single: Site, tmp_path: Path) -> None:
+    path = tmp_path / 'storage.sqlite'
+    path.write_bytes(b'SQLite format 3\0')
+    status, said = run('-s', single.cluster.masters, '-c', 'test', '-d', path, main=neomigrate.main)
+    assert status == 1 and 'is not a FileStorage, but an SQLite database' in said
+    assert list(tmp_path.glob('storage.sqlite*')) == [path]
