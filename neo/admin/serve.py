@@ -1,14 +1,8 @@
 """What an admin node does for neoctl."""
 from ..cluster.nodes.context import Context
 from ..cluster.nodes.node import IN_DOUBT, Refused, handles
-from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
-                                DescribeConflicts, DescribeHolds, DescribeIds, Drill, DropStorage,
-                                Error, Finalize, ForceStart, ForgetAdmin, ForgetBucket, KillNode,
-                                PlanFollowing, PlanForcedStart, PlanHistory, ReleaseHold,
-                                ResumePolicies, Retire, RetireHolder, SetBlobStore, SetClusterState,
-                                SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
-                                SetPrimary, SetReplicas, Shrink, Switchover, Takeover, Truncate,
-                                Tweak)
+from ..protocol.declare import requests_on
+from ..protocol.packets import DescribeCluster, DescribeIds, Error
 from ..protocol.types import ErrorCode, NodeKind
 
 CTL = NodeKind.CTL
@@ -80,11 +74,7 @@ def describe(admin, peer, packet, request_id):
         admin.ask(admin.primary, DescribeIds(), Description(peer, request_id))
 
 
-@handles(SetBlobStore, SetDeletion, DescribeHolds, RetireHolder, ResumePolicies, Drill,
-         SetClusterState, ForceStart, AddStorages, Tweak, DropStorage, SetReplicas, KillNode, Check,
-         Retire, Truncate, Shrink, SetPackGc, SetPrimary, PlanForcedStart, DescribeConflicts,
-         PlanFollowing, SetPolicy, SetPackMetadata, PlanHistory, SetMaintenance, ReleaseHold,
-         ChangeMasters, ForgetAdmin, ForgetBucket, Switchover, Takeover, Finalize, sender=CTL)
+@handles(*requests_on('ctl -> admin, admin -> master'), sender=CTL)
 def pass_on(admin, peer, packet, request_id):
     if admin.primary is None:
         raise Refused(ErrorCode.NOT_READY, admin.why())

@@ -1,14 +1,8 @@
 """What neoctl hears from the admin node."""
 from ..cluster.addresses import readable
 from ..cluster.nodes.node import handles
-from ..protocol.packets import (AddStorages, ChangeMasters, Check, DescribeCluster,
-                                DescribeConflicts, DescribeHolds, Drill, DropStorage, Error,
-                                Finalize, ForceStart, ForgetAdmin, ForgetBucket, Identify, KillNode,
-                                PlanFollowing, PlanForcedStart, PlanHistory, ReleaseHold,
-                                ResumePolicies, Retire, RetireHolder, SetBlobStore, SetClusterState,
-                                SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata, SetPolicy,
-                                SetPrimary, SetReplicas, Shrink, Switchover, Takeover, Truncate,
-                                Tweak)
+from ..protocol.declare import requests_on
+from ..protocol.packets import Error, Identify
 from ..protocol.types import ErrorCode, NodeKind
 
 ADMIN = NodeKind.ADMIN
@@ -25,15 +19,7 @@ def accepted(ctl, peer, answer, context):
     ctl.was_asked = True
 
 
-@handles(DescribeCluster.Answer, SetClusterState.Answer, ForceStart.Answer,
-         PlanForcedStart.Answer, DescribeConflicts.Answer, AddStorages.Answer,
-         ChangeMasters.Answer, SetBlobStore.Answer, SetDeletion.Answer, ForgetBucket.Answer,
-         DescribeHolds.Answer, RetireHolder.Answer, ResumePolicies.Answer,
-         Check.Answer, Tweak.Answer, DropStorage.Answer, SetReplicas.Answer, KillNode.Answer,
-         Retire.Answer, SetPackGc.Answer, SetPrimary.Answer, Shrink.Answer, Truncate.Answer,
-         PlanFollowing.Answer, SetPolicy.Answer, SetPackMetadata.Answer, PlanHistory.Answer,
-         SetMaintenance.Answer, ReleaseHold.Answer, ForgetAdmin.Answer, Switchover.Answer,
-         Takeover.Answer, Drill.Answer, Finalize.Answer, sender=ADMIN)
+@handles(*[request.Answer for request in requests_on('ctl -> admin')], sender=ADMIN)
 def answered(ctl, peer, answer, context):
     ctl.answered(peer, answer)
 

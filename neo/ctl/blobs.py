@@ -1,13 +1,11 @@
 """The commands of neoctl about blobs: what may be typed, and what is shown."""
 import argparse
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from ..cluster.formatting import size_text
 from ..cluster.monitoring.summary import Data
-from ..cluster.table.blob_settings import CLUSTER, exact_size, parse_endpoint, parse_size, parse_url
-from ..protocol.types import NO_BUCKETS
-from .effects import HARMLESS, declare
+from ..cluster.table.blob_settings import CLUSTER, parse_url
 from .policies import value_words
 from .show import count
 
@@ -17,10 +15,9 @@ REPAIR = ('To repair an object, bring back its previous version in the bucket, o
           ' file under its name: see "Recover from a loss" in the manual. A pack removes'
           ' older revisions')
 T = TypeVar('T')
-Add = Callable[..., argparse.ArgumentParser]
 
 
-def _typed(parse: Callable[[str], T]) -> Callable[[str], T]:
+def discreet(parse: Callable[[str], T]) -> Callable[[str], T]:
     """Keep argparse from repeating the text, which may contain a password."""
     def value(text: str) -> T:
         try:
@@ -30,43 +27,8 @@ def _typed(parse: Callable[[str], T]) -> Callable[[str], T]:
     return value
 
 
-def add_set(what: Any, add: Add) -> None:
-    sub = add(what, 'blob-store', None, 'where new blobs go: to an S3 bucket, or into the cluster',
-              HARMLESS)
-    sub.add_argument('store', metavar='s3://BUCKET/PREFIX|' + CLUSTER,
-                     type=_typed(lambda text: None if text == CLUSTER else parse_url(text)),
-                     help='an empty prefix that only this cluster will use')
-    sub.add_argument('--endpoint', metavar='URL', type=_typed(parse_endpoint),
-                     help='address of the store (default: as set before for this prefix, or else'
-                     ' that of the AWS configuration)')
-    sub.add_argument('--above', metavar='SIZE', type=_typed(parse_size), help='smaller blobs stay'
-                     ' in the cluster (default: as set before, at first %s)'
-                     % exact_size(NO_BUCKETS.above))
-    sub.add_argument('--take-over', action='store_true', help='become the owner of the prefix of'
-                     ' another cluster, such as a lost one whose backup you will restore')
-    sub.add_argument('--force', action='store_true', help='use a copy of a prefix even if it lacks'
-                     ' objects')
-
-
-def add_commands(what: Any, add: Add, number: Callable[[str], int]) -> None:
-    sub = add(what, 'move', None, 'move existing blobs to where `blob-store` says, while'
-              ' applications keep running. After an interruption, run it again', HARMLESS)
-    sub.add_argument('-n', '--dry-run', action='store_true', help='only show what would move')
-    sub.add_argument('--rate', type=number, metavar='MB/s', default=RATE,
-                     help='average rate; 0 means no limit (default: %d)' % RATE)
-    sub = add(what, 'check', None, 'find objects that are missing from the buckets, or have the'
-              ' wrong size', HARMLESS)
-    sub.add_argument('--contents', action='store_true', help='also download and verify all objects')
-    sub = add(what, 'forget', None, 'declare a prefix gone for good, so that the cluster, backups'
-              ' and migrations stop contacting it. This deletes nothing')
-    sub.add_argument('store', metavar='s3://BUCKET/PREFIX', type=_typed(parse_url),
-                     help='a prefix that gets no new blobs, and cannot be read')
-    sub.add_argument('--endpoint', metavar='URL', type=_typed(parse_endpoint),
-                     help='address of its store, if the cluster has that prefix in several')
-    sub.add_argument('--undo', action='store_true', help='use the prefix again')
-    sub.add_argument('--force', action='store_true', help='take errors of the store or of the'
-                     ' credentials as a sign that it is gone')
-    declare(sub, 'access to the blobs in that prefix', 'only count the affected blobs')
+def parse_store(text: str) -> tuple[str, str] | None:
+    return None if text == CLUSTER else parse_url(text)
 
 
 # -- output ---------------------------------------------------------------------------------------

@@ -3,7 +3,6 @@ import argparse
 from collections.abc import Iterator
 
 from ..cluster.ids import LETTERS
-from .commands import kinds_named
 
 NODE = 'NODE'                   # the argument for which ids are proposed
 
@@ -71,7 +70,7 @@ def commands(parser: argparse.ArgumentParser, typed: str = '') -> Iterator[
         elif action.help != argparse.SUPPRESS:
             words += action.option_strings or map(str, action.choices or ())
             if action.metavar == NODE and not action.option_strings:
-                letters = ''.join([LETTERS[kind] for kind in kinds_named(typed.split()[-1])])
+                letters = ''.join([LETTERS[kind] for kind in parser.get_default('entry').kinds])
             elif '|' in str(action.metavar):            # as true|false
                 words += str(action.metavar).split('|')
     yield typed, words, letters

@@ -2,10 +2,10 @@
 from argparse import ArgumentParser
 
 HARMLESS = ''
+SHOWS = 'only show what would be lost'
 
 
-def declare(parser: ArgumentParser, destroys: str,
-            shows: str = 'only show what would be lost') -> None:
+def declare(parser: ArgumentParser, destroys: str, shows: str = SHOWS) -> None:
     """Record what a command `destroys` and when, or HARMLESS.  A destructive command gets -y, and
     -n with the help `shows`.  It must call `confirmation.guard` before it destroys anything."""
     parser.set_defaults(destroys=destroys)

@@ -10,24 +10,30 @@ MASTER = 'master'
 PORT = 10000
 
 
-def request(options: Namespace, description: DescribeCluster.Answer) -> ChangeMasters | None:
+def addition(options: Namespace, description: DescribeCluster.Answer) -> ChangeMasters | None:
     """Return the request, or None if the command is about storages, whose names take precedence.
     Raise ValueError if the command line makes no sense, and summary.Nothing."""
-    storages = {node.name for node in description.nodes if node.kind == NodeKind.STORAGE}
-    if options.command == 'add':
-        first, *others = options.nodes
-        if first == MASTER and (first not in storages or ':' in ''.join(others)):
-            if len(others) != 1:
-                raise ValueError('give the address of one master: add master HOST[:PORT]')
-            return ChangeMasters(Address(*parse(others[0], PORT)), options.replace and _address(
-                options.replace, description), options.dry_run)
-        if options.replace or options.dry_run:
-            raise ValueError('--replace and -n are for `add master`')
-    elif options.node not in storages and _names_master(options.node, description):
+    first, *others = options.nodes
+    if first == MASTER and (first not in _storages(description) or ':' in ''.join(others)):
+        if len(others) != 1:
+            raise ValueError('give the address of one master: add master HOST[:PORT]')
+        return ChangeMasters(Address(*parse(others[0], PORT)), options.replace and _address(
+            options.replace, description), options.dry_run)
+    if options.replace or options.dry_run:
+        raise ValueError('--replace and -n are for `add master`')
+    return None
+
+
+def removal(options: Namespace, description: DescribeCluster.Answer) -> ChangeMasters | None:
+    if options.node not in _storages(description) and _names_master(options.node, description):
         if options.now or options.cancel:
             raise ValueError('--now and --cancel are for storages: a master is dropped at once')
         return ChangeMasters(None, _address(options.node, description), options.dry_run)
     return None
+
+
+def _storages(description: DescribeCluster.Answer) -> set[str]:
+    return {node.name for node in description.nodes if node.kind == NodeKind.STORAGE}
 
 
 def _masters(description: DescribeCluster.Answer) -> dict[str, Address]:

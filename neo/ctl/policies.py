@@ -3,30 +3,20 @@ import argparse
 from collections.abc import Callable
 from typing import Any
 
-from ..cluster.durations import ambiguity, period_text, period_words, seconds_in
+from ..cluster.durations import ambiguity, months_advice, period_text, period_words, seconds_in
 from ..cluster.monitoring.summary import Data
 from ..cluster.table.policies import (BLOB_GRACE, CHECK_EVERY, COLLECT_EVERY, KEEP_HISTORY,
-                                      POLICIES, REBUILD_AFTER)
+                                      LONGEST, POLICIES, REBUILD_AFTER)
 from ..protocol.limits import LONGEST_MAINTENANCE
-from .effects import HARMLESS
+from .arguments import Argument, argument
 
-HELP = {
-    REBUILD_AFTER: 'how long a storage may stay away before its copies are rebuilt on others',
-    CHECK_EVERY: 'how often all copies are read and compared, in the background',
-    KEEP_HISTORY: 'how long old revisions are kept before the cluster removes them; 0 keeps none',
-    COLLECT_EVERY: 'how often the cluster removes objects that have been unreferenced for a day',
-}
-DESTROYS = {REBUILD_AFTER: HARMLESS, CHECK_EVERY: HARMLESS,
-            KEEP_HISTORY: 'old revisions, if the time is shortened',
-            COLLECT_EVERY: 'unreferenced objects, if it is turned on'}
 LABELS = {REBUILD_AFTER: 'rebuild', CHECK_EVERY: 'check', KEEP_HISTORY: 'history',
           COLLECT_EVERY: 'garbage', BLOB_GRACE: 'bucket'}
 DELETING = KEEP_HISTORY, COLLECT_EVERY, BLOB_GRACE      # a value that is too short costs data
 
 
-def add_duration(parser: argparse.ArgumentParser, name: str, parse: Callable[[str], int | None],
-                 metavar: str, help: str) -> None:
-    """Add the value of a setting as `seconds`.  One that deletes data also sets `ambiguity`."""
+def _duration(name: str, parse: Callable[[str], int | None], metavar: str, help: str) -> Argument:
+    """Declare the value of a setting as `seconds`.  One that deletes data also sets `ambiguity`."""
     class Duration(argparse.Action):
         def __call__(self, parser: argparse.ArgumentParser, options: argparse.Namespace, text: Any,
                      option_string: str | None = None) -> None:
@@ -36,12 +26,23 @@ def add_duration(parser: argparse.ArgumentParser, name: str, parse: Callable[[st
                 raise argparse.ArgumentError(self, str(error)) from None
             options.ambiguity = ambiguity(text) if name in DELETING else None
 
-    parser.add_argument('seconds', action=Duration, metavar=metavar, help=help)
+    return argument('seconds', action=Duration, metavar=metavar, help=help)
 
 
-def add_value(parser: argparse.ArgumentParser, name: str) -> None:
+def value(name: str) -> Argument:
     policy = POLICIES[name]
-    add_duration(parser, name, policy.parse, policy.syntax, 'such as ' + policy.example)
+    return _duration(name, policy.parse, policy.syntax, 'such as ' + policy.example)
+
+
+def _grace(text: str) -> int:
+    seconds = seconds_in(text)
+    if not seconds or seconds > LONGEST:
+        raise ValueError('%r is not a duration from 1s to %s, such as 7d%s' % (
+            text, period_text(LONGEST), months_advice(text)))
+    return seconds
+
+
+GRACE = _duration(BLOB_GRACE, _grace, 'DURATION', 'such as 7d, the default')
 
 
 def value_words(policy: Data) -> str:

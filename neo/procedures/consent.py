@@ -3,13 +3,11 @@ import sys
 import time
 from argparse import Namespace
 from collections.abc import Callable
-from typing import Any
 
 from ..cluster.durations import period_words
 from ..protocol.packets import DescribeCluster
 from .admin_connection import Admins
 from .confirmation import UNCHANGED, Declined, Unasked, confirmed, guard, is_terminal
-from .waiting import answer_when_ready
 
 CHANGED = 'the cluster has changed meanwhile, so nothing was done: check it, and repeat the command'
 
@@ -35,15 +33,6 @@ def _is_another_timeline(before: DescribeCluster.Answer, after: DescribeCluster.
     if before.table is None or after.table is None:
         return False
     return (before.cluster_id, before.table.cuts) != (after.cluster_id, after.table.cuts)
-
-
-def confirm_plan(options: Namespace, answers: Admins, dry_run: Any, question: str,
-                 unasked: Unasked = 'count down') -> None:
-    """Guard the change that the primary describes in its answer to the request `dry_run`."""
-    def survey(description: DescribeCluster.Answer) -> str:
-        plan = answer_when_ready(answers, dry_run)
-        return str(plan.message) if plan.changes else ''
-    confirm(options, answers, survey, question, unasked)
 
 
 def confirm_minutes(options: Namespace) -> None:

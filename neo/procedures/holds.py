@@ -2,6 +2,7 @@
 import time
 from argparse import Namespace
 from collections import Counter
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from ..cluster.ids import LAST_BACKUP, time_of, utc
@@ -13,13 +14,11 @@ from ..protocol.packets import (DescribeCluster, DescribeHolds, ResumePolicies, 
 from ..protocol.types import HolderInfo, HoldKind, Policies
 from ..runtime.ask import NoAnswer
 from .admin_connection import Admins
-from .consent import confirm
+from .call import Call, Result, Risk
 from .waiting import answer_when_ready
 
 if TYPE_CHECKING:               # only a cluster with buckets needs the client
     from .blobs.unpinning import FoundPin
-
-Result = tuple[Data, list[str], int]    # for --json, for people, and the exit status
 
 
 class Holder(NamedTuple):
@@ -41,14 +40,11 @@ class Holder(NamedTuple):
         return info.id, info.name, made, [(found.bucket, found.pin.name) for found in self.pins]
 
 
-def run(options: Namespace, answers: Admins) -> Result:
-    if options.command == 'print':
-        holders, problems = _survey(options, answers)
-        found = [_data(holder) for holder in holders]
-        lines = [*map(_line, found), *problems] or ['no standby or backup is registered']
-        return {'holds': found, 'problems': problems}, lines, int(bool(problems))
-    text = (_retire if options.command == 'retire' else _resume)(options, answers)
-    return {'message': text}, [text], 0
+def describe(call: Call) -> Result:
+    holders, problems = _survey(call.options, call.ask)
+    found = [_data(holder) for holder in holders]
+    lines = [*map(_line, found), *problems] or ['no standby or backup is registered']
+    return Result({'holds': found, 'problems': problems}, lines, int(bool(problems)))
 
 
 def _survey(options: Namespace, answers: Admins) -> tuple[list[Holder], list[str]]:
@@ -102,20 +98,25 @@ def _line(data: Data) -> str:
 
 
 # -- retire ---------------------------------------------------------------------------------------
-def _retire(options: Namespace, answers: Admins) -> str:
-    holder = _choose(options, answers)
+def survey_retire(call: Call) -> Iterator[Risk]:
+    options, answers = call.options, call.ask
+    call.found = holder = _choose(options, answers)
     if not (options.yes or options.dry_run):
         try:
             plan = _retirement(holder, options, answers, dry_run=True)
         except NoAnswer as refusal:     # its advice must not add a -n that nobody has typed
             raise NoAnswer(str(refusal).replace(' -n --force', ' --force')) from refusal
-        confirm(options, answers, lambda _: plan, 'Retire it?',
-                'count down' if holder.info.until or holder.pins else 'proceed')
-        confirmed, holder = holder, _choose(options, answers)
-        if holder.identity != confirmed.identity:
+        yield Risk(lambda _: plan, 'Retire it?',
+                   'count down' if holder.info.until or holder.pins else 'proceed')
+        call.found = _choose(options, answers)
+        if holder.identity != call.found.identity:
             raise Nothing('the holds have changed meanwhile: repeat the command')
+
+
+def retire(call: Call) -> str:
+    options, holder = call.options, call.found
     # First the primary, or a worker would write a standby's pin again.
-    text = _retirement(holder, options, answers, options.dry_run)
+    text = _retirement(holder, options, call.ask, options.dry_run)
     if not options.dry_run:
         for found in holder.pins:
             found.remove(options.timeout)
@@ -171,12 +172,14 @@ def _retirement(holder: Holder, options: Namespace, answers: Admins, dry_run: bo
 
 
 # -- resume ---------------------------------------------------------------------------------------
-def _resume(options: Namespace, answers: Admins) -> str:
-    confirmed = None
-    if not (options.yes or options.dry_run):
-        plan = answer_when_ready(answers, ResumePolicies(True, None, options.accept_data))
+def survey_resume(call: Call) -> Iterator[Risk]:
+    if not (call.options.yes or call.options.dry_run):
+        plan = answer_when_ready(call.ask, ResumePolicies(True, None, call.options.accept_data))
         if plan.changes:
-            confirm(options, answers, lambda _: plan.message, 'Resume?')
-        confirmed = plan.plan
-    request = ResumePolicies(options.dry_run, confirmed, options.accept_data)
-    return str(answer_when_ready(answers, request).message)
+            yield Risk(lambda _: plan.message, 'Resume?')
+        call.found = plan.plan
+
+
+def resume(call: Call) -> str:
+    request = ResumePolicies(call.options.dry_run, call.found, call.options.accept_data)
+    return str(answer_when_ready(call.ask, request).message)

@@ -1,7 +1,6 @@
 """`neoctl set keep-history`: the preview of what would be lost, and the confirmation."""
-import json
 import sys
-from argparse import Namespace
+from collections.abc import Iterator
 from contextlib import closing
 from itertools import islice
 from typing import Any
@@ -13,9 +12,8 @@ from ..ctl.losses import kept_history
 from ..ctl.show import count
 from ..protocol.packets import DescribeCluster, PlanHistory
 from ..runtime.ask import NoAnswer
-from .admin_connection import Admins
+from .call import Call, Result, Risk
 from .confirmation import is_terminal
-from .consent import confirm
 
 POLICY = POLICIES[KEEP_HISTORY]
 
@@ -24,16 +22,16 @@ class Loss:
     """What a shorter keep-history removes: `number` transactions (counted up to `most`), the last
     of which is `last`, can no longer be undone.  Raises NoAnswer."""
 
-    def __init__(self, ask: Admins, description: DescribeCluster.Answer, options: Namespace,
-                 tls: dict[str, Any], most: int | None) -> None:
+    def __init__(self, call: Call, description: DescribeCluster.Answer, most: int | None) -> None:
+        options = call.options
         self._seconds, self._most = options.seconds, most
         self.number = self.last = 0
         self.copies: tuple[str, ...] = ()
         self.is_shorter = _is_shorter(description, options.seconds)
         if self.is_shorter:
-            plan = ask(PlanHistory(options.seconds))
+            plan = call.ask(PlanHistory(options.seconds))
             self.upto, self.copies = plan.upto, tuple(plan.copies)
-            self._count(description, options.timeout, tls)
+            self._count(description, options.timeout, call.tls)
 
     def _count(self, description: DescribeCluster.Answer, timeout: float,
                tls: dict[str, Any]) -> None:
@@ -74,28 +72,29 @@ def _is_shorter(description: DescribeCluster.Answer, seconds: int | None) -> boo
     return seconds is not None and (kept is None or seconds < kept)
 
 
-def is_meant(options: Namespace, ask: Admins, tls: dict[str, Any]) -> bool:
-    """Return whether to change the setting.  Raises Declined."""
+def preview(call: Call) -> Result:
+    loss = Loss(call, call.describe(), None)
+    return Result(loss.data(), loss.lines(), indent=None)
+
+
+def survey(call: Call) -> Iterator[Risk]:
     from .truncation import COUNTED
-    as_json = getattr(options, 'json', False)
-    asks = not options.yes and is_terminal()
+    options = call.options
+    if options.dry_run:
+        return
     kept = POLICY.words(options.seconds)
     text = 'with keep-history %s, all older revisions will be removed' % kept
-    description = ask(DescribeCluster())
+    description = call.describe()
     try:
-        loss = Loss(ask, description, options, tls, None if options.dry_run else COUNTED)
+        loss = Loss(call, description, COUNTED)
     except NoAnswer as error:
-        if asks or options.dry_run:
+        if not options.yes and is_terminal():
             raise
         print('Cannot show what will be lost: %s' % printable(str(error)), file=sys.stderr)
-        confirm(options, ask, lambda _: text)
-        return True
-    if options.dry_run:
-        print(json.dumps(loss.data()) if as_json else '\n'.join(loss.lines()))
-        return False
+        yield Risk(lambda _: text)
+        return
     if loss.is_shorter:
         print('\n'.join(['%s%s.' % (line[0].upper(), line[1:]) for line in loss.lines()]),
-              file=sys.stderr if as_json else sys.stdout, flush=True)
-        confirm(options, ask, lambda _: text, 'Set keep-history to %s?' % kept,
-                'count down' if loss.number else 'proceed')
-    return True
+              file=sys.stderr if call.is_json else sys.stdout, flush=True)
+        yield Risk(lambda _: text, 'Set keep-history to %s?' % kept,
+                   'count down' if loss.number else 'proceed')

@@ -2,7 +2,7 @@
 import logging
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, contextmanager
 
 from ZODB.POSException import StorageError
 from ZODB.serialize import referencesf
@@ -11,9 +11,8 @@ from ..client.packing.pack import DAY
 from ..client.tool_storages import WorkerStorage
 from ..cluster.ids import moment
 from ..protocol.limits import CLOCK_TOLERANCE
-from ..protocol.packets import DescribeCluster
 from ..runtime.ask import NoAnswer
-from .consent import confirm
+from .call import Result, Risk
 from .truncation import masters
 
 COUNTED = 'blob chunks count as objects, but the bytes exclude the contents of blobs'
@@ -21,11 +20,9 @@ READ_BY_PEOPLE = logging.Formatter('%(message)s')
 UNPACKED = 'the first transaction'
 
 
-def pack(options, answers, tls):
-    """Pack the cluster, with progress on stderr, and return `(JSON data, lines)`.  Raises Nothing,
-    NoAnswer or Declined.  `tls` are further arguments of the storage."""
-    description = answers(DescribeCluster())
-    ahead = max(0, time.time() - description.clock - CLOCK_TOLERANCE) if description.clock else 0
+@contextmanager
+def connected(call, description):
+    """Yield a storage that shows its progress on stderr.  Raises Nothing or NoAnswer."""
     addresses = masters(description)
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(READ_BY_PEOPLE)
@@ -33,29 +30,43 @@ def pack(options, answers, tls):
     logger.setLevel(logging.INFO)
     logger.addHandler(handler)
     try:
-        with closing(WorkerStorage(addresses, description.cluster, wait_timeout=options.timeout,
-                                   **tls)) as storage:
-            seconds = time.time() - options.days * DAY      # the countdown must not move it
-            before, after = map(moment, storage.internals.packer.limits(seconds))
-            loss = storage.internals.packer.loss(seconds, 'use --days %s', ahead)
-            if loss and not storage.isReadOnly():
-                confirm(options, answers, lambda _: loss)
-            garbage = storage.pack(seconds, referencesf, options.gc, options.dry_run)
-        if garbage is not None and garbage.objects:
-            logger.info(COUNTED)
+        with closing(WorkerStorage(addresses, description.cluster,
+                                   wait_timeout=call.options.timeout, **call.tls)) as storage:
+            yield storage
     except StorageError as error:
         raise NoAnswer(error) from error
     finally:
         logger.removeHandler(handler)
+
+
+def survey(call):
+    description = call.describe()
+    ahead = max(0, time.time() - description.clock - CLOCK_TOLERANCE) if description.clock else 0
+    storage = call.cleanup.enter_context(connected(call, description))
+    seconds = time.time() - call.options.days * DAY     # the countdown must not move it
+    limits = storage.internals.packer.limits(seconds)
+    loss = storage.internals.packer.loss(seconds, 'use --days %s', ahead)
+    call.found = storage, seconds, limits, loss
+    if loss and not storage.isReadOnly():
+        yield Risk(lambda _: loss)
+
+
+def pack(call):
+    options = call.options
+    storage, seconds, limits, loss = call.found
+    garbage = storage.pack(seconds, referencesf, options.gc, options.dry_run)
+    if garbage is not None and garbage.objects:
+        print(COUNTED, file=sys.stderr)
     data = {} if garbage is None else garbage._asdict()
     output = lines(garbage, options.dry_run)
     if options.dry_run:
+        before, after = map(moment, limits)
         data.update(undo_before=before, undo_after=after, warning=loss or None)
         output.append('undo reaches back to %s, and after this pack to %s'
                       % (before or UNPACKED, after or UNPACKED))
         if loss:
             output.append(loss)
-    return data, output
+    return Result(data, output, indent=None)
 
 
 def lines(garbage, dry_run):

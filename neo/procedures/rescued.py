@@ -1,22 +1,22 @@
 """`neoctl print rescued`: the transactions that a cluster saved before it became a standby."""
 import logging
-from argparse import Namespace
 from pathlib import Path
 from typing import Any
 
-from ..cluster.formatting import escaped, json_text, printable
+from ..cluster.formatting import escaped
 from ..cluster.ids import moment, time_of, utc
 from ..configuration.conf_syntax import UsageError
 from ..configuration.option_values import path
 from ..ctl.show import aligned, count
 from ..standby.rescued import Rescue, Transaction, rescues
 from .admin_connection import settings_of
+from .call import Call, Result
 
 DESCRIPTION, CLASSES = 80, 3    # characters and classes on one line
 
 
-def run(options: Namespace) -> int:
-    """Print the list, and return the exit status."""
+def run(call: Call) -> Result:
+    options = call.options
     directory = options.directory or settings_of(options, 'rescue-dir').value('rescue-dir', path)
     if directory is None:
         raise UsageError('`rescue-dir` is not configured: give the directory, as in `neoctl print'
@@ -26,14 +26,10 @@ def run(options: Namespace) -> int:
         found = rescues(Path(directory))
     except OSError as error:
         raise UsageError('%s: %s' % (directory, error.strerror)) from None
-    if getattr(options, 'json', False):
-        print(json_text([_data(rescue) for rescue in found], indent=2))
-    elif not found:
-        print(printable('no rescued transactions in %s on this machine' % directory))
-    else:
-        for rescue in found:
-            print('\n'.join(map(printable, _lines(rescue))))
-    return int(any(rescue.problem for rescue in found))
+    lines = [line for rescue in found for line in _lines(rescue)]
+    return Result([_data(rescue) for rescue in found],
+                  lines or ['no rescued transactions in %s on this machine' % directory],
+                  int(any(rescue.problem for rescue in found)))
 
 
 def _data(rescue: Rescue) -> dict[str, Any]:

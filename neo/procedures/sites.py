@@ -1,8 +1,7 @@
 """`neoctl drill`, `neoctl switchover` and `neoctl takeover`."""
 import sys
 import time
-from argparse import Namespace
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from math import inf
 from typing import Any
 
@@ -11,8 +10,9 @@ from ..cluster.table.sites import REPEAT_IT, SAVING
 from ..ctl.switchover import Switched
 from ..protocol.packets import Drill, Switchover, Takeover
 from ..runtime.ask import NotReady
-from .admin_connection import Admins
-from .consent import confirm, confirm_plan
+from .actions import send_when_ready
+from .call import Call, Risk
+from .surveys import planned
 from .waiting import REPEAT, answer_when_ready, wait
 
 
@@ -31,25 +31,32 @@ def after_rescue(promote: Callable[[], Any], until: float | None) -> Any:
         time.sleep(REPEAT)
 
 
-def run(options: Namespace, answers: Admins) -> Any:
-    """Carry out the command, and return the answer to show."""
-    if options.command == 'drill':
-        if options.end:
-            confirm_plan(options, answers, Drill(True, True), 'End the drill?')
-        else:
-            confirm_plan(options, answers, Drill(False, True), 'Begin the drill?', 'proceed')
-        drill = Drill(options.end, options.dry_run)
-        return after_rescue(lambda: answer_when_ready(answers, drill), answers.until)
-    if options.command == 'takeover':
-        confirm_plan(options, answers, Takeover(True, not options.force), 'Take over?', 'proceed')
-        takeover = Takeover(options.dry_run, not options.force)
-        return after_rescue(lambda: answers(takeover), answers.until)
-    plan = answer_when_ready(answers, Switchover(True, None))
-    if options.dry_run:
-        return plan
-    confirm(options, answers, lambda _: plan.message, 'Switch over?', 'proceed')
-    answer = answers(Switchover(False, plan.epoch))
+def set_state(call: Call) -> str:
+    return after_rescue(lambda: call.ask(call.command.request), call.ask.until).message
+
+
+def survey_takeover(call: Call) -> Iterator[Risk]:
+    yield planned(call, Takeover(True, not call.options.force), 'Take over?', 'proceed')
+
+
+def survey_drill(call: Call) -> Iterator[Risk]:
+    if call.options.end:
+        yield planned(call, Drill(True, True), 'End the drill?')
+    else:
+        yield planned(call, Drill(False, True), 'Begin the drill?', 'proceed')
+
+
+def drill(call: Call) -> str:
+    return after_rescue(lambda: send_when_ready(call), call.ask.until)
+
+
+def survey_switchover(call: Call) -> Iterator[Risk]:
+    call.found = answer_when_ready(call.ask, Switchover(True, None))
+    yield Risk(lambda _: call.found.message, 'Switch over?', 'proceed')
+
+
+def switch_over(call: Call) -> str:
+    answer = call.ask(Switchover(False, call.found.epoch))
     awaited = Switched(answer.epoch, answer.promotes, time.monotonic)
-    wait(answers, awaited, answers.until)
-    answer.message = awaited.done
-    return answer
+    wait(call.ask, awaited, call.ask.until)
+    return awaited.done

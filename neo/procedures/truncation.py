@@ -1,7 +1,6 @@
 """`neoctl truncate`: the preview of what would be removed, and the confirmation."""
 import sys
 import time
-from argparse import Namespace
 from contextlib import closing
 from functools import partial
 from itertools import islice
@@ -17,10 +16,10 @@ from ..cluster.ids import moment, tid_text
 from ..cluster.table.timelines import PACKED
 from ..ctl.losses import kept_history
 from ..ctl.show import Nothing, count
-from ..protocol.packets import DescribeCluster, Truncate
+from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeKind
 from ..runtime.ask import NoAnswer, NotReady
-from .admin_connection import Admins
+from .call import Call, Result, Risk
 from .confirmation import is_terminal
 from .consent import confirm
 
@@ -115,16 +114,24 @@ def loss_of(description: DescribeCluster.Answer, tid: int, timeout: float,
         'before-truncate.blobs', '-c', description.cluster, *as_options(tls)]))
 
 
-def truncate(options: Namespace, answers: Admins, tid: int, tls: dict[str, Any]) -> Any:
-    """Return the primary's answer.  Wait for an automatic pack: if there was nothing to remove
-    before, there may be something afterwards.  Raises Declined."""
-    survey = partial(loss_of, tid=tid, timeout=options.timeout, tls=tls)
-    is_confirmed = waits = False
+def survey(call: Call) -> list[Risk]:
+    loss = partial(loss_of, tid=call.command.request.tid, timeout=call.options.timeout,
+                   tls=call.tls)
+    return [Risk(loss, 'Remove them?')]
+
+
+def preview(call: Call) -> Result:
+    found = Survey(call.describe(), call.command.request.tid, call.options.timeout, call.tls)
+    return Result(found.data(), found.lines(), indent=None)
+
+
+def truncate(call: Call) -> str:
+    """Wait for an automatic pack: if there was nothing to remove before, there may be something
+    afterwards.  Raises Declined."""
+    answers, waits = call.ask, False
     while True:
-        if not is_confirmed:
-            is_confirmed = confirm(options, answers, survey, 'Remove them?')
         try:
-            return answers(Truncate(tid))
+            return answers(call.command.request).message
         except NotReady:
             description = answers(DescribeCluster())
             if (description.state != ClusterState.RUNNING or kept_history(description) is None
@@ -134,3 +141,5 @@ def truncate(options: Namespace, answers: Admins, tid: int, tls: dict[str, Any])
             print('neoctl: waiting for the automatic pack to finish', file=sys.stderr)
             waits = True
         time.sleep(AGAIN)
+        if not call.is_confirmed:
+            call.is_confirmed = confirm(call.options, answers, *survey(call)[0])

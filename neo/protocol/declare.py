@@ -38,6 +38,13 @@ def request(code, route, since=OLDEST, writes=False):
     return declare
 
 
+def requests_on(route):
+    """Return the requests for each step of this route, except those that go both ways."""
+    steps = _parse(route)
+    return [cls for cls in BY_CODE.values() if hasattr(cls, 'Answer')
+            and steps <= cls.routes - cls.Answer.routes]
+
+
 def _parse(route):
     kinds = ['master', 'storage', 'admin', 'client', 'ctl']
     routes = set()

@@ -5,37 +5,30 @@ import os
 import sys
 from contextlib import redirect_stderr
 from difflib import get_close_matches
-from functools import cache, partial
+from functools import cache
+from itertools import chain
 
 from .. import __version__
 from ..cluster.formatting import json_text, printable
 from ..cluster.monitoring.summary import Nothing
-from ..cluster.table.policies import KEEP_HISTORY
 from ..configuration.client_options import CTL_FILE, check_config, print_hints
 from ..configuration.option_sources import CHECK_CONFIG, CREDENTIALS
 from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError, seconds,
                                      tls_options, typed)
-from ..ctl import completion, losses, masters, top
-from ..ctl.commands import Command, Misused, NotAvailable, add_commands, named, names_nodes
-from ..ctl.help import arrange_help
-from ..procedures import holds, keep_history, sites
-from ..procedures.admin_connection import (Admins, admin_addresses, admin_protection, cluster_names,
-                                           settings_of, tls_files)
+from ..ctl import completion
+from ..ctl.arguments import add_arguments
+from ..ctl.commands import Misused, NotAvailable
+from ..ctl.effects import declare
+from ..ctl.help import Paragraphs, description
+from ..procedures.admin_connection import Admins, admin_addresses, settings_of, tls_files
 from ..procedures.confirmation import Declined
-from ..procedures.consent import confirm, confirm_minutes, confirm_plan
-from ..procedures.masters import change
-from ..procedures.waiting import answer_when_ready, wait
-from ..protocol.limits import WAIT_TIMEOUT
-from ..protocol.packets import DescribeCluster, Finalize, ForceStart, PlanFollowing, PlanForcedStart
-from ..protocol.types import ClusterState, Policies
+from ..procedures.runner import run
 from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.security.protection import ProtectionError
-from ..setup.grammar import COMMANDS as SETUP_COMMANDS
-from ..setup.grammar import add_setup_commands
+from .neoctl_table import HIDDEN, PREFIXES, TABLE
 
 
 UNKNOWN = 3                     # status of `--check`, as monitoring plug-ins have it
-BLOB_COMMANDS = ('set', 'blob-store'), ('print', 'blobs'), ('blobs', 'move'), ('blobs', 'check')
 
 
 # -- command line -----------------------------------------------------------------------------
@@ -56,9 +49,33 @@ def parser():
                         help='print the version')
     behind = argparse.ArgumentParser(add_help=False)
     add_general(behind, hidden=True)
-    add_setup_commands(add_commands(result, behind))
-    arrange_help(result)
+    add_commands(result, behind)
+    # The actions of a group are only displayed: parsing uses those of the parser.
+    result._positionals._group_actions.clear()
+    for task, entries in TABLE.items():
+        result.add_argument_group(task)._group_actions.extend(
+            argparse.Action([], entry.name, help=entry.help.split('. ')[0]) for entry in entries)
     return result
+
+
+def add_commands(parser: Parser, general: argparse.ArgumentParser) -> None:
+    after = {'': parser.add_subparsers(metavar='COMMAND', dest='command')}
+    for prefix, help in PREFIXES.items():
+        sub = after[''].add_parser(prefix, help=help, description=help, allow_abbrev=False)
+        after[prefix] = sub.add_subparsers(metavar='WHAT', dest='what', required=True)
+    for entry in chain(*TABLE.values(), HIDDEN):
+        prefix, _, word = entry.name.rpartition(' ')
+        listed = {'help': entry.help} if entry.help else {}
+        sub = after[prefix].add_parser(
+            word, description=description(entry.name, entry.help, entry.destroys), **listed,
+            parents=[] if entry.needs == 'nothing' else [general], formatter_class=Paragraphs,
+            allow_abbrev=False)
+        sub.set_defaults(entry=entry)
+        add_arguments(sub, entry.arguments)
+        declare(sub, entry.destroys, entry.shows)
+    parser.elsewhere = {'status': 'print summary'}
+    for prefix in 'set', 'print':
+        parser.elsewhere.update({word: prefix + ' ' + word for word in after[prefix].choices})
 
 
 shared_parser = cache(parser)           # for a process that runs many commands
@@ -89,221 +106,11 @@ def add_general(parser, hidden=False):
         add('--' + option.key, metavar=option.metavar, help=shown(option.help))
 
 
-def pack(options, answers, tls):
-    # Most commands need no client.
-    from ..procedures import packing
-    print_result(options, *packing.pack(options, answers, tls))
-
-
-def show_top(options, answers, tls):
-    from ..procedures.top import survey
-    found = survey(options, answers, tls)
-    if getattr(options, 'json', False):
-        print(json_text(found, indent=2))
-    else:
-        print('\n'.join(map(printable, top.lines(found, options.limit))))
-
-
-def use_buckets(options, answers, tls):
-    from ..procedures.blobs import blob_commands, blob_store
-    if options.what == 'blob-store':
-        return print_message(options, blob_store.change(options, answers, tls))
-    command = {'blobs': blob_commands.describe, 'move': blob_commands.move,
-               'check': blob_commands.check}[options.what]
-    return report(options, *command(options, answers(DescribeCluster()), tls))
-
-
-def check_all(options, request, answers, tls):
-    """Start the comparison of the copies, and check the buckets meanwhile."""
-    description = answers(DescribeCluster())
-    text = answers(request).message
-    if description.table is None or not Policies.of(description.table.policies).blobs.buckets:
-        return print_message(options, text)
-    if options.arguments != [(None, None)]:
-        return report(options, {'message': text, 'blobs': None},
-                      [text, 'the buckets were not checked: run `neoctl blobs check`'], 0)
-    from ..procedures.blobs import blob_commands
-    if not getattr(options, 'json', False):
-        print(printable(text), flush=True)
-    found, lines, status = blob_commands.check(options, description, tls)
-    return report(options, {'message': text, 'blobs': found}, lines, status)
-
-
-def print_result(options, data, lines, indent=None):
-    if getattr(options, 'json', False):
-        print(json_text(data, indent=indent))
-    else:
-        for line in lines:
-            print(printable(line))
-
-
-def print_message(options, text):
-    print_result(options, {'message': text}, [text], indent=2)
-
-
-def report(options, data, lines, status):
-    print_result(options, data, lines, indent=2)
-    return status
-
-
-def certify(options):
-    """What needs no cluster, but a package that nothing else needs."""
-    try:
-        from ..procedures import certificates
-    except ImportError:
-        raise UsageError('`neoctl cert` needs cryptography 42 or later: pip install cryptography')
-    lines, data = certificates.run(options)
-    print_result(options, data, lines, indent=2)
-
-
-def set_up(options):
-    from ..setup import commands
-    commands.run(options)
-
-
-def truncate(options, command, answers, tls):
-    from ..procedures import truncation
-    tid = command.request.tid
-    if not options.dry_run:
-        return show(options, command, truncation.truncate(options, answers, tid, tls))
-    found = truncation.Survey(answers(DescribeCluster()), tid, options.timeout, tls)
-    print_result(options, found.data(), found.lines())
-
-
-# -- destructive commands: each function returns whether to continue, or raises Declined ----------
-def forces(options, answers):
-    def survey(description):
-        return loss
-    loss = answers(PlanForcedStart()).message
-    if options.dry_run:
-        print_message(options, loss)
-    elif options.yes:
-        print('neoctl: ' + printable(loss), file=sys.stderr)
-    # Nodes may come and go during the wait.  The operator must have seen the latest loss.
-    while confirm(options, answers, survey, 'Start without the missing nodes?'):
-        if answers(DescribeCluster()).state == ClusterState.RUNNING:
-            print_message(options, 'the cluster is running: it has started without force')
-            return False
-        shown = loss
-        loss = answers(PlanForcedStart()).message
-        if loss == shown:
-            break
-    return not options.dry_run
-
-
-def follows(options, answers):
-    def survey(description):
-        plan = answers(request)
-        return plan.message if plan.removes else ''
-    request = PlanFollowing(refuses_drill=options.command == 'standby')
-    if options.dry_run:
-        print_message(options, answers(request).message)
-    confirm(options, answers, survey, 'Remove the transactions that only this cluster has?')
-    return not options.dry_run
-
-
-def accepts_loss(options, answers):
-    survey = partial(losses.loss_of, options)
-    if options.dry_run:
-        print_message(options, survey(answers(DescribeCluster())) or 'nothing would be lost')
-    confirm(options, answers, survey)
-    return not options.dry_run
-
-
-# -- running a command ----------------------------------------------------------------------------
-def changes_masters(options, description, answers):
-    """Carry out `add` or `drop` if it is about a master, and return whether it is."""
-    try:
-        request = masters.request(options, description)
-    except ValueError as error:
-        raise Misused('%s: %s' % (options.command, error)) from None
-    if request is not None:
-        show(options, Command(request, lambda answer: [answer.message], lambda answer: {
-            'message': answer.message, 'warnings': answer.warnings}),
-            change(answers, request, answers.until))
-    return request is not None
-
-
-def show(options, command, answer):
-    if getattr(options, 'json', False):
-        print(json_text(command.data(answer), indent=2))
-    else:
-        for line in command.show(answer):
-            print(printable(line))
-
-
-def run(options, admins=Admins):
-    """Give the exit status; None is 0."""
-    if options.command == 'watch' and getattr(options, 'json', False):
-        raise Misused('watch: --json is not supported; use `print summary --json`')
+def check_settings(options):
     print_hints('neoctl', ['admin', *CREDENTIALS])
-    if options.command == 'print' and options.what == 'rescued':
-        from ..procedures import rescued
-        return rescued.run(options)
     tls = tls_files(options)
-    if options.check_config:
-        admin_addresses(options)
-        return check_config('neoctl', settings_of(options), tls, {'admin': BIND[ADMIN]})
-    answers = admins(admin_addresses(options), options.timeout, admin_protection(options),
-                     *cluster_names(options))
-    options.wait_timeout = options.timeout or WAIT_TIMEOUT
-    options.timeout = options.timeout or TIMEOUT
-    if options.command == 'pack':
-        return pack(options, answers, tls)
-    if options.command == 'top':
-        return show_top(options, answers, tls)
-    if (options.command, getattr(options, 'what', None)) in BLOB_COMMANDS:
-        return use_buckets(options, answers, tls)
-    if options.command == 'blobs' and options.what in ('unpin', 'resume'):
-        from ..procedures.blobs import resuming, unpinning
-        if not accepts_loss(options, answers):
-            return 0
-        text = {'unpin': unpinning.unpin, 'resume': resuming.resume}[options.what](options, answers)
-        return print_message(options, text)
-    if options.command == 'blobs' and options.what == 'forget':
-        from ..procedures.blobs.forgetting import forget
-        return report(options, *forget(options, answers, tls))
-    if options.command in ('retire', 'resume') or getattr(options, 'what', None) == 'holds':
-        return report(options, *holds.run(options, answers))
-    if options.command == 'watch':
-        from ..procedures import watching
-        return watching.watch(answers, answers.until)
-    if names_nodes(options):
-        description = answers(DescribeCluster())
-        if options.command in ('add', 'drop') and changes_masters(options, description, answers):
-            return 0
-        named(options, description)
-    command = options.make(options)
-    confirm_minutes(options)
-    if losses.name_of(options) in losses.COMMANDS and not accepts_loss(options, answers):
-        return 0
-    if options.command in ('drill', 'switchover', 'takeover'):
-        return show(options, command, sites.run(options, answers))
-    if options.command == 'finalize':
-        confirm_plan(options, answers, Finalize(True), 'Finalize?')
-        return show(options, command, answer_when_ready(answers, command.request))
-    if options.command == 'check':
-        return check_all(options, command.request, answers, tls)
-    if options.command == 'truncate':
-        return truncate(options, command, answers, tls)
-    if type(command.request) is ForceStart and not forces(options, answers):
-        return 0
-    if getattr(options, 'state', None) == ClusterState.STARTING_BACKUP and not follows(
-            options, answers):
-        return 0
-    if getattr(options, 'state', None) == ClusterState.STOPPING_BACKUP:
-        return show(options, command,
-                    sites.after_rescue(lambda: answers(command.request), answers.until))
-    if getattr(options, 'what', None) == KEEP_HISTORY and not keep_history.is_meant(
-            options, answers, tls):
-        return 0
-    answer = answers(command.request)
-    awaited = command.awaited
-    if awaited is not None and awaited.is_due(answer):
-        wait(answers, awaited, answers.until)
-        answer.message = awaited.done
-    show(options, command, answer)
-    return command.status(answer)
+    admin_addresses(options)
+    return check_config('neoctl', settings_of(options), tls, {'admin': BIND[ADMIN]})
 
 
 def not_known(options, why):
@@ -348,13 +155,10 @@ def execute(arguments, admins=Admins):
     if options.command is None and not options.check_config:
         grammar.print_help()
         return 2
-    if options.check_config:
-        options.command = None          # it is not run
     try:
-        status = {'cert': certify, **dict.fromkeys(SETUP_COMMANDS, set_up)}.get(
-            options.command, partial(run, admins=admins))(options)
+        status = check_settings(options) if options.check_config else run(options, admins)
         sys.stdout.flush()
-        return status or 0
+        return status
     except (NotAvailable, UsageError, *ProtectionError, Nothing, NoAnswer, Declined) as e:
         why = options.settings.explained(str(e)) if 'settings' in options else str(e)
         if getattr(options, 'check', False):

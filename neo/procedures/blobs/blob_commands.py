@@ -1,9 +1,7 @@
 """The commands of neoctl that use a bucket: `print blobs`, `blobs move` and `blobs check`."""
 import time
-from argparse import Namespace
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
-from typing import Any
 
 from ZODB.POSException import ReadOnlyError, StorageError
 
@@ -27,10 +25,9 @@ from ...jobs.bucket_deletion import ownership, pins
 from ...protocol.packets import DescribeCluster, DescribeSite
 from ...protocol.types import BlobSettings, Bucket, Policies
 from ...runtime.ask import NoAnswer
+from ..call import Call, Result
 from ..top import progress_line
 from ..truncation import masters
-
-Result = tuple[Data, list[str], int]    # for --json, for people, and the exit status
 
 
 def settings_of(description: DescribeCluster.Answer) -> BlobSettings:
@@ -41,12 +38,12 @@ def settings_of(description: DescribeCluster.Answer) -> BlobSettings:
 
 
 @contextmanager
-def connected(options: Namespace, description: DescribeCluster.Answer, tls: dict[str, Any],
+def connected(call: Call, description: DescribeCluster.Answer,
               read_only: bool = True) -> Iterator[tuple[WorkerStorage, Line]]:
     """Yield a Storage, whose blob directory is temporary, and a line for progress."""
     with progress_line() as line, closing(WorkerStorage(
             masters(description), description.cluster, read_only=read_only,
-            wait_timeout=options.wait_timeout, **tls)) as storage:
+            wait_timeout=call.options.wait_timeout, **call.tls)) as storage:
         yield storage, line
 
 
@@ -78,15 +75,15 @@ def _losses(storage: WorkerStorage, settings: BlobSettings, line: Line) -> list[
 
 
 # -- print blobs ----------------------------------------------------------------------------------
-def describe(options: Namespace, description: DescribeCluster.Answer,
-             tls: dict[str, Any]) -> Result:
+def describe(call: Call) -> Result:
+    options, description = call.options, call.describe()
     settings = settings_of(description)
     deletion = summary.policies(description).get('blob-grace')
     buckets = [_bucket(bucket, settings, description.cluster_id, options.timeout)
                for bucket in settings.buckets]
     found = {'blob_store': summary.blob_store(description), 'buckets': buckets,
              'deletion': deletion and {**deletion, 'suspended': settings.suspended or None}}
-    return found, blobs.lines(found), int(any(bucket['problem'] for bucket in buckets))
+    return Result(found, blobs.lines(found), int(any(bucket['problem'] for bucket in buckets)))
 
 
 def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
@@ -117,9 +114,10 @@ def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
 
 
 # -- blobs check ----------------------------------------------------------------------------------
-def check(options: Namespace, description: DescribeCluster.Answer, tls: dict[str, Any]) -> Result:
+def check(call: Call) -> Result:
+    options, description = call.options, call.describe()
     contents, settings = getattr(options, 'contents', False), settings_of(description)
-    with translated(), connected(options, description, tls) as (storage, line):
+    with translated(), connected(call, description) as (storage, line):
         done = BucketCheck(storage, live_buckets(settings), counter(line), contents).run()
         losses = _losses(storage, settings, line)
     unknown = done.others - {bucket.id for bucket in settings.buckets}
@@ -134,13 +132,14 @@ def check(options: Namespace, description: DescribeCluster.Answer, tls: dict[str
                  {'oid': '%#x' % revision.oid, 'tid': '%#018x' % revision.tid,
                   'current': revision.is_current}
                  for revision in fault.revisions]} for fault in done.listed]}
-    return found, blobs.check_lines(found), int(bool(done.faults or unchecked))
+    return Result(found, blobs.check_lines(found), int(bool(done.faults or unchecked)))
 
 
 # -- blobs move -----------------------------------------------------------------------------------
-def move(options: Namespace, description: DescribeCluster.Answer, tls: dict[str, Any]) -> Result:
+def move(call: Call) -> Result:
+    options, description = call.options, call.describe()
     settings_of(description)
-    with translated(), connected(options, description, tls, options.dry_run) as (storage, line):
+    with translated(), connected(call, description, options.dry_run) as (storage, line):
         if not options.dry_run:
             _check_may_commit(storage.internals)
         moving = Move(storage, options.rate * MB, _progress(line))
@@ -157,7 +156,7 @@ def move(options: Namespace, description: DescribeCluster.Answer, tls: dict[str,
                  'forgotten': _losses(storage, settings, line),
                  'unreadable': [{'oid': '%#x' % oid, 'reason': why}
                                 for oid, why in moving.unreadable.items()]}
-    return found, blobs.move_lines(found), int(bool(found['left']) and not options.dry_run)
+    return Result(found, blobs.move_lines(found), int(bool(found['left']) and not options.dry_run))
 
 
 def _check_may_commit(cluster: Internals) -> None:

@@ -17,7 +17,7 @@ from ...jobs.bucket_deletion import ownership
 from ...jobs.bucket_deletion.ownership import Owner
 from ...protocol.packets import DescribeCluster, SetBlobStore
 from ...protocol.types import BlobSettings, Bucket, Site
-from ..admin_connection import Admins
+from ..call import Call
 from .blob_commands import connected, counter, settings_of, translated
 from .probing import probe
 
@@ -26,8 +26,9 @@ LATE_UPLOADS = ('. If applications were running, copy once more, without deletin
 
 
 @translated()
-def change(options: Namespace, answers: Admins, tls: dict[str, Any]) -> str:
+def change(call: Call) -> str:
     """Change the setting, and return the answer.  Raises Nothing and NoAnswer."""
+    options, answers = call.options, call.ask
     if options.store is None:
         if options.endpoint or options.above is not None or options.take_over or options.force:
             raise Misused('set blob-store: `cluster` takes no options')
@@ -63,7 +64,7 @@ def change(options: Namespace, answers: Admins, tls: dict[str, Any]) -> str:
         warning = probe(client, options.timeout)
         is_copy = known not in (None, bucket)
         if is_copy and not options.force:
-            _check_copy(options, description, tls, bucket)
+            _check_copy(call, description, bucket)
         adopts = (takes_over or is_lost or bucket != known) and any(client.list(BLOBS))
         if owner is None or takes_over:
             wish = Owner(bucket.id, description.cluster, description.cluster_id,
@@ -98,8 +99,8 @@ def _check_not_nested(client: BucketClient) -> None:
                               % (url_of(client.bucket), url_of(parent.bucket), owner.cluster))
 
 
-def _check_copy(options: Namespace, description: Any, tls: dict[str, Any], bucket: Bucket) -> None:
-    with connected(options, description, tls) as (storage, line):
+def _check_copy(call: Call, description: Any, bucket: Bucket) -> None:
+    with connected(call, description) as (storage, line):
         done = BucketCheck(storage, [bucket], counter(line)).run()
     if done.unchecked:
         raise Nothing(done.unchecked[bucket])

@@ -1,8 +1,8 @@
 """`neoctl blobs forget` (docs/design/buckets.md, "Forgotten prefixes")."""
 from argparse import Namespace
+from collections.abc import Iterator
 from contextlib import closing, suppress
 from itertools import islice
-from typing import Any
 
 from ...client.blobs.bucket.names import BLOBS, reference_of
 from ...client.blobs.bucket.prefix import BucketClient
@@ -16,31 +16,36 @@ from ...jobs.blob_upkeep.losses import Loss, loss_of
 from ...jobs.bucket_deletion import ownership
 from ...protocol.packets import DescribeCluster, ForgetBucket
 from ...protocol.types import BlobSettings, Bucket
-from ..admin_connection import Admins
-from ..consent import confirm
-from .blob_commands import Result, connected, counter, loss_data, settings_of, translated
+from ..call import Call, Result, Risk
+from .blob_commands import connected, counter, loss_data, settings_of, translated
 
 SAMPLE = 32                     # objects of which one must be readable
 
 
-@translated()
-def forget(options: Namespace, answers: Admins, tls: dict[str, Any]) -> Result:
-    """Raises Nothing and NoAnswer."""
+def survey(call: Call) -> Iterator[Risk]:
+    options, answers = call.options, call.ask
+    call.cleanup.enter_context(translated())
     description = answers(DescribeCluster())
     settings = settings_of(description)
     bucket = _named(options, settings)
     answers(ForgetBucket(bucket, options.undo, True))       # it may refuse, before the long part
-    with connected(options, description, tls) as (storage, line):
+    with connected(call, description) as (storage, line):
         loss = loss_of(storage.internals, bucket.id, counter(line))
     found = loss_data(bucket, loss)
     lines = ['the cluster has %s there' % loss_text(found)]
     if not options.undo and bucket not in forgotten_buckets(settings):
         lines.insert(0, _why_gone(options, bucket, loss))
         if not (options.yes or options.dry_run):
-            confirm(options, answers, lambda _: '; '.join(lines), 'Is it gone for good?')
+            yield Risk(lambda _: '; '.join(lines), 'Is it gone for good?')
             _why_gone(options, bucket, loss)        # the store may be back by now
-    text = answers(ForgetBucket(bucket, options.undo, options.dry_run)).message
-    return {**found, 'dry_run': options.dry_run, 'message': text}, [*lines, text], 0
+    call.found = bucket, found, lines
+
+
+def forget(call: Call) -> Result:
+    options = call.options
+    bucket, found, lines = call.found
+    text = call.ask(ForgetBucket(bucket, options.undo, options.dry_run)).message
+    return Result({**found, 'dry_run': options.dry_run, 'message': text}, [*lines, text])
 
 
 def _named(options: Namespace, settings: BlobSettings) -> Bucket:

@@ -1,5 +1,4 @@
 """`neoctl blobs resume`: only the owner of a prefix deletes there, suspended or not."""
-from argparse import Namespace
 from contextlib import closing
 
 from ZODB.POSException import StorageError
@@ -11,13 +10,14 @@ from ...cluster.table.partition_table import PartitionTable
 from ...jobs.bucket_deletion import ownership
 from ...protocol.packets import DescribeCluster, SetDeletion
 from ...protocol.types import Bucket
-from ..admin_connection import Admins
+from ..call import Call
 from .blob_commands import settings_of
 
 
-def resume(options: Namespace, answers: Admins) -> str:
+def resume(call: Call) -> str:
     """End the suspension, and return the answer.  Raises Nothing if the cluster owns none of its
     prefixes.  The suspension ends even then, or its warning would last forever."""
+    options, answers = call.options, call.ask
     texts = [answers(SetDeletion(None, False, None)).message]
     description = answers(DescribeCluster())
     buckets = live_buckets(settings_of(description))

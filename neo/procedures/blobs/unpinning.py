@@ -1,5 +1,4 @@
 """The pins in buckets, for `neoctl print holds`, `retire` and `blobs unpin`."""
-from argparse import Namespace
 from contextlib import closing
 from typing import NamedTuple
 
@@ -12,7 +11,7 @@ from ...cluster.table.partition_table import PartitionTable
 from ...jobs.bucket_deletion import ownership, pins
 from ...protocol.packets import DescribeCluster, SetDeletion
 from ...protocol.types import Bucket
-from ..admin_connection import Admins
+from ..call import Call
 from .blob_commands import settings_of, translated
 
 
@@ -69,9 +68,10 @@ def find_pins(description: DescribeCluster.Answer,
 
 
 @translated()
-def unpin(options: Namespace, answers: Admins) -> str:
+def unpin(call: Call) -> str:
     """Remove a pin from the table, and from the prefixes that this cluster owns.  Return the
     answer.  Raises Nothing and NoAnswer."""
+    options, answers = call.options, call.ask
     description, name = answers(DescribeCluster()), options.pin
     settings = settings_of(description)
     if not pins.NAME.fullmatch(name) or not settings.buckets:

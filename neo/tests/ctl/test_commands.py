@@ -56,7 +56,7 @@ def parsed(*arguments):
     ('check : tid:7', Check(((None, None),), 7, MAX_TID))])
 def test_what_is_asked(typed, request_):
     options = parsed(*typed.split())
-    assert options.make(options).request == request_
+    assert options.entry.make(options).request == request_
 
 
 NODES = [NodeInfo(id, kind, None, NodeState.RUNNING, name, '', '', '') for id, kind, name in (
@@ -71,7 +71,7 @@ def asked(typed):
     options = parsed(*typed.split())
     assert names_nodes(options)
     named(options, SimpleNamespace(nodes=NODES, primary='M1'))
-    return options.make(options).request
+    return options.entry.make(options).request
 
 
 @pytest.mark.parametrize('typed, request_', [

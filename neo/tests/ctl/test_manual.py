@@ -9,9 +9,10 @@ import pytest
 from ...cluster.monitoring import summary
 from ...configuration.options import ADMIN, BIND
 from ...ctl.details import DETAILS
-from ...ctl.help import TASKS, commands
+from ...ctl.help import commands
 from ...runtime.ask import TIMEOUT
 from ...scripts import neoctl
+from ...scripts.neoctl_table import TABLE
 from .test_show import description
 
 ROOT = Path(__file__).parents[3]
@@ -26,6 +27,7 @@ def options(parser: argparse.ArgumentParser) -> set[str]:
     return {option for action in parser._actions for option in action.option_strings}
 
 
+TASKS = {task: tuple(entry.name for entry in entries) for task, entries in TABLE.items()}
 PARSER = neoctl.parser()
 COMMANDS = dict(commands(PARSER))
 

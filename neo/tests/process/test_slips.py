@@ -16,7 +16,6 @@ from neo.protocol.packets import (DescribeCluster, DescribeHolds, PlanFollowing,
                                   PlanHistory, Truncate)
 from neo.runtime.ask import NoAnswer
 from neo.scripts.neoctl import execute, main, shared_parser
-from neo.setup.grammar import COMMANDS as SETUP_COMMANDS
 
 from ..commands import run_command
 from ..daemons import Cluster
@@ -76,7 +75,7 @@ def test_no_dry_run_sends_a_command(prod):
             return super().__call__(request)
     for command in commands(shared_parser()):
         name = command.prog.removeprefix('neoctl ')
-        if command.get_default('destroys') and name not in SETUP_COMMANDS:
+        if command.get_default('destroys') and command.get_default('entry').needs == 'cluster':
             for arguments in ARGUMENTS.get(name, ['']):
                 words = ('-a %s %s %s -n' % (prod.admin_port, name, arguments)).split()
                 shared_parser().parse_args(words)       # a new command may need ARGUMENTS

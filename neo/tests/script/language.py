@@ -35,20 +35,19 @@ applications are told.  `pytest --rewrite` writes it anew.
 
 With `quietly` before it, a command leaves no trace.
 """
-import argparse
 
 from neo.admin.node import Admin
 from neo.client.commit.retry import BeginAgain
 from neo.client.core.client import Client
 from neo.client.exception import NoObject
 from neo.cluster.ids import tid_at
-from neo.ctl.commands import add_commands
 from neo.ctl.node import Ctl
 from neo.ctl.show import Nothing
 from neo.master.node import Master
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import AMOUNTS
 from neo.protocol.types import MAX_TID, Encoding, Record
+from neo.scripts.neoctl import shared_parser
 from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.node import Storage
 
@@ -293,10 +292,8 @@ class Script:
 
     # -- operators --------------------------------------------------------------------------
     def _ctl(self, admin, *words):
-        grammar = argparse.ArgumentParser()
-        add_commands(grammar, argparse.ArgumentParser(add_help=False))
-        options = grammar.parse_args(words)
-        command = options.make(options)
+        options = shared_parser().parse_args(words)
+        command = options.entry.make(options)
         address = admin.lower(), 10000
         name = 'neoctl'
         self.stage.add(name, None, lambda engine, rnd: Ctl(rnd, address, command.request))

@@ -4,7 +4,7 @@ import shutil
 import subprocess
 import sys
 import zipfile
-from argparse import ArgumentParser, Namespace
+from argparse import Namespace
 from contextlib import chdir
 from pathlib import Path
 from typing import Any
@@ -23,7 +23,6 @@ from ...setup.bundles.release import check_step, own_release
 from ...setup.bundles.sites import read_site
 from ...setup.changes import Changes
 from ...setup.deploy import ssh, target
-from ...setup.grammar import add_setup_commands
 from ...setup.install import restarts
 from ...setup.install.environments import Environment
 from ...setup.install.release_switch import PREVIOUS
@@ -192,9 +191,7 @@ class Host:
 
 
 def parse_setup(words: list[str]) -> Namespace:
-    parser = ArgumentParser()
-    add_setup_commands(parser.add_subparsers(dest='command'))
-    return parser.parse_args(words)
+    return neoctl.shared_parser().parse_args(words)
 
 
 def choose(downgrade: bool = False, old_copy: bool = False, **differences: Any) -> tuple[Any, bool]:

@@ -1,12 +1,11 @@
 """Holds and suspensions that must outlast a failover, or a command that means another one."""
 import io
 import sys
-from argparse import Namespace
 from typing import Any
 
 import pytest
 
-from neo.procedures.holds import run
+from neo.scripts.neoctl import parser, run
 from neo.protocol.packets import AdoptPolicies
 from neo.protocol.types import HoldKind
 from neo.protocol.versions import FINALIZED
@@ -61,5 +60,5 @@ def test_resume_is_refused_after_a_restore_during_its_question(monkeypatch):
     for stream in 'stdin', 'stdout', 'stderr':
         monkeypatch.setattr(sys, stream, Terminal())
     with pytest.raises(NoAnswer, match='changed meanwhile'):
-        run(Namespace(command='resume', yes=False, dry_run=False, accept_data=False), admins)
+        run(parser().parse_args(['resume']), lambda *_: admins)
     assert desk.table.policies.suspended

@@ -1,5 +1,6 @@
 """Switchovers, takeovers and fencing between two simulated sites."""
-from argparse import Namespace
+from contextlib import redirect_stdout
+from io import StringIO
 from collections.abc import Iterator
 from contextlib import closing
 from random import Random
@@ -14,11 +15,11 @@ from neo.cluster.table.sites import SiteRole, claim_of, is_paused, without_fence
 from neo.ctl.awaited import Abandoned
 from neo.ctl.switchover import Switched
 from neo.master.serving.sites.switchover import Switching
-from neo.procedures import sites as command
 from neo.protocol.limits import RESTART_CHECK, RESTART_IDLE, SWITCH_PAUSE
 from neo.protocol.packets import ForceStart, ReportTakeover, Switchover, Takeover, Truncate
 from neo.protocol.types import MAX_ID, NO_SITE, Offer
 from neo.runtime.ask import NoAnswer, NotReady
+from neo.scripts.neoctl import execute
 from neo.simulation.inventory import record_of
 from neo.simulation.simulation import Simulation
 from neo.simulation.switchovers import SWITCHOVER, TAKEOVER, role, table_of
@@ -133,8 +134,9 @@ def test_neoctl_outwaits_a_report_that_is_out_of_date(sites: TwoSites) -> None:
         return answer
     asking: Any = answers
     asking.until = None
-    answer = command.run(Namespace(command='switchover', yes=True, dry_run=False), asking)
-    assert 'is the active site in epoch 1' in answer.message
+    with redirect_stdout(StringIO()) as output:
+        assert execute(['switchover', '-y'], lambda *_: asking) == 0
+    assert 'is the active site in epoch 1' in output.getvalue()
 
 
 def test_a_vote_is_kept_and_none_is_given_during_the_pause(sites: TwoSites) -> None:

@@ -1,0 +1,106 @@
+"""Runs an entry of neoctl's table, and applies -n, -y, --json and the guard for it."""
+from argparse import Namespace
+from collections.abc import Callable, Collection, Iterable
+from pkgutil import resolve_name
+from typing import Any, Literal, NamedTuple
+
+from ..cluster.formatting import json_text, printable
+from ..configuration.client_options import print_hints
+from ..configuration.option_sources import CREDENTIALS
+from ..ctl.arguments import Argument
+from ..ctl.commands import Command, named, names_nodes
+from ..ctl.effects import HARMLESS, SHOWS
+from ..protocol.limits import WAIT_TIMEOUT
+from ..protocol.types import NodeKind
+from ..runtime.ask import TIMEOUT
+from .actions import MasterRequest, change_masters, send
+from .admin_connection import Admins, admin_addresses, admin_protection, cluster_names, tls_files
+from .call import Call, Result, Risk
+from .consent import confirm, confirm_minutes
+
+Output = Result | str | None    # a string is a message
+Action = Callable[[Call], Output]
+
+
+class Lazy(NamedTuple):
+    """A `module:function` of this package, imported on use: most commands need no client."""
+    name: str
+
+    def __call__(self, call: Call) -> Any:
+        return resolve_name('%s.%s' % (__package__, self.name))(call)
+
+
+class Entry:
+    """A command.  `make` gives its request and output, and `action` carries it out.
+
+    If it `destroys` data, `survey` yields each risk, and continues once the guard has passed it.
+    With -n, whose help is `shows`, the loss or the `preview` replaces the action.  The arguments
+    name nodes of these `kinds`, unless `for_master` finds that they ask to change the masters.
+    """
+
+    def __init__(self, name: str, help: str, *arguments: Argument,
+                 needs: Literal['cluster', 'settings', 'nothing'] = 'cluster',
+                 kinds: Collection[NodeKind] = (NodeKind.STORAGE,),
+                 for_master: MasterRequest | None = None,
+                 make: Callable[[Namespace], Command] | None = None,
+                 destroys: str = HARMLESS, shows: str = SHOWS,
+                 survey: Callable[[Call], Iterable[Risk]] | None = None,
+                 preview: Action | None = None, action: Action = send) -> None:
+        if needs == 'cluster' and bool(destroys) != bool(survey):
+            raise TypeError('%s needs both `destroys` and `survey`, or neither' % name)
+        self.name, self.help, self.arguments = name, help, arguments
+        self.needs, self.kinds, self.for_master = needs, kinds, for_master
+        self.destroys, self.shows = destroys, shows
+        self.make, self.survey, self.preview, self.action = make, survey, preview, action
+
+
+def run(options: Namespace, admins: Callable[..., Admins] = Admins) -> int:
+    """Return the exit status.  `admins` makes the callable that sends requests."""
+    entry: Entry = options.entry
+    call = Call(options)
+    if entry.needs != 'nothing':
+        print_hints('neoctl', ['admin', *CREDENTIALS])
+    if entry.needs == 'cluster':
+        call.tls = tls_files(options)
+        call.ask = admins(admin_addresses(options), options.timeout, admin_protection(options),
+                          *cluster_names(options))
+        options.wait_timeout = options.timeout or WAIT_TIMEOUT
+        options.timeout = options.timeout or TIMEOUT
+    with call.cleanup:
+        output = _carry_out(entry, call)
+    return _show(output, call.is_json)
+
+
+def _carry_out(entry: Entry, call: Call) -> Output:
+    options = call.options
+    if names_nodes(options):
+        description = call.describe()
+        if entry.for_master and (result := change_masters(call, entry.for_master, description)):
+            return result
+        named(options, description)
+    if entry.make:
+        call.command = entry.make(options)
+    confirm_minutes(options)
+    if entry.survey:
+        risks = iter(entry.survey(call))
+        if options.dry_run and not entry.preview:
+            risk = next(risks, None)
+            return risk and risk.loss(call.describe()) or 'nothing would be lost'
+        for risk in risks:
+            call.is_confirmed = confirm(options, call.ask, *risk)
+        if entry.preview and options.dry_run:
+            return entry.preview(call)
+    return entry.action(call)
+
+
+def _show(output: Output, is_json: bool) -> int:
+    if output is None:
+        return 0
+    if isinstance(output, str):
+        output = Result({'message': output}, [output])
+    if is_json:
+        print(json_text(output.data, indent=output.indent))
+    else:
+        for line in output.lines:
+            print(printable(line))
+    return output.status
