@@ -23,10 +23,9 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     PinnedStandby, Policies, PolicyStatus, ProtectionType, Record, RecordPosition,
                     Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session, Site,
                     SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging, StorageActivity,
-                    StorageId,
-                    StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Term, Text, Tid,
-                    Time, TombstoneSegment, Trail, Trust, Ttid, Undone, Unfinished, Unreached,
-                    Upstream, Uuid, Version, Vitals, VoterId)
+                    StorageId, StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Term,
+                    Text, Tid, Time, TombstoneSegment, Trail, Trust, Ttid, Undone, Unfinished,
+                    Unreached, Upstream, Uuid, Version, Vitals, VoterId)
 from .versions import NEO_2_5
 
 

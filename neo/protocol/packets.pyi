@@ -9,9 +9,9 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, Bu
                     Metadata, NodeInfo, NodeProtocol, Note, ObjectSerial, Origin, Pack, Packing,
                     PinnedStandby, Policies, PolicyStatus, Record, RecordPosition, Revision,
                     RowCopy, RowDigest, RowTid, SentAlert, Site, SiteReport, SiteStatus,
-                    SlowOperation, Span, Spent, StorageActivity, StoredMetadata, StoredRecord,
-                    Subtotal, Swept, Table, TableKey, TombstoneSegment, Trust, Undone, Unfinished,
-                    Unreached, Upstream, Vitals)
+                    SlowOperation, Span, Spent, Staging, StorageActivity, StoredMetadata,
+                    StoredRecord, Subtotal, Swept, Table, TableKey, TombstoneSegment, Trust, Undone,
+                    Unfinished, Unreached, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -475,6 +475,7 @@ class DescribeCluster(_Packet):
         jobs: tuple[JobProblem, ...] = ...
         pack_awaits_standby: bool = ...
         awaits_start: bool = ...
+        staging: Staging | None = ...
 
 class SetClusterState(_Packet):
     state: int
@@ -510,6 +511,7 @@ class DescribeIds(_Packet):
         protocols: tuple[NodeProtocol, ...] = ...
         jobs: tuple[JobProblem, ...] = ...
         pack_awaits_standby: bool = ...
+        staging: Staging | None = ...
 
 class TellActivity(_Packet):
     class Answer(_Packet):
@@ -1149,6 +1151,21 @@ class NoteRestore(_Packet):
     numbers: tuple[int, ...]
     class Answer(_Packet):
         numbers: tuple[int, ...]
+
+class BeginRefresh(_Packet):
+    source: str
+    source_id: bytes | None
+    buckets: tuple[Bucket, ...]
+    history: bytes | None
+    last_tid: int
+    class Answer(_Packet):
+        history: bytes
+        last_tid: int
+        staging: Staging | None
+
+class UnmarkStaging(_Packet):
+    class Answer(_Packet):
+        message: str
 
 class DescribeRole(_Packet):
     class Answer(_Packet):

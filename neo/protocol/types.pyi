@@ -521,6 +521,11 @@ class Note(NamedTuple):
     @staticmethod
     def of(value: Any) -> Note: ...
 
+class Staging(NamedTuple):
+    source: str
+    time: float
+    is_unfinished: bool
+
 class SentAlert(NamedTuple):
     destination: int
     subject: str

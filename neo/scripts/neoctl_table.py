@@ -19,7 +19,7 @@ from ..procedures.runner import Entry, Lazy
 from ..procedures.surveys import described
 from ..protocol.limits import MAINTENANCE
 from ..protocol.packets import (Drill, Finalize, KillNode, ReleaseHold, SetDeletion, SetPackGc,
-                                SetPackMetadata, SetReplicas, Shrink, Takeover)
+                                SetPackMetadata, SetReplicas, Shrink, Takeover, UnmarkStaging)
 from ..protocol.types import NO_BUCKETS, ClusterState, NodeKind
 from ..setup.grammar import CLUSTER, DATA, OUT
 
@@ -336,6 +336,10 @@ TABLE = {
               shows='only show how many transactions would be removed', make=commands.truncate,
               survey=Lazy('truncation:survey'), preview=Lazy('truncation:preview'),
               action=Lazy('truncation:truncate')),
+        Entry('set staging', 'remove the mark of a staging copy, so that --refresh can no longer'
+              ' erase this cluster',
+              argument('staging', choices=['false'], metavar='false'),
+              make=lambda options: message(UnmarkStaging())),
         Entry('resume', 'end the suspensions that a restore, a truncation or a takeover began',
               flag('--accept-data', help='also accept incomplete data as it is, after an unfinished'
                    ' restore or migration, or a forced takeover'),

@@ -20,16 +20,15 @@ from ..protocol import codec
 from ..protocol.checksum import checksum
 from ..protocol.declare import BY_CODE
 from ..protocol.errors import ProtocolError
-from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, ChangeMasters, Check,
-                                Conflict, Drill, DropStorage, Error, Finalize, Finish, ForceStart,
-                                ForgetBucket, GaveWay, GiveWay, Identify, KillNode, Lock,
-                                BeginRefresh, UnmarkStaging,
-                                MarkPlaceholders, MasterListKnown, MastersKnown, MayBeAhead,
-                                OrderPack, Ping, RelaySite, ReportTakeover, ResumePolicies, Retire,
-                                RetireHolder, SetBlobStore, SetClusterState, SetDeletion, SetPackGc,
-                                SetPackMetadata, SetPolicy, SetPrimary, SetReplicas, Store,
-                                TableChanged, TableTaken, TakeOids, TakeTtids, Truncate, Tweak,
-                                Unlock, Vote, WhatBecameOf)
+from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, BeginRefresh,
+                                ChangeMasters, Check, Conflict, Drill, DropStorage, Error, Finalize,
+                                Finish, ForceStart, ForgetBucket, GaveWay, GiveWay, Identify,
+                                KillNode, Lock, MarkPlaceholders, MasterListKnown, MastersKnown,
+                                MayBeAhead, OrderPack, Ping, RelaySite, ReportTakeover,
+                                ResumePolicies, Retire, RetireHolder, SetBlobStore, SetClusterState,
+                                SetDeletion, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
+                                SetReplicas, Store, TableChanged, TableTaken, TakeOids, TakeTtids,
+                                Truncate, Tweak, Unlock, UnmarkStaging, Vote, WhatBecameOf)
 from ..protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, Ballot, ClusterState,
                               Encoding, Metadata, NodeKind, Record)
 from ..protocol.versions import OLDEST, VERSIONS, preamble

@@ -39,7 +39,7 @@ class Staging:
 
     def wait_until_unused(self) -> None:
         wait_for(lambda: all(node.kind != NodeKind.CLIENT
-                             for node in self.cluster.ask(DescribeCluster()).nodes))
+                             for node in self.cluster.ask(DescribeCluster()).nodes), 'no client')
 
     def command(self) -> tuple[Any, ...]:
         self.wait_until_unused()
@@ -66,6 +66,12 @@ class Staging:
     def leave_unfinished(self) -> None:
         with closing(WorkerStorage(self.cluster.masters, self.cluster.name)) as storage:
             storage.internals.ask(AdoptFacts(0, 0, 0, True))
+
+    def crash(self) -> None:
+        for node in *self.cluster.storages, self.cluster.master:
+            node.kill()
+        self.cluster.start()
+        self.cluster.wait_running()
 
     def exported(self) -> tuple[str, str, str]:
         path = str(self.production.directory / 'Data.fs')
@@ -103,6 +109,9 @@ def test_refreshes_from_a_backup(staging: Staging) -> None:
     succeeds(*staging.command(), '--at', hex(staging.first))
     assert staging.contents() == staging.earlier
     assert sorted(production.folder.rglob('*')) == files
+    assert staging.cluster.ctl('set', 'staging', 'false').returncode == 0
+    staging.crash()
+    assert 'is not marked' in fails(*staging.command())
     assert "the source's own cluster" in fails(
         '--restore', production.folder, '--refresh', '-y', *address(production.cluster))
 
@@ -128,10 +137,7 @@ def test_a_damaged_backup_erases_nothing(staging: Staging, pattern: str,
 def test_an_unfinished_refresh_is_hidden_and_resumes(staging: Staging) -> None:
     succeeds(*staging.command(), '--at', hex(staging.first))
     staging.leave_unfinished()
-    for node in staging.cluster.master, *staging.cluster.storages:
-        node.kill()
-    staging.cluster.start()
-    staging.cluster.wait_running()
+    staging.crash()
     with pytest.raises(ClusterUnavailable, match='refresh of this staging copy has not finished'):
         staging.cluster.client(read_only=True, wait_timeout=.5).lastTransaction()
     said = succeeds(*staging.command())
@@ -197,7 +203,7 @@ def test_the_last_moment(staging: Staging) -> None:
     def edit() -> bool:
         staging.edit()
         wait_for(lambda: [node.kind for node in cluster.ask(DescribeCluster()).nodes].count(
-            NodeKind.CLIENT) == 1)
+            NodeKind.CLIENT) == 1, 'one client')
         return False
 
     succeeds(*staging.command())
