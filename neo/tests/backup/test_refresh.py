@@ -26,6 +26,7 @@ from neo.scripts.refresh import Refresh
 from ..advice import advised
 from ..daemons import Cluster, wait_for
 from .sites import Contents, Site, address, contents, fails, run, succeeds
+from .test_buckets import Store
 
 
 class Staging:
@@ -61,7 +62,7 @@ class Staging:
             return site.contents()
 
     def mark(self) -> Any:
-        return json.loads(self.cluster.ctl('--json', 'print', 'summary').stdout)['staging']
+        return json.loads(self.cluster.ctl('--json', 'print', 'summary')[0])['staging']
 
     def leave_unfinished(self) -> None:
         with closing(WorkerStorage(self.cluster.masters, self.cluster.name)) as storage:
@@ -100,7 +101,7 @@ def test_refreshes_from_a_backup(staging: Staging) -> None:
     assert staging.mark() is None
     assert 'would become a staging copy' in succeeds(*staging.command())
     assert staging.contents() == production.contents()
-    summary = staging.cluster.ctl('print', 'summary').stdout
+    summary = staging.cluster.ctl('print', 'summary')[0]
     assert 'a copy of %s, refreshed at 2' % production.folder in summary
     staging.edit()
     said = succeeds(*staging.command(), '--no-history', '--no-blobs')
@@ -109,7 +110,7 @@ def test_refreshes_from_a_backup(staging: Staging) -> None:
     succeeds(*staging.command(), '--at', hex(staging.first))
     assert staging.contents() == staging.earlier
     assert sorted(production.folder.rglob('*')) == files
-    assert staging.cluster.ctl('set', 'staging', 'false').returncode == 0
+    assert staging.cluster.ctl('set', 'staging', 'false')[1] == 0
     staging.crash()
     assert 'is not marked' in fails(*staging.command())
     assert "the source's own cluster" in fails(
@@ -156,8 +157,8 @@ def test_a_backup_of_staging_protects_it_and_has_no_mark(staging: Staging, tmp_p
     succeeds(*staging.command())
     succeeds(tmp_path / 'of-staging', *address(staging.cluster))
     words = advised(fails(*staging.command()), 'needs that no more, run `neoctl retire %s`')
-    done = staging.cluster.ctl(*words, '-y')
-    assert done.returncode == 0, done.stderr
+    said, status = staging.cluster.ctl(*words, '-y')
+    assert status == 0, said
     succeeds(*staging.command())
     staging.cluster.ctl('truncate', '0x0', '-y')
     succeeds('--restore', tmp_path / 'of-staging', *address(staging.cluster))
@@ -198,7 +199,7 @@ def test_the_last_moment(staging: Staging) -> None:
             refresh.prepare(FileSide(path, blobs), None, side)
 
     def empty() -> bool:
-        return bool(cluster.ctl('truncate', '0x0', '-y').returncode)
+        return bool(cluster.ctl('truncate', '0x0', '-y')[1])
 
     def edit() -> bool:
         staging.edit()
@@ -214,6 +215,23 @@ def test_the_last_moment(staging: Staging) -> None:
     assert sorted(staging.contents()) == [0, 1, 2, 7]
     with pytest.raises(MigrationError, match='has changed meanwhile'):
         prepare(empty)
+
+
+@pytest.mark.release
+def test_the_prefix_of_production_is_only_read(staging: Staging, tmp_path: Path) -> None:
+    production, site = staging.production, Site(staging.cluster, tmp_path)
+    theirs, ours = Store(production), Store(site)
+    site.storage.close()
+    with theirs, closing(theirs.client), ours, closing(ours.client):
+        production.commit({}, {3: b'in the bucket'})
+        production.back_up('--reference-blobs')
+        theirs.requests.clear()
+        succeeds(*staging.command())
+        assert ours.key(b'in the bucket') and staging.contents() == production.contents()
+        status, said = staging.migrate(uri_of(production.cluster, tmp_path))
+        assert status == 0, said
+        assert {method for method, _ in theirs.requests} <= {'GET', 'HEAD'}
+        assert staging.contents() == production.contents()
 
 
 def test_only_a_resumed_refresh_starts_over() -> None:

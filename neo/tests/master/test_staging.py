@@ -118,7 +118,7 @@ def test_one_of_two_sites(stage: Stage) -> None:
     stage.change(site=NO_SITE._replace(fenced=True))
     assert 'read-only' in stage.refused()
     stage.change(upstream=Upstream('paris', bytes(16), bytes(16), None, None))
-    assert 'standby of cluster paris' in stage.refused()
+    assert 'is or was a standby of cluster paris' in stage.refused()
     assert stage.mark() is None
 
 

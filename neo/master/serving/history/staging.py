@@ -5,10 +5,13 @@ from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.blob_settings import overlap, url_of
 from ....cluster.table.collecting import SWEEPER, WORKER
 from ....cluster.table.incomplete import ACCEPT
+from ....cluster.table.partition_table import PartitionTable
 from ....protocol.packets import BeginRefresh, UnmarkStaging
 from ....protocol.types import ClientKind, ClusterState, NodeKind
 from ...announcements import ordered
+from ...members import Members
 from ..parts import MasterWithServing
+from .registry import Registry
 
 
 @handles(BeginRefresh, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
@@ -17,13 +20,19 @@ def begin_refresh(master: MasterWithServing, peer: Peer, packet: BeginRefresh,
     if not may_send_commands(peer.role):
         raise refused('a refresh requires an operator certificate')
     master.check_no_change()
-    _check_cluster(master, packet)
-    _check_users(master, peer)
     serving, history = master.serving, master.tables.history
     assert history is not None
-    last = serving.transactions.last
+    last, mark = serving.transactions.last, serving.staging.read()
+    if packet.source_id == master.cluster.id:
+        raise refused("it is the source's own cluster, or a clone of its disks")
+    _check_table(master.tables.newest, packet)
+    master.check_writable()
+    if last and not mark:
+        raise refused('it has data, and is not marked as a staging copy. The first refresh needs'
+                      ' an empty cluster')
+    _check_users(serving.registry, master.members, peer)
     if (packet.history, packet.last_tid) != (history, last):
-        master.answer(peer, request_id, BeginRefresh.Answer(history, last, serving.staging.read()))
+        master.answer(peer, request_id, BeginRefresh.Answer(history, last, mark))
         return
     serving.truncation.check(0)
     ordered(master, peer, 'removing all transactions, to become a staging copy of %s',
@@ -35,31 +44,23 @@ def begin_refresh(master: MasterWithServing, peer: Peer, packet: BeginRefresh,
     serving.truncation.cut(table.amended(restoring=True), 0, timeline)
 
 
-def _check_cluster(master: MasterWithServing, packet: BeginRefresh) -> None:
-    table = master.tables.newest
-    if packet.source_id == master.cluster.id:
-        raise refused("it is the source's own cluster, or a clone of its disks")
+def _check_table(table: PartitionTable, packet: BeginRefresh) -> None:
     if table.upstream is not None:
         raise refused('it is or was a standby of cluster %s', table.upstream.cluster)
-    master.check_writable()
-    if master.serving.transactions.last and not master.serving.staging.read():
-        raise refused('it has data, and is not marked as a staging copy. The first refresh needs'
-                      ' an empty cluster')
     for own in table.policies.blobs.buckets:
         if any(own.id == other.id or overlap(own, other) for other in packet.buckets):
             raise refused('it shares %s with the source. A staging cluster needs its own prefix'
                           ' for blobs', url_of(own))
 
 
-def _check_users(master: MasterWithServing, sender: Peer) -> None:
-    registry = master.serving.registry
+def _check_users(registry: Registry, members: Members, sender: Peer) -> None:
     for entry in registry.dependents():
         raise refused('%s depends on it. If this cluster needs that no more, run `neoctl retire %s`'
                       ' there', entry.title, registry.argument(entry))
-    for client in master.members.clients.values():
+    for client in members.clients.values():
         if client is sender or client.data.name in (WORKER, SWEEPER):
             continue
-        name = master.members.describe(client.id)
+        name = members.describe(client.id)
         if client.data.client_kind in (ClientKind.BACKUP, ClientKind.STANDBY):
             raise refused('%s is copying its data, for a backup, an export or a standby', name)
         if not client.data.read_only:
