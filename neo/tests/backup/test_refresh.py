@@ -24,6 +24,7 @@ from neo.scripts import neomigrate
 from neo.scripts.refresh import Refresh
 
 from ..advice import advised
+from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
 from .sites import Contents, Site, address, contents, fails, run, succeeds
 from .test_buckets import Store
@@ -157,7 +158,7 @@ def test_a_backup_of_staging_protects_it_and_has_no_mark(staging: Staging, tmp_p
     succeeds(*staging.command())
     succeeds(tmp_path / 'of-staging', *address(staging.cluster))
     words = advised(fails(*staging.command()), 'needs that no more, run `neoctl retire %s`')
-    said, status = staging.cluster.ctl(*words, '-y')
+    said, status = staging.cluster.ctl(*words, '--force')       # the backup has only just run
     assert status == 0, said
     succeeds(*staging.command())
     staging.cluster.ctl('truncate', '0x0', '-y')
@@ -203,6 +204,7 @@ def test_the_last_moment(staging: Staging) -> None:
 
     def edit() -> bool:
         staging.edit()
+        staging.leave_unfinished()
         wait_for(lambda: [node.kind for node in cluster.ask(DescribeCluster()).nodes].count(
             NodeKind.CLIENT) == 1, 'one client')
         return False
@@ -212,6 +214,7 @@ def test_the_last_moment(staging: Staging) -> None:
         prepare(lambda: True)
     with pytest.raises(MigrationError, match='has changed meanwhile'):
         prepare(edit)
+    assert cluster.ctl('resume', '--accept-data', '-y')[1] == 0
     assert sorted(staging.contents()) == [0, 1, 2, 7]
     with pytest.raises(MigrationError, match='has changed meanwhile'):
         prepare(empty)
@@ -232,6 +235,8 @@ def test_the_prefix_of_production_is_only_read(staging: Staging, tmp_path: Path)
         assert status == 0, said
         assert {method for method, _ in theirs.requests} <= {'GET', 'HEAD'}
         assert staging.contents() == production.contents()
+        use_bucket(staging.cluster, theirs.client.bucket._replace(endpoint=theirs.endpoint))
+        assert 'it shares s3://' in fails(*staging.command())
 
 
 def test_only_a_resumed_refresh_starts_over() -> None:
