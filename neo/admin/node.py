@@ -225,6 +225,7 @@ class Admin(Node):
             self.table, *told, protocols=() if ids is None else ids.protocols,
             jobs=() if ids is None else ids.jobs,
             pack_awaits_standby=ids is not None and ids.pack_awaits_standby,
+            used=0 if ids is None else ids.used,
             awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
 
     def _backup(self, age):

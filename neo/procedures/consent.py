@@ -8,6 +8,7 @@ from ..cluster.durations import period_words
 from ..protocol.packets import DescribeCluster
 from .admin_connection import Admins
 from .confirmation import UNCHANGED, Declined, Unasked, confirmed, guard, is_terminal
+from .identity import portrait
 
 CHANGED = 'the cluster has changed meanwhile, so nothing was done: check it, and repeat the command'
 
@@ -21,7 +22,7 @@ def confirm(options: Namespace, answers: Admins, survey: Callable[[DescribeClust
     started = time.monotonic()
     before = answers(DescribeCluster())
     if loss := survey(before):
-        guard(options, before.cluster, loss, question, unasked)
+        guard(options, before.cluster, loss + '\n' + portrait(before), question, unasked)
     if answers.until is not None:
         answers.until += time.monotonic() - started
     if loss and _is_another_timeline(before, answers(DescribeCluster())):

@@ -2,17 +2,19 @@
 import logging
 import sys
 import time
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 
 from ZODB.POSException import StorageError
 from ZODB.serialize import referencesf
 
 from ..client.packing.pack import DAY
 from ..client.tool_storages import WorkerStorage
-from ..cluster.ids import moment
+from ..cluster.ids import LAST_BACKUP, moment
 from ..protocol.limits import CLOCK_TOLERANCE
+from ..protocol.packets import DescribeCluster, DescribeHolds
+from ..protocol.types import HoldKind
 from ..runtime.ask import NoAnswer
-from .call import Result, Risk
+from .call import Call, Result, Risk
 from .truncation import masters
 
 COUNTED = 'blob chunks count as objects, but the bytes exclude the contents of blobs'
@@ -46,9 +48,28 @@ def survey(call):
     seconds = time.time() - call.options.days * DAY     # the countdown must not move it
     limits = storage.internals.packer.limits(seconds)
     loss = storage.internals.packer.loss(seconds, 'use --days %s', ahead)
+    unsaved = unsaved_history(call, description, storage, *limits)
+    loss = '; '.join(filter(None, [loss, unsaved]))
     call.found = storage, seconds, limits, loss
     if loss and not storage.isReadOnly():
         yield Risk(lambda _: loss)
+
+
+def unsaved_history(call: Call, description: DescribeCluster.Answer, storage: WorkerStorage,
+                    packed: int, tid: int) -> str:
+    """Describe what a pack up to `tid` removes before a backup has it, or return ''."""
+    saved = []
+    if description.backup and description.backup.last:
+        saved.append((description.backup.last.tid, 'the last backup'))
+    with suppress(NoAnswer):            # NEO 2.2 knows only the last one
+        saved += [(holder.copied, 'the backup ' + holder.name)
+                  for holder in call.ask(DescribeHolds()).holders
+                  if holder.kind == HoldKind.BACKUP and holder.copied and holder.id != LAST_BACKUP]
+    end, name = min(saved, default=(tid, ''))
+    if not storage.internals.packer.has_commits(max(packed, end), tid):
+        return ''
+    return ('this pack removes the history up to %s, but %s ends at %s. To keep that history, back'
+            ' up first' % (moment(tid), name, moment(end) or 'an empty database'))
 
 
 def pack(call):

@@ -1,8 +1,8 @@
-"""Runs an entry of neoctl's table, and applies -n, -y, --json and the guard for it."""
+"""Runs an entry of neoctl's table, and applies -n, -y, --json, the identity check and the guard."""
 from argparse import Namespace
 from collections.abc import Callable, Collection, Iterable
 from pkgutil import resolve_name
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal
 
 from ..cluster.formatting import json_text, printable
 from ..configuration.client_options import print_hints
@@ -14,7 +14,8 @@ from ..protocol.limits import WAIT_TIMEOUT
 from ..protocol.types import NodeKind
 from ..runtime.ask import TIMEOUT
 from .actions import MasterRequest, change_masters, send
-from .admin_connection import Admins, admin_addresses, admin_protection, cluster_names, tls_files
+from .admin_connection import (Admins, admin_addresses, admin_protection, cluster_names,
+                               required_masters, tls_files)
 from .call import Call, Result, Risk
 from .consent import confirm, confirm_minutes
 
@@ -22,12 +23,9 @@ Output = Result | str | None    # a string is a message
 Action = Callable[[Call], Output]
 
 
-class Lazy(NamedTuple):
-    """A `module:function` of this package, imported on use: most commands need no client."""
-    name: str
-
-    def __call__(self, call: Call) -> Any:
-        return resolve_name('%s.%s' % (__package__, self.name))(call)
+def lazy(name: str) -> Callable[[Call], Any]:
+    """Import a `module:function` of this package on use: most commands need no client."""
+    return lambda call: resolve_name('%s.%s' % (__package__, name))(call)
 
 
 class Entry:
@@ -61,9 +59,10 @@ def run(options: Namespace, admins: Callable[..., Admins] = Admins) -> int:
     if entry.needs != 'nothing':
         print_hints('neoctl', ['admin', *CREDENTIALS])
     if entry.needs == 'cluster':
+        masters = required_masters(options) if entry.destroys else None
         call.tls = tls_files(options)
         call.ask = admins(admin_addresses(options), options.timeout, admin_protection(options),
-                          *cluster_names(options))
+                          *cluster_names(options), masters)
         options.wait_timeout = options.timeout or WAIT_TIMEOUT
         options.timeout = options.timeout or TIMEOUT
     with call.cleanup:

@@ -17,11 +17,12 @@ from ..cluster.table.timelines import PACKED
 from ..ctl.losses import kept_history
 from ..ctl.show import Nothing, count
 from ..protocol.packets import DescribeCluster
-from ..protocol.types import ClusterState, NodeKind
+from ..protocol.types import ClusterState
 from ..runtime.ask import NoAnswer, NotReady
 from .call import Call, Result, Risk
 from .confirmation import is_terminal
 from .consent import confirm
+from .identity import masters_of
 
 AGAIN = .5                      # seconds between two attempts during an automatic pack
 COUNTED = 100_000               # limit before a confirmation: the operator is waiting
@@ -29,8 +30,7 @@ COUNTED = 100_000               # limit before a confirmation: the operator is w
 
 def masters(description: DescribeCluster.Answer) -> str:
     """Return the addresses of the masters as a client expects them; raise Nothing."""
-    found = [info.address for info in description.nodes
-             if info.kind == NodeKind.MASTER and info.address]
+    found = masters_of(description)
     if description.primary is None or not found:
         raise Nothing(description.reason or 'there is no primary master')
     if description.table is None and description.state == ClusterState.RECOVERING:

@@ -26,6 +26,7 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Term, Text, Tid,
                     Time, TombstoneSegment, Trail, Trust, Ttid, Undone, Unfinished, Unreached,
                     Upstream, Uuid, Version, Vitals, VoterId)
+from .versions import NEO_2_5
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -813,6 +814,7 @@ class DescribeCluster:
         jobs: New(List(JobProblem, 8), (), since=4)
         pack_awaits_standby: New(Bool, False, since=4)
         awaits_start: FromText(Bool, 'reason', older_texts.awaits_start)
+        used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
@@ -869,6 +871,7 @@ class DescribeIds:
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
         pack_awaits_standby: New(Bool, False, since=4)
+        used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
 
 
 @request(code=104, route='master -> client, master -> storage')

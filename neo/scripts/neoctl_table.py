@@ -15,7 +15,7 @@ from ..ctl.tids import tid
 from ..procedures import actions, holds, keep_history, sites, surveys
 from ..procedures.actions import send_when_ready
 from ..procedures.call import Call
-from ..procedures.runner import Entry, Lazy
+from ..procedures.runner import Entry, lazy
 from ..procedures.surveys import described
 from ..protocol.limits import MAINTENANCE
 from ..protocol.packets import (Drill, Finalize, KillNode, ReleaseHold, SetDeletion, SetPackGc,
@@ -274,10 +274,11 @@ TABLE = {
                        ' history)'),
               argument('--no-gc', action='store_false', dest='gc',
                        help='remove old revisions only, which is much faster'),
-              destroys='history that a `keep-history` other than `all` keeps', shows='only show how'
+              destroys='history that a `keep-history` other than `all` keeps, or that a backup'
+              ' lacks', shows='only show how'
               ' far back undo would reach, and how many objects are unreferenced',
-              survey=Lazy('packing:survey'), preview=Lazy('packing:pack'),
-              action=Lazy('packing:pack')),
+              survey=lazy('packing:survey'), preview=lazy('packing:pack'),
+              action=lazy('packing:pack')),
         Entry('print pack',
               'the time up to which the history was packed, and the progress of each storage',
               make=commands.printing('pack')),
@@ -334,8 +335,8 @@ TABLE = {
                        ' everything'),
               destroys='all later transactions',
               shows='only show how many transactions would be removed', make=commands.truncate,
-              survey=Lazy('truncation:survey'), preview=Lazy('truncation:preview'),
-              action=Lazy('truncation:truncate')),
+              survey=lazy('truncation:survey'), preview=lazy('truncation:preview'),
+              action=lazy('truncation:truncate')),
         Entry('resume', 'end the suspensions that a restore, a truncation or a takeover began',
               flag('--accept-data', help='also accept incomplete data as it is, after an unfinished'
                    ' restore or migration, or a forced takeover'),
@@ -357,19 +358,19 @@ TABLE = {
               flag('--take-over', help='become the owner of the prefix of another cluster, such as'
                    ' a lost one whose backup you will restore'),
               flag('--force', help='use a copy of a prefix even if it lacks objects'),
-              action=Lazy('blobs.blob_store:change')),
+              action=lazy('blobs.blob_store:change')),
         Entry('print blobs', 'where new blobs go, the owner and the pins of each bucket, and the'
-              ' state of deletion', action=Lazy('blobs.blob_commands:describe')),
+              ' state of deletion', action=lazy('blobs.blob_commands:describe')),
         Entry('blobs move', 'move existing blobs to where `blob-store` says, while applications'
               ' keep running. After an interruption, run it again',
               flag('-n', '--dry-run', help='only show what would move'),
               argument('--rate', type=number, metavar='MB/s', default=blobs.RATE,
                        help='average rate; 0 means no limit (default: %d)' % blobs.RATE),
-              action=Lazy('blobs.blob_commands:move')),
+              action=lazy('blobs.blob_commands:move')),
         Entry('blobs check',
               'find objects that are missing from the buckets, or have the wrong size',
               flag('--contents', help='also download and verify all objects'),
-              action=Lazy('blobs.blob_commands:check')),
+              action=lazy('blobs.blob_commands:check')),
         Entry('set blob-grace',
               'how long an object stays in the bucket after nothing needs it any more',
               policies.GRACE,
@@ -381,12 +382,12 @@ TABLE = {
         Entry('blobs resume', 'delete unreferenced objects again, after `suspend`, a truncation, a'
               ' forced start, a takeover or a restore',
               destroys='unreferenced objects in buckets', survey=described(losses.resume_deletion),
-              action=Lazy('blobs.resuming:resume')),
+              action=lazy('blobs.resuming:resume')),
         Entry('blobs unpin', 'stop keeping objects for a backup, a standby or a previous owner that'
               ' is gone for good. If it still exists, it loses blobs',
               argument('pin', metavar='PIN', help='its name, as `print blobs` shows it'),
               destroys='blobs that only the holder needs', survey=described(losses.unpin),
-              action=Lazy('blobs.unpinning:unpin')),
+              action=lazy('blobs.unpinning:unpin')),
         Entry('blobs forget', 'declare a prefix gone for good, so that the cluster, backups and'
               ' migrations stop contacting it. This deletes nothing',
               argument('store', metavar='s3://BUCKET/PREFIX', type=blobs.discreet(parse_url),
@@ -397,8 +398,8 @@ TABLE = {
               flag('--force',
                    help='take errors of the store or of the credentials as a sign that it is gone'),
               destroys='access to the blobs in that prefix', shows='only count the affected blobs',
-              survey=Lazy('blobs.forgetting:survey'), preview=Lazy('blobs.forgetting:forget'),
-              action=Lazy('blobs.forgetting:forget')),
+              survey=lazy('blobs.forgetting:survey'), preview=lazy('blobs.forgetting:forget'),
+              action=lazy('blobs.forgetting:forget')),
     ],
     'Use a second site': [
         Entry('standby', 'make this cluster a read-only standby of the other site',
@@ -429,7 +430,7 @@ TABLE = {
               ' became a standby. Needs no cluster',
               argument('directory', nargs='?', metavar='DIR',
                        help='default: the `rescue-dir` of the configuration'),
-              needs='settings', action=Lazy('rescued:run')),
+              needs='settings', action=lazy('rescued:run')),
     ],
     'Manage certificates': [
         cert('cert init',

@@ -36,6 +36,7 @@ from ..copying.sides import reason
 from ..copying.without_history import check_has_history
 from ..disk import make_directories
 from ..procedures.confirmation import guard
+from ..procedures.identity import outline
 from ..protocol.types import MAX_TID
 from .backup_options import with_point
 from .neomigrate import Stop, writing
@@ -266,8 +267,11 @@ class RestoreJob:
                 result = '%s would be restored' % objects
             else:
                 if restore.wanted[self.options.object].exists:
+                    about = outline(cluster.masters, cluster.storage.getSize(),
+                                    cluster.read_state().last)
                     guard(self.options, cluster.name, 'object %#x would be overwritten from a'
-                          ' backup of cluster %s' % (self.options.object, branch.files[0].cluster))
+                          ' backup of cluster %s\n%s'
+                          % (self.options.object, branch.files[0].cluster, about))
                 result = '%s restored by transaction %s' % (objects, tid_text(restore.commit()))
             print(result + self.report_losses('this restore'))
         return 0

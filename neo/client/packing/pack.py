@@ -81,13 +81,18 @@ class Packer:
             return ''
         age = kept + ahead
         start = max(packed, tid_at(max(0, time.time() - age + kept * ROUNDING)))
-        with suppress(BrokenData):
-            if tid <= start or all(map(is_of_pack, self._history.stored_metadata(
-                    start + 1, tid + 1))):
-                return ''
+        if not self.has_commits(start, tid):
+            return ''
         days = '%.10g' % (math.ceil(age * 10_000 / DAY) / 10_000)
         return ('this pack removes the history up to %s, although keep-history is %s. To keep that'
                 ' much, %s' % (utc(time_of(tid)), period_words(kept), remedy % days))
+
+    def has_commits(self, after: int, upto: int) -> bool:
+        """Return whether anything but a pack may have committed in this range."""
+        with suppress(BrokenData):
+            return after < upto and not all(map(
+                is_of_pack, self._history.stored_metadata(after + 1, upto + 1)))
+        return True
 
     def _run(self, seconds, referencesf, gc, dry_run):
         packed, tid = self.limits(seconds)

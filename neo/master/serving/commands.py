@@ -19,7 +19,7 @@ from ...cluster.table.partition_table import PartitionTable
 from ...protocol.limits import MAX_REPLICAS
 from ...protocol.packets import (AddStorages, Check, DescribeIds, DropStorage, KillNode, Leave,
                                  SetClusterState, SetReplicas, Shrink, Tweak)
-from ...protocol.types import (CellState, CheckedRow, ClusterState, ErrorCode, Incomplete,
+from ...protocol.types import (MAX_ID, CellState, CheckedRow, ClusterState, ErrorCode, Incomplete,
                                JobProblem, NodeKind)
 from ..announcements import ordered
 from ..import_progress import Imports
@@ -83,6 +83,7 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         serving.standby.lag() if serving else None,
         tuple(filter(None, [part.status() for part in serving.policies])) if serving else (),
         serving.switching.status() if serving else None,
+        used=min(MAX_ID, sum(it.data.space.used or 0 for it in master.members.storages.values())),
         protocols=master.members.protocols(),
         jobs=job_problems(master.backups, master.imports,
                           serving.transactions.last_told if serving else None,

@@ -86,6 +86,24 @@ def test_a_pack_of_history_that_is_to_be_kept(start, release, caplog):
         assert not storage.undoLog(0, 9) and 'pack with days=1.0834' in caplog.text
 
 
+def test_a_pack_of_history_that_a_backup_lacks(start, tmp_path):
+    with Cluster(admin=True) as cluster:
+        site = Site(cluster, tmp_path)
+        pack = 'neoctl', '-a', cluster.admin_port, 'pack', '--no-gc'
+        site.commit({0: b'first'})
+        at_once(start(*pack))
+        site.back_up()
+        site.commit({0: b'second'})
+        at_once(start('neobackup', tmp_path / 'later', *address(cluster)))
+        at_once(start(*pack, '--days', 1))
+        assert 'back up first' in at_once(start(*pack, '-n'))
+        assert site.folder.name + ' ends at' in cancelled(start(*pack))
+        assert site.storage.undoLog(0, 9)
+        site.back_up()
+        at_once(start(*pack))
+        assert not site.storage.undoLog(0, 9)
+
+
 def test_neobackup_counts_down_only_before_a_loss(start, tmp_path):
     with Cluster() as cluster:
         site = Site(cluster, tmp_path)
@@ -98,6 +116,7 @@ def test_neobackup_counts_down_only_before_a_loss(start, tmp_path):
         at_once(start(*backup, '--keep', '9d'))
         said = cancelled(start(*backup, '--restore', '--object', '0x1', '--at', hex(first)))
         assert 'Cluster test: object 0x1 would be overwritten' in said
+        assert re.search('Hosts: 127.0.0.1; size: about .*; last commit: .* s ago', said)
         assert site.contents()[1][2] == b'new'
         commit_at(site.storage, 30)
         keep = *backup, '--keep', '9d'

@@ -1,0 +1,51 @@
+"""Production and staging have the same name."""
+import re
+from contextlib import closing, redirect_stderr
+
+from neo.procedures.identity import masters_of
+from neo.scripts.neoctl import main
+from neo.scripts.neoctl_table import TABLE
+
+from ..daemons import Cluster, wait_for
+from .test_slips import ARGUMENTS, Watchful, prod  # noqa: F401
+
+# ruff: noqa: F811
+
+
+def conf(tmp_path, cluster, *admins, host='127.0.0.1'):
+    """Write a file with the master of this cluster, and with the admin nodes of others."""
+    (_, port), = masters_of(cluster.wait_running().describe())
+    file = tmp_path / 'neoctl.conf'
+    file.write_text('[DEFAULT]\ncluster = prod\nmasters = %s:%d\nadmin = %s\n' % (
+        host, port, ','.join(str(it.admin_port) for it in admins)))
+    return str(file)
+
+
+def test_destructive_commands_need_a_master_of_the_file(prod, tmp_path, capsys, monkeypatch):
+    with Cluster(name='prod', admin=True) as staging:
+        file, before = conf(tmp_path, staging, prod), prod.describe().table
+        for entry in sum(TABLE.values(), []):
+            if entry.survey:
+                typed = '%s %s -y' % (entry.name, ARGUMENTS.get(entry.name, [''])[0])
+                assert main(['-f', file, *typed.split()]) == 1, typed
+                assert 'choose that cluster with -a' in capsys.readouterr().err, typed
+        monkeypatch.setenv('NEO_CTL_FILE', file)
+        assert main(['truncate', '0x0', '-y']) == 1
+        assert main(['print', 'summary']) == 0
+        assert main(['-f', conf(tmp_path, staging, prod, staging), 'truncate', '0x0', '-y']) == 0
+        assert prod.describe().table == before
+        assert main(['-f', file, '-a', str(prod.admin_port), 'truncate', '0x0', '-y']) == 0
+
+
+def test_aliases_are_resolved(prod, tmp_path):
+    for host, status in ('127.0.0.2', 1), ('localhost', 0):
+        file = conf(tmp_path, prod, prod, host=host)
+        assert main(['-f', file, 'truncate', '0x0', '-y']) == status
+
+
+def test_the_guard_describes_the_cluster(prod):
+    wait_for(lambda: prod.describe().used, 'the sizes')
+    with closing(prod.client()), redirect_stderr(Watchful()) as errors:
+        assert main(['-a', str(prod.admin_port), 'truncate', '0x0']) == 130
+    assert re.search(r'\nHosts: 127.0.0.1; size: about \S+ .iB; last commit: \d+ s ago\n'
+                     r'1 application connected: pid \d+ at ', errors.getvalue())
