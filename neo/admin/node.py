@@ -226,6 +226,7 @@ class Admin(Node):
             jobs=() if ids is None else ids.jobs,
             staging=None if ids is None else ids.staging,
             pack_awaits_standby=ids is not None and ids.pack_awaits_standby,
+            used=0 if ids is None else ids.used,
             awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
 
     def _backup(self, age):

@@ -814,6 +814,7 @@ class DescribeCluster:
         jobs: New(List(JobProblem, 8), (), since=4)
         pack_awaits_standby: New(Bool, False, since=4)
         awaits_start: FromText(Bool, 'reason', older_texts.awaits_start)
+        used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
         staging: New(Optional(Staging), None, since=NEO_2_5)
 
 
@@ -871,6 +872,7 @@ class DescribeIds:
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
         pack_awaits_standby: New(Bool, False, since=4)
+        used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
         staging: New(Optional(Staging), None, since=NEO_2_5)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from ..client.exception import RequestRefused
+from ..cluster.addresses import parse_list
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text, utc
 from ..copying.cluster import NEOSide
@@ -16,6 +17,7 @@ from ..copying.records import Past
 from ..copying.sides import MigrationError
 from ..copying.without_history import History, StateSide
 from ..procedures.confirmation import UNCHANGED, Declined, guard
+from ..procedures.identity import outline
 from ..protocol.limits import MAX_NAME, MiB
 from ..protocol.packets import BeginRefresh
 
@@ -58,7 +60,9 @@ class Refresh:
             return True
         with reading(source):
             self._verify(source)
-        guard(self._options, '%s at %s' % (self._options.cluster, self._options.masters), loss)
+        masters = parse_list(self._options.masters)
+        about = outline(masters, destination.retry(destination.storage.getSize), found.last_tid)
+        guard(self._options, self._options.cluster, '%s\n%s' % (loss, about))
         if self._stop():                # after an attempt to resume, Ctrl-C raises nothing
             raise Declined(UNCHANGED)
         after = _ask(destination, BeginRefresh(*request, found.history, found.last_tid))
