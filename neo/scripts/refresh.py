@@ -65,6 +65,7 @@ class Refresh:
         guard(self._options, self._options.cluster, '%s\n%s' % (loss, about))
         if self._stop():                # after an attempt to resume, Ctrl-C raises nothing
             raise Declined(UNCHANGED)
+        self._notify('erasing %s, which briefly closes its connections' % destination.name)
         after = _ask(destination, BeginRefresh(*request, found.history, found.last_tid))
         if after.last_tid or not _is_refreshing(after, name):
             raise MigrationError('%s has changed meanwhile, and was not refreshed. Check who uses'

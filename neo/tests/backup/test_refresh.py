@@ -106,7 +106,7 @@ def test_refreshes_from_a_backup(staging: Staging) -> None:
     assert 'a copy of %s, refreshed at 2' % production.folder in summary
     staging.edit()
     said = succeeds(*staging.command(), '--no-history', '--no-blobs')
-    assert 'would be replaced' in said and 'resuming' not in said
+    assert 'would be replaced' in said and 'erasing cluster test' in said
     assert staging.contents()[2][2] == b''
     succeeds(*staging.command(), '--at', hex(staging.first))
     assert staging.contents() == staging.earlier
