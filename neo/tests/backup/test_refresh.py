@@ -107,6 +107,7 @@ def test_refreshes_from_a_backup(staging: Staging) -> None:
     staging.edit()
     said = succeeds(*staging.command(), '--no-history', '--no-blobs')
     assert 'would be replaced' in said and 'erasing cluster test' in said
+    assert 'resuming' not in said
     assert staging.contents()[2][2] == b''
     succeeds(*staging.command(), '--at', hex(staging.first))
     assert staging.contents() == staging.earlier
@@ -209,7 +210,7 @@ def test_the_last_moment(staging: Staging) -> None:
             NodeKind.CLIENT) == 1, 'one client')
         return False
 
-    succeeds(*staging.command())
+    assert staging.migrate(path, '-b', blobs)[0] == 0
     with pytest.raises(Declined):
         prepare(lambda: True)
     with pytest.raises(MigrationError, match='has changed meanwhile'):
