@@ -2,6 +2,7 @@
 import errno
 import os
 import select
+import time
 from contextlib import ExitStack
 from math import ceil
 from types import ModuleType
@@ -10,6 +11,7 @@ from .system.greenlets import IN, OUT, HasFileno, is_shared, untouched
 from .waker import Waker
 
 Masks = dict[int, int]          # by descriptor
+RETRY = .005                    # seconds between polls while descriptors have run out
 
 
 class PortablePoller:
@@ -82,7 +84,12 @@ def _wait_in_greenlet(masks: Masks, seconds: float | None) -> None:
     with ExitStack() as cleanup:
         copies = {}
         for descriptor, mask in masks.items():
-            copy = os.dup(descriptor)
+            try:
+                copy = os.dup(descriptor)
+            except OSError:             # none is left, or a native thread has closed this one
+                cleanup.close()
+                time.sleep(RETRY)
+                return
             cleanup.callback(os.close, copy)
             copies[copy] = mask
         _ready(select, copies, seconds)

@@ -14,6 +14,19 @@ from ..needs import need_package, need_root
 from ..zodb.reading import reader_of
 
 COMMAND = 'from neo.scripts.start import run; sys.exit(run(%r))'
+WITHOUT_DESCRIPTORS = '''
+import gevent.monkey
+gevent.monkey.patch_all()
+import resource, socket
+from neo.runtime.portable_poller import IN, PortablePoller
+poller = PortablePoller()
+ours, theirs = socket.socketpair()
+poller.register(ours, IN)
+gevent.sleep(0)
+resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
+gevent.spawn(theirs.send, b'x')
+assert poller.poll(None, 1) == [(ours.fileno(), IN)]
+'''
 
 
 def certificates(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
@@ -53,6 +66,12 @@ def test_greenlets(library: str, order: str) -> None:
             use_bucket(cluster)
         run_stripped('neo.tests.applications.greenlets', cluster.masters, cluster.name, library,
                      order, reader_of(cluster.storages[0]))
+
+
+def test_a_greenlet_waits_although_descriptors_have_run_out() -> None:
+    need_package('gevent')
+    done = python('-c', WITHOUT_DESCRIPTORS)
+    assert done.returncode == 0, done.stderr
 
 
 def refusal(platform: str, code: str, *arguments: object) -> list[str]:
