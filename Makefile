@@ -25,6 +25,10 @@ INSTALL = $(VENV)/bin/python -m pip install --quiet --disable-pip-version-check 
 PYTEST = $(VENV)/bin/python -m pytest -q --dist worksteal
 POSIX_TESTS = neo/tests/posix/tls_suites.py neo/tests/runtime/test_threaded*.py \
     neo/tests/zodb/test_suites.py neo/tests/zodb/test_blobs.py neo/tests/zodb/test_interrupts.py
+GEVENT_TESTS = neo/tests/posix/tls_suites.py neo/tests/zodb/test_blobs.py \
+    $(addprefix neo/tests/zodb/test_suites.py::Test,Conflicts Undo States Threads)
+STRIPPED = $(VENV)/bin/python -m neo.tests.posix.interpreter
+POSIX_PYTEST = pytest -q -k 'not (MariaDB or BothDatabases)'
 
 # pip's cache is outside the checkout.
 export PIP_NO_CACHE_DIR = 1
@@ -49,8 +53,8 @@ test-long: $(VENV)/.installed-test
 	NEO_TEST_CASES=all $(PYTEST) -n $(or $(JOBS),5) -m 'long or release' $(ARGS)
 
 test-posix: $(VENV)/.installed-test
-	$(VENV)/bin/python -m neo.tests.posix.interpreter pytest -q -k 'not (MariaDB or BothDatabases)' \
-	    $(or $(ARGS),$(POSIX_TESTS))
+	$(STRIPPED) $(POSIX_PYTEST) $(or $(ARGS),$(POSIX_TESTS))
+	$(STRIPPED) --gevent $(POSIX_PYTEST) $(or $(ARGS),$(GEVENT_TESTS))
 
 test-python:
 	tools/test-python $(PYTHON) $(ARGS)

@@ -140,6 +140,7 @@ class ForkServer:
     def __init__(self, root=ROOT):
         self._lock = threading.Lock()
         self._connection, theirs = socket.socketpair()
+        os.set_blocking(theirs.fileno(), True)  # gevent's sockets do not block
         with theirs:
             self._process = subprocess.Popen(
                 [sys.executable, '-m', __name__, str(theirs.fileno())],

@@ -1,6 +1,6 @@
 """Run a module in a Python without Linux's extras, and with /proc hidden.  This needs root.
 
-    python -m neo.tests.posix.interpreter MODULE ARGUMENT…
+    python -m neo.tests.posix.interpreter [--gevent] MODULE ARGUMENT…
 
 With `pytest`, the daemons that tests fork still have all of Linux.  Do not use its option -n.
 """
@@ -96,6 +96,10 @@ class Plugin:
 def main() -> None:
     del sys.argv[0]
     remove_extras()
+    if sys.argv[0] == '--gevent':
+        from gevent import monkey
+        monkey.patch_all()
+        del sys.argv[0]
     if sys.argv[0] == 'pytest':
         import pytest
         C_FUNCTIONS.remove('prctl')     # the tests start their S3 server with it
