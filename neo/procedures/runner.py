@@ -87,7 +87,8 @@ def _carry_out(entry: Entry, call: Call) -> Output:
             return risk and risk.loss(call.describe()) or 'nothing would be lost'
         for risk in risks:
             call.is_confirmed = confirm(options, call.ask, *risk)
-        if entry.preview and options.dry_run:
+        if options.dry_run:
+            assert entry.preview
             return entry.preview(call)
     return entry.action(call)
 

@@ -18,6 +18,7 @@ from neo.scripts import neoctl_table
 from neo.scripts.neoctl import shared_parser
 
 from ..advice.following import Stepped, _Admins
+from ..advice.written import Written
 from ..master.test_finalize import settled
 from ..scripts.test_guard import terminal  # noqa: F401
 
@@ -41,6 +42,7 @@ def test_each_lazy_step_exists():
 
 
 def test_a_destructive_command_needs_a_survey():
+    Entry('uninstall', '', destroys='all', needs='nothing')
     with pytest.raises(TypeError):
         Entry('erase', '', destroys='all')
 
@@ -83,6 +85,10 @@ def test_nodes_are_looked_up(neoctl):
     assert 'there is no node nobody' in neoctl.refused('kill', 'nobody')
     assert 'there is no node nobody' in neoctl.refused('drop', 'nobody')
     assert 'there is no master M9' in neoctl.refused('drop', 'M9')
+
+
+def test_a_master_is_not_dropped_like_a_storage():
+    assert '"warnings": [' in Written(masters=3).neoctl('drop', 'M3', '-n', '--json')
 
 
 def test_the_action_follows_only_consent(neoctl, terminal):

@@ -43,6 +43,14 @@ def test_aliases_are_resolved(prod, tmp_path):
         assert main(['-f', file, 'truncate', '0x0', '-y']) == status
 
 
+def test_a_cluster_without_a_primary_says_so(prod, tmp_path, capsys):
+    file = conf(tmp_path, prod, prod)
+    prod.kill(prod.master)
+    wait_for(lambda: prod.describe().primary is None, 'the loss of the primary')
+    assert main(['-f', file, 'truncate', '0x0', '-y']) == 1
+    assert 'primary' in capsys.readouterr().err
+
+
 def test_the_guard_describes_the_cluster(prod):
     wait_for(lambda: prod.describe().used, 'the sizes')
     with closing(prod.client()), redirect_stderr(Watchful()) as errors:
