@@ -16,6 +16,7 @@ from ...client.load.request import Request
 from ...client.Storage import Storage
 from ...protocol.packets import ReadSnapshot
 from ..daemons import wait_for
+from ..needs import PROC
 from .calls import commit
 
 
@@ -70,9 +71,9 @@ class Asker:
 def sockets() -> set[str]:
     """Return the open sockets of this process."""
     found = set()
-    for descriptor in os.listdir('/proc/self/fd'):
+    for descriptor in os.listdir(PROC + '/self/fd'):
         with suppress(OSError):
-            found.add(os.readlink('/proc/self/fd/' + descriptor))
+            found.add(os.readlink(PROC + '/self/fd/' + descriptor))
     return {it for it in found if it.startswith('socket:')}
 
 
@@ -87,7 +88,7 @@ def frozen(*pids: int) -> Iterator[None]:
     try:
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
-        wait_for(lambda: all([') T ' in Path('/proc/%d/stat' % pid).read_text() for pid in pids]),
+        wait_for(lambda: all([') T ' in Path(PROC, str(pid), 'stat').read_text() for pid in pids]),
                  'they have stopped')
         yield
     finally:
