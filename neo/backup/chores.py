@@ -56,24 +56,21 @@ class Chores:
     def run(self, copy: Callable[[], Iterator[None]]) -> Generator[None, None, None]:
         """Run the chores; `copy` makes a full backup.  New commits wait for each step, so a call
         that can take long belongs `in_thread`."""
-        if self._directory.undecided and self._copying.is_diverged(self._copying.read_state()):
-            yield from self._tidy()
-            return
-        yield from self._maintain_pins()
+        is_diverged = self._directory.undecided and self._copying.is_diverged(
+            self._copying.read_state())
+        if not is_diverged:
+            yield from self._maintain_pins()
         if not self._coordination.has_other_expiry:
             yield from try_to_merge(self._directory, self._keep, self._notify)
+        if is_diverged:                 # this cluster cannot speak for the default branch
+            yield from self._remove(self._coordination.now())
+            return
         yield from self._compare()
         yield from self._remove(self._coordination.now())
         yield from self._expire(consolidate)
         if time.monotonic() >= self._retry_at and self._wants_new_copy():
             yield from self._make_full_copy(copy)
         yield from self._complete()
-
-    def _tidy(self) -> Iterator[None]:
-        """Run the chores of a diverged cluster, which cannot speak for the default branch."""
-        if not self._coordination.has_other_expiry:
-            yield from try_to_merge(self._directory, self._keep, self._notify)
-        yield from self._remove(self._coordination.now())
 
     def _complete(self) -> Iterator[None]:
         state = self._copying.read_state()

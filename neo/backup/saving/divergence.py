@@ -1,5 +1,6 @@
 """Whether a cluster still has the history of the default branch (docs/design/backups.md,
 "Diverged branches").  A clone of its disks has the same cluster id and the same timeline."""
+from bisect import bisect_left
 from collections.abc import Callable
 
 from ...cluster.table.timelines import since
@@ -22,26 +23,33 @@ def has_diverged(directory: Directory, source: Source, state: State,
     emptied = [cut for cut in since(state.cuts, default.origin.history) if not cut.tid]
     if emptied:
         # Only restored transactions have tids that were issued before.
-        return not source.has_transactions(emptied[-1].last)
-    shared = _shared(directory, default, state, has)
+        return not source.has_transactions(0, emptied[-1].last)
+    shared = _shared(directory, default, source, state, has)
     if not shared:
         return True
     proven = shared if shared > state.pruned else UNPROVEN
-    return any(_shared(directory, other, state, has) >= proven for other in directory.undecided)
+    return any(_shared(directory, other, source, state, has) >= proven
+               for other in directory.undecided)
 
 
-def _shared(directory: Directory, branch: Branch, state: State, has: Callable[[int], bool]) -> int:
+def _shared(directory: Directory, branch: Branch, source: Source, state: State,
+            has: Callable[[int], bool]) -> int:
     """Return the tid up to which the cluster should have this branch, or 0 if it does not."""
     assert branch.origin is not None
     cuts = since(state.cuts, branch.origin.history)
     if not cuts and branch.origin.history != state.history:
         return 0
+    if cuts and not cuts[0].kept and cuts[0].last < branch.end:
+        return 0                        # another cluster has issued the last tid
     fork = min([branch.end, *[cut.tid for cut in cuts]])
     if fork == branch.end:
         if has(fork):
             return fork
-        is_forced = any(cut.kept for cut in cuts)       # such a start may not know what it loses
-        return UNPROVEN if is_forced else 0
+        if not any(cut.kept for cut in cuts):
+            return 0
+        # A forced start may not know what it loses, so find the last tid that is left.
+        fork = bisect_left(range(branch.end), True, UNPROVEN,
+                           key=lambda tid: not source.has_transactions(tid, branch.end))
     if not max(branch.absent, state.pruned) < fork <= branch.last:
         return fork                     # one side has nothing to compare
     try:

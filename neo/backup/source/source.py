@@ -138,8 +138,8 @@ class Source:
         """Raise or end the alert.  A primary older than NEO 2.5 raises RequestRefused."""
         self._cluster.ask(ReportDivergence(_label(medium), is_undecided))
 
-    def has_transactions(self, upto: int) -> bool:
-        return any(self._cluster.scan(SalvagedTransactions(upto + 1), 1))
+    def has_transactions(self, after: int, upto: int) -> bool:
+        return any(self._cluster.scan(SalvagedTransactions(upto + 1), after + 1))
 
     def metadata(self, tid: int) -> StoredMetadata | None:
         """Return the metadata of a transaction, or None: see `State.pruned`.  It is blank if all

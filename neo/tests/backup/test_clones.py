@@ -19,20 +19,25 @@ from .sites import Site, address, contents, fails, succeeds
 from .test_monitoring import advice, described
 
 
+def copy_disks(site: Site, cluster: Cluster, pattern: str) -> None:
+    """Start `cluster` with copies of these files of the site."""
+    site.storage.close()
+    site.cluster.stop()
+    for path in site.cluster.directory.glob(pattern):
+        copy = shutil.copytree if path.is_dir() else shutil.copy
+        copy(path, cluster.directory / path.name)
+    site.cluster.start()
+    site.storage = site.cluster.client(cache_size=0)
+    cluster.start()
+
+
 @pytest.fixture
 def clone(single: Site) -> Iterator[Site]:
     """A copy of the disks of `single`, with the same destination for its backups."""
     single.commit({0: b'shared'}, {1: b'blob'})
     single.back_up()
-    single.storage.close()
-    single.cluster.stop()
     with Cluster(admin=True, mysql=(), start=False) as cluster:
-        for path in single.cluster.directory.glob('storage*.sqlite*'):
-            copy = shutil.copytree if path.is_dir() else shutil.copy
-            copy(path, cluster.directory / path.name)
-        single.cluster.start()
-        single.storage = single.cluster.client(cache_size=0)
-        cluster.start()
+        copy_disks(single, cluster, 'storage*.sqlite*')
         site = Site(cluster, single.directory)
         site.folder = single.folder
         yield site
@@ -105,6 +110,33 @@ def test_only_the_truncation_of_production_counts(single: Site, clone: Site) -> 
     single.truncate(kept)
     night(single, clone)
     assert single.restored() == single.contents()
+
+
+@pytest.mark.release
+def test_a_clone_that_is_rolled_back_before_its_first_backup(single: Site, clone: Site) -> None:
+    shared = single.contents()[0][0]
+    clone.commit({0: b'removed'})
+    night(single)
+    clone.truncate(shared)
+    night(clone)
+    assert single.restored() == single.contents()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('is_clone', [False, True])
+def test_a_forced_start_from_a_copy_of_one_disk(tmp_path: Path, is_clone: bool) -> None:
+    """Only a clone commits while the original still does."""
+    with Cluster(storages=2, replicas=1, admin=True, mysql=()) as cluster, Cluster(
+            admin=True, mysql=(), start=False) as other:
+        original = Site(cluster, tmp_path)
+        night(original)
+        copy_disks(original, other, 'storage1.sqlite*')
+        wait_for(lambda: not other.ctl('start', '--force')[1], 'the start is forced')
+        forced = Site(other, tmp_path)
+        if is_clone:
+            forced.commit({0: b'clone'})
+        night(original, forced, forced)
+        assert original.restored() == (original if is_clone else forced).contents()
 
 
 @pytest.mark.parametrize('is_restored', [False, True])
