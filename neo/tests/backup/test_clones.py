@@ -1,13 +1,18 @@
 """A clone of the disks, or an emptied cluster, does not take over the backup."""
 import shutil
+import signal
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import pytest
 from ZODB.FileStorage import FileStorage
 
+from neo.backup.saving.appending import Copying
+from neo.backup.source.source import Source
 from neo.cluster.monitoring import health
+from neo.protocol.types import Cut
 from neo.protocol.versions import NEO_2_4
 
 from .. import former
@@ -58,6 +63,17 @@ def has_alert(site: Site) -> bool:
     return health.DIVERGED in dict(health.problems(described(site.cluster)))
 
 
+def would_diverge(site: Site, forced_at: int = 0, **changes: Any) -> bool:
+    """Judge the site as if its state had these changes, or a forced start had cut its history."""
+    source = Source('test', site.storage)
+    state = source.read_state()._replace(**changes)
+    if forced_at:
+        cut = Cut(state.history, b'forced', forced_at, state.last, (b'storage',))
+        state = state._replace(history=cut.history, cuts=(cut,))
+    with site.open().reading() as folder:
+        return Copying(folder, source, site.said.append, lambda: False).is_diverged(state)
+
+
 def decide_for(site: Site) -> None:
     words = advised(advice(site.cluster), 'Then run `neobackup --make-default`')
     succeeds(*words, site.folder, *address(site.cluster))
@@ -69,6 +85,8 @@ def test_both_are_saved_night_after_night(single: Site, clone: Site) -> None:
     for _ in range(3):
         night(single, clone)
     assert 'branch 2, which is NOT the default' in clone.back_up('--full')
+    clone.back_up_with(lambda: False, full=True, inform=clone.said.append)
+    assert 'making a new full backup' not in clone.said
     assert branches(single) == [1, 2]
     assert single.restored() == single.restored('--at', '2100-01-01-00') == single.contents()
     assert single.restored('--branch', 2) == clone.contents()
@@ -139,6 +157,26 @@ def test_a_forced_start_from_a_copy_of_one_disk(tmp_path: Path, is_clone: bool) 
         assert original.restored() == (original if is_clone else forced).contents()
 
 
+@pytest.mark.release
+def test_neither_a_later_cut_nor_pruning_excuses_a_clone(single: Site, clone: Site) -> None:
+    missed = single.commit({0: b'production'})
+    night(single)
+    assert would_diverge(clone, forced_at=missed) and not would_diverge(single, forced_at=missed)
+    night(clone, single)
+    assert would_diverge(clone, pruned=clone.commit({0: b'clone'}))
+
+
+@pytest.mark.long
+def test_a_transaction_that_the_backup_has_left_out_is_not_foreign(single: Site) -> None:
+    single.commit({0: b'root 1', 1: b'live'})
+    single.back_up()
+    emptied = single.commit({0: b'root 1'})
+    single.commit({0: b'root 1'})
+    single.pack()
+    single.back_up('--full')
+    assert not would_diverge(single, forced_at=emptied)
+
+
 @pytest.mark.parametrize('is_restored', [False, True])
 def test_an_emptied_cluster(single: Site, is_restored: bool) -> None:
     night(single)
@@ -165,7 +203,8 @@ def test_a_clone_with_a_continuous_backup(single: Site, clone: Site) -> None:
     wait_for(lambda: has_alert(clone), 'the alert')
     tid = clone.commit({0: b'clone'})
     wait_for(lambda: list(clone.folder.glob('0002-*-%016x.*' % tid)), 'the file')
-    assert follower.stop() == 0
+    follower.signal(signal.SIGTERM)
+    assert follower.wait() == 0
     assert branches(single) == [1, 2] and single.restored() == single.contents()
 
 
