@@ -2,7 +2,7 @@
 "Diverged branches").  A clone of its disks has the same cluster id and the same timeline."""
 from collections.abc import Callable
 
-from ...cluster.table.timelines import since
+from ...cluster.table.timelines import REFRESHED, since
 from ..source.source import Source, State
 from ..store.branches import Branch
 from ..store.directory import Directory
@@ -20,6 +20,8 @@ def has_diverged(directory: Directory, source: Source, state: State,
     if default is None or default.origin is None:
         return False
     emptied = [cut for cut in since(state.cuts, default.origin.history) if not cut.tid]
+    if any(cut.history.endswith(REFRESHED) for cut in emptied):
+        return True
     if emptied:
         # Only restored transactions have tids that were issued before.
         return not source.has_transactions(emptied[-1].last)

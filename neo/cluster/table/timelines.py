@@ -10,6 +10,7 @@ LEFT_OUT = ('the cluster was force-started without it, and its database belongs 
             ' timeline. To use it again, start it with an empty database')
 
 PACKED = 'the state at %s no longer exists: the history was packed up to %s'
+REFRESHED = b'refresh'          # ends the id of each timeline that a refresh begins
 
 
 def history_of(cuts, first):

@@ -6,6 +6,7 @@ from ....cluster.table.blob_settings import overlap, url_of
 from ....cluster.table.collecting import SWEEPER, WORKER
 from ....cluster.table.incomplete import ACCEPT
 from ....cluster.table.partition_table import PartitionTable
+from ....cluster.table.timelines import REFRESHED
 from ....protocol.packets import BeginRefresh, UnmarkStaging
 from ....protocol.types import ClientKind, ClusterState, NodeKind
 from ...announcements import ordered
@@ -37,7 +38,7 @@ def begin_refresh(master: MasterWithServing, peer: Peer, packet: BeginRefresh,
     serving.truncation.check(0)
     ordered(master, peer, 'removing all transactions, to become a staging copy of %s',
             printable(packet.source))
-    timeline = master.rnd.randbytes(16)
+    timeline = master.rnd.randbytes(16 - len(REFRESHED)) + REFRESHED
     serving.staging.put(timeline, packet.source, master.now)
     table = master.tables.newest.suspending_deletion('a refresh')
     # The term ends with this table.  The client reconnects, and repeats its request.
