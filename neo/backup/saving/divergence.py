@@ -3,7 +3,7 @@
 from bisect import bisect_left
 from collections.abc import Callable
 
-from ...cluster.table.timelines import since
+from ...cluster.table.timelines import REFRESHED, since
 from ..source.source import Source, State
 from ..store.branches import Branch
 from ..store.directory import Directory
@@ -21,6 +21,8 @@ def has_diverged(directory: Directory, source: Source, state: State,
     if default is None or default.origin is None:
         return False
     emptied = [cut for cut in since(state.cuts, default.origin.history) if not cut.tid]
+    if any(cut.history.endswith(REFRESHED) for cut in emptied):
+        return True
     if emptied:
         # Only restored transactions have tids that were issued before.
         return not source.has_transactions(0, emptied[-1].last)
