@@ -44,7 +44,7 @@ from ..migrate.locations import check_masters, is_cluster, is_uri
 from ..migrate.uris import URISide
 from ..procedures.confirmation import Declined
 from .arguments import hide, keep_private
-from .refresh import Refresh
+from .refresh import Refresh, check_direction
 
 INTERRUPTED = 130       # exit status, as of a program that SIGINT has ended
 # The options that have a variable, in addition to those of the connection.
@@ -276,6 +276,8 @@ def copy_database(options, progress, stop, refresh):
         sides.callback(destination.close)
         if options.refresh and not refresh.prepare(source, cluster_id_of(source), destination):
             return
+        if is_cluster(options.destination) and not options.refresh and cluster_id_of(source):
+            check_direction(source.storage.internals.access.core.history, destination)
         check_has_history(source, destination, lambda tid: next(source.transactions(tid), None))
         source.position = 0
         policies = destination.facts().policies

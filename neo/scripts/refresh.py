@@ -9,6 +9,7 @@ from ..client.exception import RequestRefused
 from ..cluster.addresses import parse_list
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text, utc
+from ..cluster.table.timelines import REFRESHED
 from ..copying.cluster import NEOSide
 from ..copying.latest import Latest
 from ..copying.migration import Differ, reading
@@ -97,6 +98,14 @@ class Refresh:
                         pass
             self._progress.update(number, number)
         return number
+
+
+def check_direction(timeline: bytes | None, destination: NEOSide) -> None:
+    """Refuse to append staging's commits to the data from which that timeline was refreshed."""
+    if timeline and timeline.endswith(REFRESHED) and destination.last_tid() and (
+            not destination.incomplete()):
+        raise MigrationError('the source comes from a staging copy, and %s already has data: check'
+                             ' which is which. Nothing was changed' % destination.name)
 
 
 def _name_of(source: Any) -> str:

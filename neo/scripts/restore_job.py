@@ -42,7 +42,7 @@ from ..procedures.identity import outline
 from ..protocol.types import MAX_TID
 from .backup_options import with_point
 from .neomigrate import Stop, writing
-from .refresh import Refresh
+from .refresh import Refresh, check_direction
 
 
 class RestoreJob:
@@ -156,6 +156,8 @@ class RestoreJob:
                 needed = history if self.options.no_history else copy(source)
                 if not self._refresh.prepare(needed, branch.files[0].cluster_id, destination):
                     return 0
+            elif not self.options.to_filestorage:
+                check_direction(branch.files[0].history, destination)
             if not self.options.no_blobs:
                 self.blobs.begin(branch, point, destination, not self.options.no_history)
             self.inform('restoring %s from branch %d' % (tid_text(point), branch.number))

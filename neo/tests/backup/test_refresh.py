@@ -257,3 +257,20 @@ def test_the_database_of_a_storage_is_no_destination(single: Site, tmp_path: Pat
     status, said = run('-s', single.cluster.masters, '-c', 'test', '-d', path, main=neomigrate.main)
     assert status == 1 and 'is not a FileStorage, but an SQLite database' in said
     assert list(tmp_path.glob('storage.sqlite*')) == [path]
+
+
+@pytest.mark.release
+def test_the_opposite_direction_is_refused(staging: Staging) -> None:
+    production, cluster = staging.production, staging.production.cluster
+    before = production.contents()
+    succeeds(*staging.command())
+    staging.edit()
+    status, said = run('-s', uri_of(staging.cluster, production.directory), '-d', cluster.masters,
+                       '-c', cluster.name, main=neomigrate.main)
+    assert status == 1 and 'comes from a staging copy' in said
+    backup = production.directory / 'of-staging'
+    succeeds(backup, *address(staging.cluster))
+    assert 'comes from a staging copy' in fails('--restore', backup, *address(cluster))
+    assert production.contents() == before
+    with Cluster() as new:
+        succeeds('--restore', backup, *address(new))
