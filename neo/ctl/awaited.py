@@ -4,7 +4,7 @@ from typing import Any
 from ..cluster.monitoring import summary
 from ..cluster.monitoring.may_stop import why_not_stop
 from ..cluster.table.partition_table import PartitionTable
-from ..protocol.packets import DescribeCluster
+from ..protocol.packets import DescribeCluster, Retire
 from ..protocol.types import ClusterState, NodeState
 from . import show
 
@@ -25,7 +25,7 @@ class Awaited:
 
     def is_due(self, answer: Any) -> bool:
         """Return whether there is anything to wait for after this answer to the command."""
-        return True
+        return not isinstance(answer, Retire.Answer) or self.id in answer.leaving
 
     def state(self, description: DescribeCluster.Answer) -> str | None:
         """Describe the progress, or return None when done.  Raise Abandoned."""
@@ -46,9 +46,6 @@ class Dropped(Awaited):
                         ' `neoctl print summary`. To keep it, run `neoctl drop --cancel %s`, then'
                         ' `neoctl tweak`' % (id, id))
 
-    def is_due(self, answer: Any) -> bool:
-        return self.id in answer.leaving
-
     def _state(self, description: DescribeCluster.Answer, table: PartitionTable) -> str | None:
         states = {info.id: info.state for info in description.nodes}
         if states.get(self.id, NodeState.PENDING) == NodeState.PENDING:
@@ -67,9 +64,6 @@ class Drained(Awaited):
         self.pending = ('%s is still being drained, in the background. Check the progress with'
                         ' `neoctl print summary`. To keep its partitions, run `neoctl drain'
                         ' --cancel %s`, then `neoctl tweak`' % (id, id))
-
-    def is_due(self, answer: Any) -> bool:
-        return self.id in answer.leaving
 
     def _state(self, description: DescribeCluster.Answer, table: PartitionTable) -> str | None:
         if self.id not in table.drained:

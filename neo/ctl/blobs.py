@@ -1,8 +1,4 @@
 """The commands of neoctl about blobs: what may be typed, and what is shown."""
-import argparse
-from collections.abc import Callable
-from typing import TypeVar
-
 from ..cluster.formatting import size_text
 from ..cluster.monitoring.summary import Data
 from ..cluster.table.blob_settings import CLUSTER, parse_url
@@ -14,17 +10,6 @@ SHOWN = 10                      # oids in a line
 REPAIR = ('To repair an object, bring back its previous version in the bucket, or upload an intact'
           ' file under its name: see "Recover from a loss" in the manual. A pack removes'
           ' older revisions')
-T = TypeVar('T')
-
-
-def discreet(parse: Callable[[str], T]) -> Callable[[str], T]:
-    """Keep argparse from repeating the text, which may contain a password."""
-    def value(text: str) -> T:
-        try:
-            return parse(text)
-        except ValueError as error:
-            raise argparse.ArgumentTypeError(str(error)) from None
-    return value
 
 
 def parse_store(text: str) -> tuple[str, str] | None:

@@ -6,10 +6,10 @@ from configparser import ConfigParser
 from ..cluster.ids import LETTERS
 from ..cluster.monitoring import health, summary
 from ..cluster.monitoring.may_stop import why_not_stop
-from ..protocol.limits import MAX_NAME, TOP_ROWS
+from ..protocol.limits import MAX_NAME
 from ..protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, ForceStart,
-                                ForgetAdmin, Retire, SetClusterState, SetMaintenance, SetPolicy,
-                                SetPrimary, Truncate, Tweak)
+                                ForgetAdmin, Retire, SetClusterState, SetPolicy, SetPrimary,
+                                Truncate, Tweak)
 from ..protocol.types import ClusterState, MAX_TID, NodeKind
 from . import awaited, show
 from .tids import tid, tid_to_keep
@@ -43,16 +43,9 @@ def days(text):
     return result
 
 
-def lifetime(text):
-    if not 0 < number(text) <= MOST_LIFETIME:
-        raise argparse.ArgumentTypeError(
-            '%r is not a number of days from 1 to %d' % (text, MOST_LIFETIME))
-    return int(text)
-
-
-def limit(text):
-    if not 0 < number(text) <= TOP_ROWS:
-        raise argparse.ArgumentTypeError('%r is not a number from 1 to %d' % (text, TOP_ROWS))
+def up_to(most, noun, text):
+    if not 0 < number(text) <= most:
+        raise argparse.ArgumentTypeError('%r is not a %s from 1 to %d' % (text, noun, most))
     return int(text)
 
 
@@ -63,10 +56,10 @@ def node(text):
     return text
 
 
-def named(options, description):
+def named(options, describe):
     """Replace the names of nodes in what was typed by their ids; raises summary.Nothing."""
     def id_of(text):
-        return summary.id_of(text, description, options.entry.kinds)
+        return summary.id_of(text, describe(), options.entry.kinds)
     if getattr(options, 'node', None) is not None:
         options.node = id_of(options.node)
     if hasattr(options, 'nodes'):
@@ -76,12 +69,6 @@ def named(options, description):
         options.arguments = [
             (it[0], it[1] and id_of(it[1])) if isinstance(it, tuple) else it
             for it in options.arguments]
-
-
-def names_nodes(options):
-    """Were nodes given that may be names?"""
-    return bool(getattr(options, 'node', None) or getattr(options, 'nodes', None) or any(
-        isinstance(it, tuple) and it[1] for it in getattr(options, 'arguments', ())))
 
 
 def reference(text):
@@ -122,10 +109,6 @@ def message(request, awaited=None):
                    lambda answer: {'message': answer.message}, awaited=awaited)
 
 
-def order(state):
-    return message(SetClusterState(state))
-
-
 def description(lines, data, *arguments):
     def of(function):
         def described(answer):
@@ -139,17 +122,13 @@ def description(lines, data, *arguments):
 def start(options):
     if not options.force and (options.dry_run or options.yes):
         raise Misused('start: -n and -y are for --force')
-    return message(ForceStart()) if options.force else order(ClusterState.RUNNING)
+    return message(ForceStart() if options.force else SetClusterState(ClusterState.RUNNING))
 
 
 def set_cluster(options):
     if options.state != ClusterState.STARTING_BACKUP and (options.dry_run or options.yes):
         raise Misused('set cluster: -n and -y are only for becoming a standby')
-    return order(options.state)
-
-
-def standby(options):
-    return message(SetClusterState(ClusterState.STARTING_BACKUP, refuses_drill=True))
+    return message(SetClusterState(options.state))
 
 
 def print_node(options):
@@ -168,14 +147,13 @@ def printing(name):
 def print_summary(options):
     if not options.check:
         return printing('summary')(options)
-    return Command(DescribeCluster(), lambda answer: ['%s: %s' % verdict(answer)],
-                   lambda answer: dict(zip(('status', 'reason'), verdict(answer))),
-                   lambda answer: health.check(answer)[0])
+    return Command(DescribeCluster(), lambda answer: ['%(status)s: %(reason)s' % verdict(answer)],
+                   verdict, lambda answer: health.check(answer)[0])
 
 
 def verdict(answer):
     status, reason = health.check(answer)
-    return health.NAMES[status], reason
+    return {'status': health.NAMES[status], 'reason': reason}
 
 
 def may_stop(options):
@@ -230,10 +208,6 @@ def drain(options):
     return message(SetPrimary(id, False), awaited.FreeToStop(id))
 
 
-def maintenance(options):
-    return message(SetMaintenance(options.target, 0 if options.end else options.seconds))
-
-
 def truncate(options):
     try:
         return message(Truncate(tid_to_keep(' '.join(options.tid))))
@@ -256,11 +230,7 @@ class Misused(Exception):
 
 
 def flush_log(options):
-    raise NotAvailable('flush_log is not available in this version')
-
-
-class NotAvailable(Exception):
-    """The command is known, and not built yet."""
+    raise summary.Nothing('flush_log is not available in this version')
 
 
 def check_argument(text):

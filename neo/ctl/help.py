@@ -1,6 +1,5 @@
 """The layout of neoctl's help: descriptions in paragraphs."""
 import argparse
-from collections.abc import Iterator
 
 from .details import DETAILS
 
@@ -11,18 +10,6 @@ class Paragraphs(argparse.HelpFormatter):
     def _fill_text(self, text: str, width: int, indent: str) -> str:
         fill = super()._fill_text
         return '\n\n'.join([fill(paragraph, width, indent) for paragraph in text.split('\n\n')])
-
-
-def commands(parser: argparse.ArgumentParser, name: str = '') -> Iterator[
-        tuple[str, argparse.ArgumentParser]]:
-    """Yield the full name and the parser of each command that is not hidden."""
-    groups = [action for action in parser._actions
-              if isinstance(action, argparse._SubParsersAction)]
-    if not groups:
-        yield name, parser
-    for group in groups:
-        for listed in group._choices_actions:
-            yield from commands(group.choices[listed.dest], (name + ' ' + listed.dest).strip())
 
 
 def description(name: str, summary: str, destroys: str) -> str:

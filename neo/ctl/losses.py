@@ -1,6 +1,6 @@
 """What a command would destroy, where the description of the cluster is enough to know it."""
 from argparse import Namespace
-from typing import NamedTuple
+from collections.abc import Iterator
 
 from ..cluster.durations import period_words
 from ..cluster.monitoring.summary import Nothing, state_of
@@ -13,84 +13,68 @@ from .show import count
 GARBAGE = 'would remove unreferenced objects, even those that another database refers to'
 
 
-class Facts(NamedTuple):
-    table: PartitionTable
-    policies: Policies
-    running: list[str]          # node ids
-
-
 def kept_history(description: DescribeCluster.Answer) -> int | None:
     policy = POLICIES[KEEP_HISTORY]
     return policy.active(Policies.of(description.table.policies)) if description.table else None
 
 
-def facts_of(description: DescribeCluster.Answer) -> Facts:
+def table_of(description: DescribeCluster.Answer) -> PartitionTable:
     if description.table is None:       # the primary would refuse too
         raise Nothing('the cluster is %s: %s' % (state_of(description), description.reason))
-    table = PartitionTable.unpack(description.table)
+    return PartitionTable.unpack(description.table)
+
+
+def replicas(options: Namespace, table: PartitionTable) -> Iterator[str]:
+    if options.replicas < table.replicas:
+        yield 'the next tweak would remove %d of the %d copies of each partition' % (
+            table.replicas - options.replicas, table.replicas + 1)
+
+
+def drop(options: Namespace, description: DescribeCluster.Answer) -> str:
+    partitions = table_of(description).rows_of(options.node)
     running = [node.id for node in description.nodes if node.state == NodeState.RUNNING]
-    return Facts(table, table.policies, running)
-
-
-def replicas(options: Namespace, facts: Facts) -> str:
-    if options.replicas < facts.table.replicas:
-        return 'the next tweak would remove %d of the %d copies of each partition' % (
-            facts.table.replicas - options.replicas, facts.table.replicas + 1)
+    if partitions and not options.cancel and (options.now or options.node not in running):
+        return 'the copies of %s on %s would be given up without being replicated' % (
+            count(len(partitions), 'partition'), options.node)
     return ''
 
 
-def drop(options: Namespace, facts: Facts) -> str:
-    if not options.cancel and (options.now or options.node not in facts.running):
-        if partitions := facts.table.rows_of(options.node):
-            return 'the copies of %s on %s would be given up without being replicated' % (
-                count(len(partitions), 'partition'), options.node)
-    return ''
-
-
-def check(options: Namespace, facts: Facts) -> str:
+def check(options: Namespace, table: PartitionTable) -> Iterator[str]:
     if nodes := {it[1] for it in options.arguments if isinstance(it, tuple) and it[1]}:
-        return 'records that differ from %s would be overwritten' % ', '.join(sorted(nodes))
-    return ''
+        yield 'records that differ from %s would be overwritten' % ', '.join(sorted(nodes))
 
 
-def release(options: Namespace, facts: Facts) -> str:
-    if removes_history(facts.policies):
-        return 'packs would remove the history that %s has not copied' % options.holder
-    return ''
+def release(options: Namespace, table: PartitionTable) -> Iterator[str]:
+    if removes_history(table.policies):
+        yield 'packs would remove the history that %s has not copied' % options.holder
 
 
-def pack_gc(options: Namespace, facts: Facts) -> str:
-    if options.collects and not facts.table.collects:
-        return 'packs ' + GARBAGE
-    return ''
+def pack_gc(options: Namespace, table: PartitionTable) -> Iterator[str]:
+    if options.collects and not table.collects:
+        yield 'packs ' + GARBAGE
 
 
-def pack_metadata(options: Namespace, facts: Facts) -> str:
-    if options.prunes and not facts.policies.prunes:
-        return 'packs would remove the user and description of transactions without records'
-    return ''
+def pack_metadata(options: Namespace, table: PartitionTable) -> Iterator[str]:
+    if options.prunes and not table.policies.prunes:
+        yield 'packs would remove the user and description of transactions without records'
 
 
-def collect_every(options: Namespace, facts: Facts) -> str:
-    if options.seconds and not POLICIES[COLLECT_EVERY].active(facts.policies):
-        return 'automatic garbage collection ' + GARBAGE
-    return ''
+def collect_every(options: Namespace, table: PartitionTable) -> Iterator[str]:
+    if options.seconds and not POLICIES[COLLECT_EVERY].active(table.policies):
+        yield 'automatic garbage collection ' + GARBAGE
 
 
-def blob_grace(options: Namespace, facts: Facts) -> str:
-    if facts.policies.blobs.buckets and options.seconds < facts.policies.blobs.grace:
-        return 'unneeded objects would be deleted from buckets after %s instead of %s' % (
-            period_words(options.seconds), period_words(facts.policies.blobs.grace))
-    return ''
+def blob_grace(options: Namespace, table: PartitionTable) -> Iterator[str]:
+    if table.policies.blobs.buckets and options.seconds < table.policies.blobs.grace:
+        yield 'unneeded objects would be deleted from buckets after %s instead of %s' % (
+            period_words(options.seconds), period_words(table.policies.blobs.grace))
 
 
-def resume_deletion(options: Namespace, facts: Facts) -> str:
-    if facts.policies.blobs.buckets and facts.policies.blobs.suspended:
-        return 'unreferenced objects would be deleted from buckets again'
-    return ''
+def resume_deletion(options: Namespace, table: PartitionTable) -> Iterator[str]:
+    if table.policies.blobs.buckets and table.policies.blobs.suspended:
+        yield 'unreferenced objects would be deleted from buckets again'
 
 
-def unpin(options: Namespace, facts: Facts) -> str:
-    if facts.policies.blobs.buckets:
-        return 'blobs that only the holder of the pin %s needs would be deleted' % options.pin
-    return ''
+def unpin(options: Namespace, table: PartitionTable) -> Iterator[str]:
+    if table.policies.blobs.buckets:
+        yield 'blobs that only the holder of the pin %s needs would be deleted' % options.pin

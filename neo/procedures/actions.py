@@ -4,7 +4,6 @@ from collections.abc import Callable
 
 from ..cluster.formatting import printable
 from ..configuration.options import UsageError
-from ..ctl import top
 from ..ctl.commands import Misused
 from ..protocol.packets import ChangeMasters, DescribeCluster
 from ..protocol.types import ClusterState, Policies
@@ -70,12 +69,6 @@ def watch(call: Call) -> None:
     if call.is_json:
         raise Misused('watch: --json is not supported; use `print summary --json`')
     watching.watch(call.ask, call.ask.until)
-
-
-def show_top(call: Call) -> Result:
-    from .top import survey
-    found = survey(call.options, call.ask, call.tls)
-    return Result(found, top.lines(found, call.options.limit))
 
 
 def certify(call: Call) -> Result:

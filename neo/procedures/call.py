@@ -36,7 +36,7 @@ class Risk(NamedTuple):
 
 class Result(NamedTuple):
     """The output for --json and for people, and the exit status."""
-    data: object
+    data: Any
     lines: Iterable[str]
     status: int = 0
     indent: int | None = 2

@@ -22,14 +22,16 @@ class Declined(Exception):
 
 
 def guard(options: Namespace, cluster: str, loss: str, question: str | None = None,
-          unasked: Unasked = 'count down') -> None:
-    """Name the cluster and the loss on stderr, and return if the command may continue.
+          unasked: Unasked = 'count down', about: str = '') -> None:
+    """Name the cluster and the loss on stderr, then the lines `about` the cluster, and return if
+    the command may continue.
 
     Without -y, ask the `question` on a terminal.  If there is no question or no terminal, do what
     `unasked` says.  Raise Declined or KeyboardInterrupt.  The caller handles -n before, and
     checks afterwards that the loss is still the same.
     """
-    text = '\n'.join(map(printable, ('Cluster %s: %s' % (cluster, loss)).split('\n')))
+    lines = ('Cluster %s: %s' % (cluster, loss)).split('\n') + about.splitlines()
+    text = '\n'.join(map(printable, lines))
     if question and not options.yes and is_terminal():
         print(text, file=sys.stderr)
         if not confirmed(question):
@@ -38,7 +40,7 @@ def guard(options: Namespace, cluster: str, loss: str, question: str | None = No
         with suppress(OSError):
             print(text, file=sys.stderr, flush=True)
     elif unasked == 'refuse':
-        raise Declined('%s. Nothing was changed: add -y to accept that' % text)
+        raise Declined('%s. Nothing was changed: add -y to accept that' % text.replace('\n', '. '))
     else:
         count_down(text)
 

@@ -22,7 +22,7 @@ def confirm(options: Namespace, answers: Admins, survey: Callable[[DescribeClust
     started = time.monotonic()
     before = answers(DescribeCluster())
     if loss := survey(before):
-        guard(options, before.cluster, loss + '\n' + portrait(before), question, unasked)
+        guard(options, before.cluster, loss, question, unasked, portrait(before))
     if answers.until is not None:
         answers.until += time.monotonic() - started
     if loss and _is_another_timeline(before, answers(DescribeCluster())):

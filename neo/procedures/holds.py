@@ -1,6 +1,5 @@
 """`neoctl print holds`, `neoctl retire` and `neoctl resume`."""
 import time
-from argparse import Namespace
 from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
@@ -9,11 +8,9 @@ from ..cluster.ids import LAST_BACKUP, time_of, utc
 from ..cluster.monitoring.summary import Data, Nothing
 from ..cluster.table.blob_settings import url_of
 from ..protocol.limits import RECENT_CONTACT, HoldLimits
-from ..protocol.packets import (DescribeCluster, DescribeHolds, ResumePolicies, RetireHolder,
-                                SetDeletion)
+from ..protocol.packets import DescribeHolds, ResumePolicies, RetireHolder, SetDeletion
 from ..protocol.types import HolderInfo, HoldKind, Policies
 from ..runtime.ask import NoAnswer
-from .admin_connection import Admins
 from .call import Call, Result, Risk
 from .waiting import answer_when_ready
 
@@ -41,21 +38,21 @@ class Holder(NamedTuple):
 
 
 def describe(call: Call) -> Result:
-    holders, problems = _survey(call.options, call.ask)
+    holders, problems = _survey(call)
     found = [_data(holder) for holder in holders]
     lines = [*map(_line, found), *problems] or ['no standby or backup is registered']
     return Result({'holds': found, 'problems': problems}, lines, int(bool(problems)))
 
 
-def _survey(options: Namespace, answers: Admins) -> tuple[list[Holder], list[str]]:
+def _survey(call: Call) -> tuple[list[Holder], list[str]]:
     """Return the holders, and why the pins of some buckets are missing from them."""
-    registered, description = answers(DescribeHolds()).holders, answers(DescribeCluster())
+    registered, description = call.ask(DescribeHolds()).holders, call.describe()
     if description.table is None:
         raise Nothing(description.reason)
     if not Policies.of(description.table.policies).blobs.buckets:
         return [Holder(info, []) for info in registered], []
     from .blobs.unpinning import find_pins
-    listed, problems = find_pins(description, options.timeout)
+    listed, problems = find_pins(description, call.options.timeout)
     pins = {name: [pin for pin in found if pin.is_removable] for name, found in listed.items()}
     staying = {name: tuple([url_of(pin.bucket) for pin in found if not pin.is_removable])
                for name, found in listed.items()}
@@ -99,34 +96,32 @@ def _line(data: Data) -> str:
 
 # -- retire ---------------------------------------------------------------------------------------
 def survey_retire(call: Call) -> Iterator[Risk]:
-    options, answers = call.options, call.ask
-    call.found = holder = _choose(options, answers)
-    if not (options.yes or options.dry_run):
+    call.found = holder = _choose(call)
+    if not (call.options.yes or call.options.dry_run):
         try:
-            plan = _retirement(holder, options, answers, dry_run=True)
+            plan = _retirement(holder, call, dry_run=True)
         except NoAnswer as refusal:     # its advice must not add a -n that nobody has typed
             raise NoAnswer(str(refusal).replace(' -n --force', ' --force')) from refusal
         yield Risk(lambda _: plan, 'Retire it?',
                    'count down' if holder.info.until or holder.pins else 'proceed')
-        call.found = _choose(options, answers)
+        call.found = _choose(call)
         if holder.identity != call.found.identity:
             raise Nothing('the holds have changed meanwhile: repeat the command')
 
 
 def retire(call: Call) -> str:
-    options, holder = call.options, call.found
     # First the primary, or a worker would write a standby's pin again.
-    text = _retirement(holder, options, call.ask, options.dry_run)
-    if not options.dry_run:
-        for found in holder.pins:
-            found.remove(options.timeout)
+    text = _retirement(call.found, call, call.options.dry_run)
+    if not call.options.dry_run:
+        for found in call.found.pins:
+            found.remove(call.options.timeout)
     return text
 
 
-def _choose(options: Namespace, answers: Admins) -> Holder:
+def _choose(call: Call) -> Holder:
     """Return the holder that the operator means.  Raises Nothing unless its pins can be removed."""
-    holders, problems = _survey(options, answers)
-    name = options.holder
+    holders, problems = _survey(call)
+    name = call.options.holder
     matches = _named(holders, name)
     if len(matches) > 1:
         raise Nothing('%d standbys or backups are named %s: give one of the ids %s' % (
@@ -137,8 +132,8 @@ def _choose(options: Namespace, answers: Admins) -> Holder:
         raise Nothing('no standby or backup is named %s: see `neoctl print holds`' % name)
     holder = matches[0]
     is_recent = time.time() - holder.contact < RECENT_CONTACT * HoldLimits().backup
-    if is_recent and not holder.info.contact and not options.force:     # else the primary decides
-        arguments = holder.info.id + ' -n' * options.dry_run
+    if is_recent and not holder.info.contact and not call.options.force:  # else the primary decides
+        arguments = holder.info.id + ' -n' * call.options.dry_run
         raise Nothing('the pin of %s was written at %s, and may still be in use. If its holder is'
                       ' gone for good, run `neoctl retire %s --force`'
                       % (holder.info.name, utc(holder.contact), arguments))
@@ -153,14 +148,15 @@ def _named(holders: list[Holder], name: str) -> list[Holder]:
     return by_id or by_name or by_path
 
 
-def _retirement(holder: Holder, options: Namespace, answers: Admins, dry_run: bool) -> str:
+def _retirement(holder: Holder, call: Call, dry_run: bool) -> str:
     """Send the request to the primary, and return all its effects in words."""
     info = holder.info
     text = '%s %s retired' % (info.name, 'would be' if dry_run else 'is')
     if holder.is_registered:
-        text = answer_when_ready(answers, RetireHolder(info.id, options.force, dry_run)).message
+        request = RetireHolder(info.id, call.options.force, dry_run)
+        text = answer_when_ready(call.ask, request).message
     else:                       # it changes nothing, but needs an operator and a writable cluster
-        answers(SetDeletion(None, None, None))
+        call.ask(SetDeletion(None, None, None))
     if holder.pins:
         losers = 'all its restore points' if info.kind == HoldKind.BACKUP else 'that cluster'
         text += '. Its pin in %s ends: %s may lose the blobs that this cluster no longer needs' % (

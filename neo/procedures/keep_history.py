@@ -1,7 +1,6 @@
 """`neoctl set keep-history`: the preview of what would be lost, and the confirmation."""
 import sys
 from collections.abc import Iterator
-from contextlib import closing
 from itertools import islice
 from typing import Any
 
@@ -13,7 +12,9 @@ from ..ctl.show import count
 from ..protocol.packets import DescribeCluster, PlanHistory
 from ..runtime.ask import NoAnswer
 from .call import Call, Result, Risk
+from .client_connection import connected
 from .confirmation import is_terminal
+from .truncation import COUNTED
 
 POLICY = POLICIES[KEEP_HISTORY]
 
@@ -23,31 +24,19 @@ class Loss:
     of which is `last`, can no longer be undone.  Raises NoAnswer."""
 
     def __init__(self, call: Call, description: DescribeCluster.Answer, most: int | None) -> None:
-        options = call.options
-        self._seconds, self._most = options.seconds, most
+        self._seconds, self._most = call.options.seconds, most
         self.number = self.last = 0
         self.copies: tuple[str, ...] = ()
-        self.is_shorter = _is_shorter(description, options.seconds)
+        kept = kept_history(description)
+        self.is_shorter = self._seconds is not None and (kept is None or self._seconds < kept)
         if self.is_shorter:
-            plan = call.ask(PlanHistory(options.seconds))
+            plan = call.ask(PlanHistory(self._seconds))
             self.upto, self.copies = plan.upto, tuple(plan.copies)
-            self._count(description, options.timeout, call.tls)
-
-    def _count(self, description: DescribeCluster.Answer, timeout: float,
-               tls: dict[str, Any]) -> None:
-        from ZODB.POSException import StorageError
-
-        from ..client.tool_storages import WorkerStorage
-        from .truncation import masters
-        try:
-            with closing(WorkerStorage(masters(description), description.cluster, read_only=True,
-                                       wait_timeout=timeout, **tls)) as storage:
+            with connected(description, call.options.timeout, call.tls) as storage:
                 history = storage.internals.history
                 for metadata in islice(history.stored_metadata(
-                        history.table().packed + 1, self.upto + 1), self._most):
+                        history.table().packed + 1, self.upto + 1), most):
                     self.number, self.last = self.number + 1, metadata.tid
-        except StorageError as error:
-            raise NoAnswer(error) from error
 
     def lines(self) -> list[str]:
         if not self.is_shorter:
@@ -67,18 +56,12 @@ class Loss:
                 'copies': list(self.copies)}
 
 
-def _is_shorter(description: DescribeCluster.Answer, seconds: int | None) -> bool:
-    kept = kept_history(description)
-    return seconds is not None and (kept is None or seconds < kept)
-
-
 def preview(call: Call) -> Result:
     loss = Loss(call, call.describe(), None)
     return Result(loss.data(), loss.lines(), indent=None)
 
 
 def survey(call: Call) -> Iterator[Risk]:
-    from .truncation import COUNTED
     options = call.options
     if options.dry_run:
         return

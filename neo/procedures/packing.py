@@ -2,9 +2,8 @@
 import logging
 import sys
 import time
-from contextlib import closing, contextmanager, suppress
+from contextlib import suppress
 
-from ZODB.POSException import StorageError
 from ZODB.serialize import referencesf
 
 from ..client.packing.pack import DAY
@@ -15,36 +14,20 @@ from ..protocol.packets import DescribeCluster, DescribeHolds
 from ..protocol.types import HoldKind
 from ..runtime.ask import NoAnswer
 from .call import Call, Result, Risk
-from .truncation import masters
+from .client_connection import connected
+from .top import progress_line
 
 COUNTED = 'blob chunks count as objects, but the bytes exclude the contents of blobs'
-READ_BY_PEOPLE = logging.Formatter('%(message)s')
 UNPACKED = 'the first transaction'
-
-
-@contextmanager
-def connected(call, description):
-    """Yield a storage that shows its progress on stderr.  Raises Nothing or NoAnswer."""
-    addresses = masters(description)
-    handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(READ_BY_PEOPLE)
-    logger = logging.getLogger('neo.client')
-    logger.setLevel(logging.INFO)
-    logger.addHandler(handler)
-    try:
-        with closing(WorkerStorage(addresses, description.cluster,
-                                   wait_timeout=call.options.timeout, **call.tls)) as storage:
-            yield storage
-    except StorageError as error:
-        raise NoAnswer(error) from error
-    finally:
-        logger.removeHandler(handler)
 
 
 def survey(call):
     description = call.describe()
     ahead = max(0, time.time() - description.clock - CLOCK_TOLERANCE) if description.clock else 0
-    storage = call.cleanup.enter_context(connected(call, description))
+    logging.getLogger('neo.client').setLevel(logging.INFO)      # it logs the progress
+    call.cleanup.enter_context(progress_line())
+    storage = call.cleanup.enter_context(
+        connected(description, call.options.timeout, call.tls, read_only=False))
     seconds = time.time() - call.options.days * DAY     # the countdown must not move it
     limits = storage.internals.packer.limits(seconds)
     loss = storage.internals.packer.loss(seconds, 'use --days %s', ahead)

@@ -1,6 +1,7 @@
 """Runs an entry of neoctl's table, and applies -n, -y, --json, the identity check and the guard."""
 from argparse import Namespace
 from collections.abc import Callable, Collection, Iterable
+from functools import cache
 from pkgutil import resolve_name
 from typing import Any, Literal
 
@@ -8,7 +9,7 @@ from ..cluster.formatting import json_text, printable
 from ..configuration.client_options import print_hints
 from ..configuration.option_sources import CREDENTIALS
 from ..ctl.arguments import Argument
-from ..ctl.commands import Command, named, names_nodes
+from ..ctl.commands import Command, named
 from ..ctl.effects import HARMLESS, SHOWS
 from ..protocol.limits import WAIT_TIMEOUT
 from ..protocol.types import NodeKind
@@ -23,9 +24,9 @@ Output = Result | str | None    # a string is a message
 Action = Callable[[Call], Output]
 
 
-def lazy(name: str) -> Callable[[Call], Any]:
-    """Import a `module:function` of this package on use: most commands need no client."""
-    return lambda call: resolve_name('%s.%s' % (__package__, name))(call)
+def lazy(name: str, package: str = 'neo.procedures') -> Callable[[Call], Any]:
+    """Import a `module:function` of the package on use: most commands need no client."""
+    return lambda call: resolve_name('%s.%s' % (package, name))(call)
 
 
 class Entry:
@@ -72,11 +73,10 @@ def run(options: Namespace, admins: Callable[..., Admins] = Admins) -> int:
 
 def _carry_out(entry: Entry, call: Call) -> Output:
     options = call.options
-    if names_nodes(options):
-        description = call.describe()
-        if entry.for_master and (result := change_masters(call, entry.for_master, description)):
-            return result
-        named(options, description)
+    describe = cache(call.describe)
+    if entry.for_master and (result := change_masters(call, entry.for_master, describe())):
+        return result
+    named(options, describe)
     if entry.make:
         call.command = entry.make(options)
     confirm_minutes(options)

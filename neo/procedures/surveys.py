@@ -5,17 +5,19 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..cluster.formatting import printable
-from ..ctl.losses import Facts, facts_of
-from ..protocol.packets import DescribeCluster, Finalize, PlanFollowing, PlanForcedStart
+from ..cluster.table.partition_table import PartitionTable
+from ..ctl.losses import table_of
+from ..protocol.packets import DescribeCluster, PlanFollowing, PlanForcedStart
 from ..protocol.types import ClusterState
 from .call import Call, Risk
 from .confirmation import Unasked
 from .waiting import answer_when_ready
 
 
-def described(loss: Callable[[Namespace, Facts], str]) -> Callable[[Call], list[Risk]]:
+def described(loss: Callable[[Namespace, PartitionTable], Iterator[str]]
+              ) -> Callable[[Call], list[Risk]]:
     """Return the survey for a function of `ctl.losses`."""
-    return lambda call: [Risk(lambda description: loss(call.options, facts_of(description)))]
+    return lambda call: [Risk(lambda found: '; '.join(loss(call.options, table_of(found))))]
 
 
 def planned(call: Call, dry_run: Any, question: str, unasked: Unasked = 'count down') -> Risk:
@@ -24,10 +26,6 @@ def planned(call: Call, dry_run: Any, question: str, unasked: Unasked = 'count d
         plan = answer_when_ready(call.ask, dry_run)
         return plan.message if plan.changes else ''
     return Risk(loss, question, unasked)
-
-
-def finalize(call: Call) -> Iterator[Risk]:
-    yield planned(call, Finalize(True), 'Finalize?')
 
 
 def forced_start(call: Call) -> Iterator[Risk]:

@@ -4,14 +4,12 @@ import sys
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
-from typing import Any
+from contextlib import contextmanager
 
-from ZODB.POSException import StorageError
 
 from ..client.history.usage import ClassUsage, Usage, Watcher
+from ..client.packing.pack import DAY
 from ..client.Storage import Storage
-from ..client.tool_storages import WorkerStorage
 from ..cluster.ids import tid_at, time_of, utc
 from ..cluster.monitoring import summary
 from ..copying.progress import Line
@@ -20,27 +18,27 @@ from ..ctl.top import Data
 from ..protocol.packets import DescribeCluster, DescribeConflicts
 from ..protocol.types import MAX_TIME
 from ..runtime.ask import NoAnswer
-from .packing import DAY
-from .truncation import masters
+from .call import Call, Result
+from .client_connection import connected, masters
 
 PACKED = ('The history was packed up to %s: older data is counted only if the pack kept it.')
 PACKING = ('A pack ran during the scan, so the figures may be too low. Run this again after the'
            ' pack.')
 
 
-def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, Any]) -> Data:
-    """Return the data for --json, and show progress on stderr.  Raise Nothing or NoAnswer.  `tls`
-    holds further arguments for Storage."""
+def show(call: Call) -> Result:
+    """Show the progress on stderr.  Raise Nothing or NoAnswer."""
+    options = call.options
     since = options.since if options.days is None else tid_at(time.time() - options.days * DAY)
     found: Data = {'since': None if since is None else utc(time_of(since)), 'notes': []}
-    description = answers(DescribeCluster())
-    addresses = masters(description)
+    description = call.describe()
+    masters(description)                # it refuses a cluster that is not running
     if since is not None and since > max(tid_at(time.time()), description.last_tid):
         raise summary.Nothing('%s is in the future. Times are in UTC, unless an offset is given:'
                               ' "2026-12-31 14:30 +01:00"' % found['since'])
     if options.topic in (None, 'conflicts'):
         try:
-            found['conflicts'] = top.conflicts(answers(DescribeConflicts(
+            found['conflicts'] = top.conflicts(call.ask(DescribeConflicts(
                 min(max(0.0, time_of(since or 0)), float(MAX_TIME)))))
         except NoAnswer as error:
             if options.topic:
@@ -48,14 +46,9 @@ def survey(options: Namespace, answers: Callable[[Any], Any], tls: dict[str, Any
             found['conflicts'] = None
             found['notes'].append('Conflicts are unavailable: %s' % error)
     if options.topic != 'conflicts':
-        try:
-            with progress_line() as line, closing(WorkerStorage(
-                    addresses, description.cluster, read_only=True, wait_timeout=options.timeout,
-                    **tls)) as storage:
-                _scan(found, storage, description, options, since, line)
-        except StorageError as error:
-            raise NoAnswer(error) from error
-    return found
+        with progress_line() as line, connected(description, options.timeout, call.tls) as storage:
+            _scan(found, storage, description, options, since, line)
+    return Result(found, top.lines(found, options.limit))
 
 
 @contextmanager

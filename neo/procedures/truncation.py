@@ -1,17 +1,14 @@
 """`neoctl truncate`: the preview of what would be removed, and the confirmation."""
 import sys
 import time
-from contextlib import closing
 from functools import partial
 from itertools import islice
 from shlex import join
 from typing import Any
 
-from ZODB.POSException import StorageError
 from ZODB.utils import p64, u64
 
 from ..client.tool_storages import WorkerStorage
-from ..cluster.addresses import readable
 from ..cluster.ids import moment, tid_text
 from ..cluster.table.timelines import PACKED
 from ..ctl.losses import kept_history
@@ -20,23 +17,12 @@ from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState
 from ..runtime.ask import NoAnswer, NotReady
 from .call import Call, Result, Risk
+from .client_connection import connected, masters
 from .confirmation import is_terminal
 from .consent import confirm
-from .identity import masters_of
 
 AGAIN = .5                      # seconds between two attempts during an automatic pack
 COUNTED = 100_000               # limit before a confirmation: the operator is waiting
-
-
-def masters(description: DescribeCluster.Answer) -> str:
-    """Return the addresses of the masters as a client expects them; raise Nothing."""
-    found = masters_of(description)
-    if description.primary is None or not found:
-        raise Nothing(description.reason or 'there is no primary master')
-    if description.table is None and description.state == ClusterState.RECOVERING:
-        # A client might wait forever.
-        raise Nothing('the cluster is not running: %s' % description.reason)
-    return ' '.join(map(readable, found))
 
 
 class Survey:
@@ -51,12 +37,8 @@ class Survey:
         packed = description.table.packed if description.table else 0
         if 0 < tid < packed:
             raise Nothing(PACKED % (tid_text(tid), tid_text(packed)))
-        try:
-            with closing(WorkerStorage(masters(description), description.cluster, read_only=True,
-                                       wait_timeout=timeout, **tls)) as storage:
-                self._count(storage)
-        except StorageError as error:
-            raise NoAnswer(error) from error
+        with connected(description, timeout, tls) as storage:
+            self._count(storage)
 
     def _count(self, storage: WorkerStorage) -> None:
         oldest = next(storage.iterator(), None)

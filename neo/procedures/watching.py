@@ -4,7 +4,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import TextIO
 
 from ..cluster.formatting import printable
@@ -82,9 +82,6 @@ class Log:
         self._stream = stream
         self._last: list[str] = []
 
-    def __enter__(self) -> 'Log':
-        return self
-
     def show(self, lines: list[str]) -> None:
         news = [line for line in lines[1:] if not line.startswith(CHANGING)]
         if news != self._last:
@@ -92,16 +89,14 @@ class Log:
             self._stream.write('\n'.join([*lines, '', '']))
             self._stream.flush()
 
-    def __exit__(self, *exception: object) -> None:
-        pass
-
 
 def watch(ask: Callable[[DescribeCluster], DescribeCluster.Answer], until: float | None) -> None:
     """Run until Ctrl-C, or `until` this time of the monotonic clock.  Raise NoAnswer only if the
     first request fails: later, the admin node may come back."""
     lines, problem = lines_of(ask(DescribeCluster())), ''
     terminal = sys.stdout.isatty() and os.environ.get('TERM') != 'dumb'
-    with suppress(KeyboardInterrupt), Screen(sys.stdout) if terminal else Log(sys.stdout) as view:
+    output = Screen(sys.stdout) if terminal else nullcontext(Log(sys.stdout))
+    with suppress(KeyboardInterrupt), output as view:
         while True:
             view.show([utc(time.time()), problem, *map(printable, lines)])
             left = INTERVAL if until is None else until - time.monotonic()

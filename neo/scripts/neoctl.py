@@ -17,7 +17,7 @@ from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError
                                      tls_options, typed)
 from ..ctl import completion
 from ..ctl.arguments import add_arguments
-from ..ctl.commands import Misused, NotAvailable
+from ..ctl.commands import Misused
 from ..ctl.effects import declare
 from ..ctl.help import Paragraphs, description
 from ..procedures.admin_connection import Admins, admin_addresses, settings_of, tls_files
@@ -159,7 +159,7 @@ def execute(arguments, admins=Admins):
         status = check_settings(options) if options.check_config else run(options, admins)
         sys.stdout.flush()
         return status
-    except (NotAvailable, UsageError, *ProtectionError, Nothing, NoAnswer, Declined) as e:
+    except (UsageError, *ProtectionError, Nothing, NoAnswer, Declined) as e:
         why = options.settings.explained(str(e)) if 'settings' in options else str(e)
         if getattr(options, 'check', False):
             return not_known(options, why)

@@ -12,14 +12,15 @@ from ..ctl.arguments import Argument, argument, flag
 from ..ctl.commands import (AUTHORITY_LIFETIME, CERTIFICATES, LIFETIME, boolean, days, message,
                             node, number)
 from ..ctl.tids import tid
-from ..procedures import actions, holds, keep_history, sites, surveys
+from ..procedures import actions, holds, sites, surveys
 from ..procedures.actions import send_when_ready
-from ..procedures.call import Call
+from ..procedures.call import Risk
 from ..procedures.runner import Entry, lazy
 from ..procedures.surveys import described
-from ..protocol.limits import MAINTENANCE
-from ..protocol.packets import (Drill, Finalize, KillNode, ReleaseHold, SetDeletion, SetPackGc,
-                                SetPackMetadata, SetReplicas, Shrink, Takeover, UnmarkStaging)
+from ..protocol.limits import MAINTENANCE, TOP_ROWS
+from ..protocol.packets import (Drill, Finalize, KillNode, ReleaseHold, SetClusterState,
+                                SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata,
+                                SetReplicas, Shrink, Takeover, UnmarkStaging)
 from ..protocol.types import NO_BUCKETS, ClusterState, NodeKind
 from ..setup.grammar import CLUSTER, DATA, OUT
 
@@ -31,7 +32,8 @@ WAIT = argument('-t', '--timeout', metavar='SECONDS', type=typed(seconds), defau
 
 
 def validity(default: int) -> Argument:
-    return argument('--days', type=commands.lifetime, metavar='N', default=default,
+    lifetime = partial(commands.up_to, commands.MOST_LIFETIME, 'number of days')
+    return argument('--days', type=lifetime, metavar='N', default=default,
                     help='how long the certificate is valid (default: %d)' % default)
 
 
@@ -42,12 +44,7 @@ def cert(name: str, help: str, *arguments: Argument) -> Entry:
                  *arguments, needs='nothing', action=actions.certify)
 
 
-def set_up(call: Call) -> None:
-    from ..setup.commands import run
-    run(call.options)
-
-
-setup = partial(Entry, needs='nothing', action=set_up)
+setup = partial(Entry, needs='nothing', action=lazy('commands:run', 'neo.setup'))
 
 PREFIXES = {
     'print': 'show the state of the cluster',
@@ -89,9 +86,9 @@ TABLE = {
                        ' "2026-12-31 14:30" (UTC), a UNIX timestamp or a tid'),
               argument('--days', exclusive=True, type=days, metavar='N',
                        help='the same for the last N days'),
-              argument('--limit', type=commands.limit, metavar='N', default=10,
-                       help='lines in each table (default: 10)'),
-              action=actions.show_top),
+              argument('--limit', type=partial(commands.up_to, TOP_ROWS, 'number'), metavar='N',
+                       default=10, help='lines in each table (default: 10)'),
+              action=lazy('top:show')),
     ],
     'Install and upgrade': [
         setup('init', 'write the bundles for a new cluster: one for each machine, and one for'
@@ -164,7 +161,8 @@ TABLE = {
               'end an upgrade: enable the newest formats, and refuse the releases that lack them',
               destroys='the ability to downgrade to a release without those formats',
               shows='only check that it is possible, and show what it enables',
-              make=lambda options: message(Finalize(options.dry_run)), survey=surveys.finalize,
+              make=lambda options: message(Finalize(options.dry_run)),
+              survey=lambda call: [surveys.planned(call, Finalize(True), 'Finalize?')],
               preview=send_when_ready, action=send_when_ready),
         setup('uninstall', "remove NEO's services and programs from this machine. Keeps the data,"
               ' the backups and the configuration',
@@ -184,7 +182,8 @@ TABLE = {
                        metavar='DURATION', default=MAINTENANCE, help='when the maintenance expires,'
                        ' such as 30m (default: %s)' % period_text(MAINTENANCE)),
               flag('--end', exclusive=True, help='end the maintenance now'),
-              make=commands.maintenance),
+              make=lambda options: message(
+                  SetMaintenance(options.target, 0 if options.end else options.seconds))),
         Entry('set primary', 'make this master the primary. No commit fails', NODE,
               kinds=[NodeKind.MASTER], make=commands.set_primary),
         Entry('kill',
@@ -198,7 +197,7 @@ TABLE = {
               shows='only show what would be lost by --force', make=commands.start,
               survey=surveys.forced_start, action=actions.start),
         Entry('stop', 'finish running commits, then stop all nodes',
-              make=lambda options: commands.order(ClusterState.STOPPING)),
+              make=lambda options: message(SetClusterState(ClusterState.STOPPING))),
         Entry('set cluster', 'start (RUNNING) or stop (STOPPING) the cluster',
               argument('state', type=commands.cluster_state, metavar=commands.STATES),
               destroys='with STARTING_BACKUP, the same as `standby`',
@@ -232,7 +231,8 @@ TABLE = {
               flag('--cancel', exclusive=True, help='stop dropping this storage, and keep it'),
               destroys="a storage's copies, with --now or if it is down",
               shows='only show what would be lost, or whether a master can be dropped',
-              for_master=masters.removal, make=commands.drop, survey=described(losses.drop)),
+              for_master=masters.removal, make=commands.drop,
+              survey=lambda call: [Risk(partial(losses.drop, call.options))]),
     ],
     'Keep the copies healthy': [
         Entry('set replicas', 'the number of extra copies of each partition; run `tweak` afterwards'
@@ -260,7 +260,7 @@ TABLE = {
               'how long old revisions are kept before the cluster removes them; 0 keeps none',
               policies.value('keep-history'),
               destroys='old revisions, if the time is shortened', make=commands.set_policy,
-              survey=keep_history.survey, preview=keep_history.preview),
+              survey=lazy('keep_history:survey'), preview=lazy('keep_history:preview')),
         Entry('set collect-every',
               'how often the cluster removes objects that have been unreferenced for a day',
               policies.value('collect-every'),
@@ -351,12 +351,12 @@ TABLE = {
     'Keep blobs in S3': [
         Entry('set blob-store', 'where new blobs go: to an S3 bucket, or into the cluster',
               argument('store', metavar='s3://BUCKET/PREFIX|cluster',
-                       type=blobs.discreet(blobs.parse_store),
+                       type=typed(blobs.parse_store),
                        help='an empty prefix that only this cluster will use'),
-              argument('--endpoint', metavar='URL', type=blobs.discreet(parse_endpoint),
+              argument('--endpoint', metavar='URL', type=typed(parse_endpoint),
                        help='address of the store (default: as set before for this prefix, or else'
                        ' that of the AWS configuration)'),
-              argument('--above', metavar='SIZE', type=blobs.discreet(parse_size),
+              argument('--above', metavar='SIZE', type=typed(parse_size),
                        help='smaller blobs stay in the cluster (default: as set before, at first'
                        ' %s)' % exact_size(NO_BUCKETS.above)),
               flag('--take-over', help='become the owner of the prefix of another cluster, such as'
@@ -394,9 +394,9 @@ TABLE = {
               action=lazy('blobs.unpinning:unpin')),
         Entry('blobs forget', 'declare a prefix gone for good, so that the cluster, backups and'
               ' migrations stop contacting it. This deletes nothing',
-              argument('store', metavar='s3://BUCKET/PREFIX', type=blobs.discreet(parse_url),
+              argument('store', metavar='s3://BUCKET/PREFIX', type=typed(parse_url),
                        help='a prefix that gets no new blobs, and cannot be read'),
-              argument('--endpoint', metavar='URL', type=blobs.discreet(parse_endpoint),
+              argument('--endpoint', metavar='URL', type=typed(parse_endpoint),
                        help='address of its store, if the cluster has that prefix in several'),
               flag('--undo', help='use the prefix again'),
               flag('--force',
@@ -408,7 +408,9 @@ TABLE = {
     'Use a second site': [
         Entry('standby', 'make this cluster a read-only standby of the other site',
               destroys='transactions that only this site has',
-              shows='only show what would be removed', make=commands.standby,
+              shows='only show what would be removed',
+              make=lambda options: message(
+                  SetClusterState(ClusterState.STARTING_BACKUP, refuses_drill=True)),
               survey=surveys.following, preview=surveys.preview_following),
         Entry('drill',
               'let this standby accept writes for a trial, while the other site stays active',

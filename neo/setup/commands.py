@@ -7,11 +7,13 @@ from argparse import Namespace
 
 from ..configuration.conf_syntax import UsageError
 from ..platforms import IS_LINUX, NEEDS_LINUX
+from ..procedures.call import Call
 from .bundles.bundle import read_bundle
 from .changes import changing_machine, os_error_text
 
 
-def run(options: Namespace) -> None:
+def run(call: Call) -> None:
+    options = call.options
     if options.command in ('install', 'uninstall') and not IS_LINUX:
         raise UsageError(NEEDS_LINUX % options.command)
     if options.command != 'init' and getattr(options, 'json', False):

@@ -5,8 +5,8 @@ It avoids argparse's formatter, whose output depends on Python's version and on 
 import argparse
 import textwrap
 
-from neo.ctl.help import commands
 from neo.scripts.neoctl import parser
+from neo.tests.ctl.parsers import commands
 from neo.scripts.neoctl_table import TABLE
 
 TASKS = {task: tuple(entry.name for entry in entries) for task, entries in TABLE.items()}

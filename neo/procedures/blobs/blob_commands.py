@@ -25,9 +25,9 @@ from ...jobs.bucket_deletion import ownership, pins
 from ...protocol.packets import DescribeCluster, DescribeSite
 from ...protocol.types import BlobSettings, Bucket, Policies
 from ...runtime.ask import NoAnswer
+from .. import client_connection
 from ..call import Call, Result
 from ..top import progress_line
-from ..truncation import masters
 
 
 def settings_of(description: DescribeCluster.Answer) -> BlobSettings:
@@ -41,9 +41,8 @@ def settings_of(description: DescribeCluster.Answer) -> BlobSettings:
 def connected(call: Call, description: DescribeCluster.Answer,
               read_only: bool = True) -> Iterator[tuple[WorkerStorage, Line]]:
     """Yield a Storage, whose blob directory is temporary, and a line for progress."""
-    with progress_line() as line, closing(WorkerStorage(
-            masters(description), description.cluster, read_only=read_only,
-            wait_timeout=call.options.wait_timeout, **call.tls)) as storage:
+    with progress_line() as line, client_connection.connected(
+            description, call.options.wait_timeout, call.tls, read_only) as storage:
         yield storage, line
 
 
@@ -52,14 +51,6 @@ def counter(line: Line) -> Callable[[str, int], None]:
         if line.is_due():
             line.show('%d %s' % (number, what))
     return show
-
-
-@contextmanager
-def translated() -> Iterator[None]:
-    try:
-        yield
-    except StorageError as error:
-        raise NoAnswer(error) from error
 
 
 def loss_data(bucket: Bucket, loss: Loss) -> Data:
@@ -117,7 +108,7 @@ def _bucket(bucket: Bucket, settings: BlobSettings, cluster_id: bytes | None,
 def check(call: Call) -> Result:
     options, description = call.options, call.describe()
     contents, settings = getattr(options, 'contents', False), settings_of(description)
-    with translated(), connected(call, description) as (storage, line):
+    with connected(call, description) as (storage, line):
         done = BucketCheck(storage, live_buckets(settings), counter(line), contents).run()
         losses = _losses(storage, settings, line)
     unknown = done.others - {bucket.id for bucket in settings.buckets}
@@ -139,7 +130,7 @@ def check(call: Call) -> Result:
 def move(call: Call) -> Result:
     options, description = call.options, call.describe()
     settings_of(description)
-    with translated(), connected(call, description, options.dry_run) as (storage, line):
+    with connected(call, description, options.dry_run) as (storage, line):
         if not options.dry_run:
             _check_may_commit(storage.internals)
         moving = Move(storage, options.rate * MB, _progress(line))

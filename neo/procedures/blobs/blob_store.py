@@ -15,10 +15,11 @@ from ...ctl.show import count
 from ...jobs.blob_upkeep.checking import BucketCheck
 from ...jobs.bucket_deletion import ownership
 from ...jobs.bucket_deletion.ownership import Owner
-from ...protocol.packets import DescribeCluster, SetBlobStore
+from ...protocol.packets import SetBlobStore
 from ...protocol.types import BlobSettings, Bucket, Site
 from ..call import Call
-from .blob_commands import connected, counter, settings_of, translated
+from ..client_connection import translated
+from .blob_commands import connected, counter, settings_of
 from .probing import probe
 
 LATE_UPLOADS = ('. If applications were running, copy once more, without deleting anything at the'
@@ -28,12 +29,12 @@ LATE_UPLOADS = ('. If applications were running, copy once more, without deletin
 @translated()
 def change(call: Call) -> str:
     """Change the setting, and return the answer.  Raises Nothing and NoAnswer."""
-    options, answers = call.options, call.ask
+    options = call.options
     if options.store is None:
         if options.endpoint or options.above is not None or options.take_over or options.force:
             raise Misused('set blob-store: `cluster` takes no options')
-        return str(answers(SetBlobStore(None, None, False)).message)
-    description = answers(DescribeCluster())
+        return str(call.ask(SetBlobStore(None, None, False)).message)
+    description = call.describe()
     settings = settings_of(description)
     wanted = _named(options, settings)
     with closing(BucketClient(wanted, options.timeout)) as client:
@@ -60,7 +61,7 @@ def change(call: Call) -> str:
         if is_lost and not options.take_over:
             raise Nothing('%s has lost its object `%s`: check its lifecycle rules, and add'
                           ' --take-over to write it again' % (url_of(bucket), ownership.OWNER))
-        answers(SetBlobStore(bucket, options.above, True))
+        call.ask(SetBlobStore(bucket, options.above, True))
         warning = probe(client, options.timeout)
         is_copy = known not in (None, bucket)
         if is_copy and not options.force:
@@ -74,7 +75,7 @@ def change(call: Call) -> str:
             if (found.bucket, found.cluster_id) != (wish.bucket, wish.cluster_id):
                 raise Nothing('cluster %s has just claimed %s: choose another prefix'
                               % (found.cluster, url_of(bucket)))
-    answer = answers(SetBlobStore(bucket, options.above, False, adopts))
+    answer = call.ask(SetBlobStore(bucket, options.above, False, adopts))
     return str(answer.message) + LATE_UPLOADS * is_copy + warning
 
 

@@ -14,21 +14,22 @@ from ...cluster.table.blob_settings import forgotten_buckets, location_of
 from ...ctl.blobs import loss_text
 from ...jobs.blob_upkeep.losses import Loss, loss_of
 from ...jobs.bucket_deletion import ownership
-from ...protocol.packets import DescribeCluster, ForgetBucket
+from ...protocol.packets import ForgetBucket
 from ...protocol.types import BlobSettings, Bucket
 from ..call import Call, Result, Risk
-from .blob_commands import connected, counter, loss_data, settings_of, translated
+from ..client_connection import translated
+from .blob_commands import connected, counter, loss_data, settings_of
 
 SAMPLE = 32                     # objects of which one must be readable
 
 
 def survey(call: Call) -> Iterator[Risk]:
-    options, answers = call.options, call.ask
+    options = call.options
     call.cleanup.enter_context(translated())
-    description = answers(DescribeCluster())
+    description = call.describe()
     settings = settings_of(description)
     bucket = _named(options, settings)
-    answers(ForgetBucket(bucket, options.undo, True))       # it may refuse, before the long part
+    call.ask(ForgetBucket(bucket, options.undo, True))       # it may refuse, before the long part
     with connected(call, description) as (storage, line):
         loss = loss_of(storage.internals, bucket.id, counter(line))
     found = loss_data(bucket, loss)

@@ -17,14 +17,13 @@ from .blob_commands import settings_of
 def resume(call: Call) -> str:
     """End the suspension, and return the answer.  Raises Nothing if the cluster owns none of its
     prefixes.  The suspension ends even then, or its warning would last forever."""
-    options, answers = call.options, call.ask
-    texts = [answers(SetDeletion(None, False, None)).message]
-    description = answers(DescribeCluster())
+    texts = [call.ask(SetDeletion(None, False, None)).message]
+    description = call.describe()
     buckets = live_buckets(settings_of(description))
     foreign = []
     for bucket in buckets:
         try:
-            if reason := _why_foreign(bucket, description, options.timeout):
+            if reason := _why_foreign(bucket, description, call.options.timeout):
                 foreign.append(reason)
         except StorageError as error:
             texts.append('whether this cluster owns %s, and so deletes there, was NOT checked: %s'

@@ -12,7 +12,8 @@ from ...jobs.bucket_deletion import ownership, pins
 from ...protocol.packets import DescribeCluster, SetDeletion
 from ...protocol.types import Bucket
 from ..call import Call
-from .blob_commands import settings_of, translated
+from ..client_connection import translated
+from .blob_commands import settings_of
 
 
 class FoundPin(NamedTuple):
@@ -71,17 +72,16 @@ def find_pins(description: DescribeCluster.Answer,
 def unpin(call: Call) -> str:
     """Remove a pin from the table, and from the prefixes that this cluster owns.  Return the
     answer.  Raises Nothing and NoAnswer."""
-    options, answers = call.options, call.ask
-    description, name = answers(DescribeCluster()), options.pin
+    description, name = call.describe(), call.options.pin
     settings = settings_of(description)
     if not pins.NAME.fullmatch(name) or not settings.buckets:
         raise Nothing('there is no such pin: see `neoctl print blobs`')
     if name == pin_of(description.cluster_id):
         raise Nothing('that is the pin of this cluster, which only blocks others')
     # First the table, or a worker would write the pin again.
-    done = [answers(SetDeletion(None, None, name)).message]
+    done = [call.ask(SetDeletion(None, None, name)).message]
     for bucket in live_buckets(settings):
-        with closing(BucketClient.of_cluster(bucket, options.timeout)) as client:
+        with closing(BucketClient.of_cluster(bucket, call.options.timeout)) as client:
             owner, pin = ownership.read(client), pins.read(client, name)
             if pin and owner and owner.cluster_id == description.cluster_id:
                 pins.remove(client, name)

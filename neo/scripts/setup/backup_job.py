@@ -144,6 +144,8 @@ class Job:
             print(*risks, 'would restore %s from %s' % (tid_text(point), source.url), sep='\n')
             return 0
         if risks and printable('. '.join(risks)) != options.accepted:
+            for line in recovery.portrait.splitlines():    # it ages, so it is no part of the risk
+                print(printable(line))
             raise NeedsOperator('. '.join(risks))
         if recovery.must_be_emptied:
             self._neoctl('truncate', '0x0', '--yes')

@@ -12,7 +12,8 @@ from ...cluster.table.partition_table import PartitionTable
 from ...configuration.conf_syntax import UsageError
 from ...procedures.admin_connection import (Admins, admin_addresses, admin_protection,
                                             cluster_names, tls_files)
-from ...procedures.truncation import masters
+from ...procedures.client_connection import masters
+from ...procedures.identity import portrait
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeKind
 from .generations import Generation, Generations
@@ -46,6 +47,7 @@ class Recovery:
         if found.state != ClusterState.RUNNING or not (found.table and found.cluster_id):
             raise UsageError('the cluster is not running: %s' % (found.reason or 'try again'))
         self.table = PartitionTable.unpack(found.table)
+        self.portrait = portrait(found)
 
     @property
     def _continues_site(self) -> bool:

@@ -18,6 +18,7 @@ from typing import Any
 from ...cluster.monitoring import health, summary
 from ...cluster.table.stored import version_of
 from ...configuration.conf_syntax import UsageError
+from ...procedures.identity import portrait
 from ...protocol.types import NodeKind
 from ...protocol.versions import FINALIZED
 from ...runtime.ask import NoAnswer
@@ -142,6 +143,7 @@ class Agent:
         status, reason = health.check(found)
         return {
             'text': '%s (%s: %s)' % (summary.state_of(found), health.NAMES[status], reason),
+            'portrait': portrait(found),
             'serves': restarts.serves(found),
             'catches_up': any(entry['state'] == 'RUNNING' for entry in summary.filling(found)),
             'lacks_backup': lacks_backup(found),

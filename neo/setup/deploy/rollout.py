@@ -97,7 +97,7 @@ class Rollout:
             self._warn(plans, *losses)
             return
         try:
-            self._confirm(losses, is_upgrade, pauses)
+            self._confirm(losses, is_upgrade, pauses, before.get('portrait', ''))
         except (Declined, KeyboardInterrupt):
             if has_changed:
                 raise UsageError('only the certificates were changed: -n shows the rest, and -y'
@@ -162,7 +162,7 @@ class Rollout:
                         + plans[machine]['pause'])
         return bool(pausing)
 
-    def _confirm(self, losses: list[str], is_upgrade: bool, pauses: bool) -> None:
+    def _confirm(self, losses: list[str], is_upgrade: bool, pauses: bool, about: str) -> None:
         unasked: Unasked = 'count down' if losses else 'proceed'
         question = 'Continue?' if pauses or is_upgrade else None
         if pauses:
@@ -171,7 +171,8 @@ class Rollout:
         elif is_upgrade:
             losses = [*losses, 'the release would change']
         if losses:
-            guard(self._options, self._site.layout.name, '; '.join(losses), question, unasked)
+            guard(self._options, self._site.layout.name, '; '.join(losses), question, unasked,
+                  about)
 
     # -- carrying it out ------------------------------------------------------------------------
     def _prepare(self, machines: list[Connection], plans: dict[Connection, Any]) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration.conf_syntax import UsageError
 from ...procedures.confirmation import guard
+from ...procedures.identity import portrait
 from ...protocol.types import NodeKind
 from ...runtime.security.protection import ProtectionError
 from ...runtime.security.tls import Certificates
@@ -41,7 +42,7 @@ def uninstall(options: Namespace) -> None:
     if record.get('nodes'):
         manager = service_manager()
         if not options.force:
-            _check_unneeded(record['host'], manager.further_storages())
+            _check_unneeded(_describe(), record['host'], manager.further_storages())
         elif not (options.yes or options.dry_run):
             _guard_if_needed(options, record['host'], manager)
         steps += _services(record, manager)
@@ -61,17 +62,23 @@ def uninstall(options: Namespace) -> None:
 
 def _guard_if_needed(options: Namespace, host: str, manager: Manager) -> None:
     cluster = 'of ' + host              # --force must work with a damaged configuration too
+    found = None
     with suppress(UsageError, OSError, ValueError, *ProtectionError):
         cluster = options_of(STORAGE).cluster
-        _check_unneeded(host, manager.further_storages())
+        found = _describe()
+        _check_unneeded(found, host, manager.further_storages())
         return
     guard(options, cluster, 'the nodes of %s would be removed, although the cluster may need them.'
-          ' Their data stays on disk' % host)
+          ' Their data stays on disk' % host, about=portrait(found) if found else '')
 
 
-def _check_unneeded(host: str, further_storages: list[str]) -> None:
+def _describe() -> restarts.Description | None:
     paths = tls_paths(ETC, 'node')
-    found = describe(installed_admins(), Certificates(paths['ca'], paths['cert'], paths['key']))
+    return describe(installed_admins(), Certificates(paths['ca'], paths['cert'], paths['key']))
+
+
+def _check_unneeded(found: restarts.Description | None, host: str,
+                    further_storages: list[str]) -> None:
     if found is None or not restarts.serves(found):
         raise UsageError('the cluster cannot confirm that it no longer needs %s: it is down, or'
                          ' refuses this machine. Repeat this command when it answers, %s'

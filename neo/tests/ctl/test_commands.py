@@ -8,7 +8,7 @@ import pytest
 
 from neo.cluster.ids import tid_at
 from neo.configuration.options import ADMIN, read
-from neo.ctl.commands import named, names_nodes, tid
+from neo.ctl.commands import named, tid
 from neo.ctl.show import Nothing
 from neo.local.ports import Port
 from neo.protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, ForceStart,
@@ -69,8 +69,7 @@ NODES = [NodeInfo(id, kind, None, NodeState.RUNNING, name, '', '', '') for id, k
 def asked(typed):
     """What is asked where these nodes are."""
     options = parsed(*typed.split())
-    assert names_nodes(options)
-    named(options, SimpleNamespace(nodes=NODES, primary='M1'))
+    named(options, lambda: SimpleNamespace(nodes=NODES, primary='M1'))
     return options.entry.make(options).request
 
 

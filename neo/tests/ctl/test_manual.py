@@ -9,10 +9,10 @@ import pytest
 from ...cluster.monitoring import summary
 from ...configuration.options import ADMIN, BIND
 from ...ctl.details import DETAILS
-from ...ctl.help import commands
 from ...runtime.ask import TIMEOUT
 from ...scripts import neoctl
 from ...scripts.neoctl_table import TABLE
+from .parsers import commands
 from .test_show import description
 
 ROOT = Path(__file__).parents[3]

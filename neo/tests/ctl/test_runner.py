@@ -37,7 +37,7 @@ def run_entry(typed, admins=None, **entry):
 
 
 def test_each_lazy_step_exists():
-    names = re.findall(r"lazy\('(.*?)'\)", Path(neoctl_table.__file__).read_text())
+    names = re.findall(r"lazy\('([^']*)'\)", Path(neoctl_table.__file__).read_text())
     assert names and all(callable(resolve_name('neo.procedures.' + name)) for name in names)
 
 

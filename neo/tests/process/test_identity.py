@@ -2,8 +2,10 @@
 import re
 from contextlib import closing, redirect_stderr
 
+from neo.procedures.admin_connection import Admins
 from neo.procedures.identity import masters_of
-from neo.scripts.neoctl import main
+from neo.protocol.packets import DescribeHolds
+from neo.scripts.neoctl import execute, main
 from neo.scripts.neoctl_table import TABLE
 
 from ..daemons import Cluster, wait_for
@@ -57,3 +59,13 @@ def test_the_guard_describes_the_cluster(prod):
         assert main(['-a', str(prod.admin_port), 'truncate', '0x0']) == 130
     assert re.search(r'\nHosts: 127.0.0.1; size: about \S+ .iB; last commit: \d+ s ago\n'
                      r'1 application connected: pid \d+ at ', errors.getvalue())
+
+
+def test_no_pack_while_the_backups_are_unknown(prod, capsys):
+    class Failing(Admins):
+        def __call__(self, request):
+            if type(request) is DescribeHolds:
+                prod.kill(prod.admin)
+            return super().__call__(request)
+    assert execute(['-a', str(prod.admin_port), 'pack', '--no-gc', '-t', '1'], Failing) == 1
+    assert 'packed' not in capsys.readouterr().out

@@ -170,7 +170,8 @@ def test_an_application_commits_before_the_restore(machines: Machines) -> None:
         machines.stop_applications()
         risk = machines.job('--restore', *earlier, status=NEEDS_OPERATOR)
         assert 'removes these transactions' in risk
-        return '--accepted=' + risk.removeprefix(RESULT).strip()
+        assert 'Hosts: 127.0.0.1' in risk and '0 applications connected' in risk
+        return '--accepted=' + risk.partition(RESULT)[2].strip()
 
     outdated = consent()
     machines.application().commit({0: b'more'})

@@ -21,7 +21,8 @@ from ZODB.blob import Blob
 from ZODB.POSException import ConflictError
 from ZODB.utils import u64
 
-from ...procedures.top import PACKING, survey
+from ...procedures.call import Call
+from ...procedures.top import PACKING, show
 from ...protocol.types import Packing
 from ..daemons import DEADLINE, Cluster, wait_for
 from .test_daemons import command
@@ -107,7 +108,9 @@ def test_a_running_pack_is_noted(cluster: Any) -> None:
     running = cluster.describe()
     running.packing = (Packing('S1', 500, 0, 1),)
     options = Namespace(topic='classes', since=None, days=None, limit=1, timeout=DEADLINE)
-    assert survey(options, lambda request: running, {})['notes'] == [PACKING]
+    call: Any = Call(options)
+    call.ask, call.tls = lambda request: running, {}
+    assert show(call).data['notes'] == [PACKING]
 
 
 def test_compressed_records_count_as_they_are_stored(cluster: Any) -> None:

@@ -115,3 +115,8 @@ def test_the_countdown_says_how_to_cancel(terminal, monkeypatch, streams, key):
     monkeypatch.setattr(confirmation, 'COUNTDOWN', 1)
     count_down('loss', lambda *_: ())
     assert key in screen.getvalue() and signal.getsignal(signal.SIGHUP) == handler
+
+
+def test_a_refusal_describes_the_cluster_in_one_line():
+    with pytest.raises(Declined, match=r'loss\. Hosts: db1\. 1 application\. Nothing was changed'):
+        guard(Namespace(yes=False), 'main', 'loss', None, 'refuse', 'Hosts: db1\n1 application')
