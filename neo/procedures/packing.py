@@ -12,7 +12,7 @@ from ..cluster.ids import LAST_BACKUP, moment
 from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.packets import DescribeCluster, DescribeHolds
 from ..protocol.types import HoldKind
-from ..runtime.ask import NoAnswer
+from ..runtime.ask import Unsupported
 from .call import Call, Result, Risk
 from .client_connection import connected
 from .top import progress_line
@@ -44,7 +44,7 @@ def unsaved_history(call: Call, description: DescribeCluster.Answer, storage: Wo
     saved = []
     if description.backup and description.backup.last:
         saved.append((description.backup.last.tid, 'the last backup'))
-    with suppress(NoAnswer):            # NEO 2.2 knows only the last one
+    with suppress(Unsupported):         # NEO 2.2 knows only the last one
         saved += [(holder.copied, 'the backup ' + holder.name)
                   for holder in call.ask(DescribeHolds()).holders
                   if holder.kind == HoldKind.BACKUP and holder.copied and holder.id != LAST_BACKUP]

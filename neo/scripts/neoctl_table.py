@@ -337,8 +337,8 @@ TABLE = {
               shows='only show how many transactions would be removed', make=commands.truncate,
               survey=lazy('truncation:survey'), preview=lazy('truncation:preview'),
               action=lazy('truncation:truncate')),
-        Entry('set staging', 'remove the mark of a staging copy, so that --refresh can no longer'
-              ' erase this cluster',
+        Entry('set staging', 'the mark of a staging copy. `false` removes it, so that --refresh'
+              ' can no longer erase this cluster',
               argument('staging', choices=['false'], metavar='false'),
               make=lambda options: message(UnmarkStaging())),
         Entry('resume', 'end the suspensions that a restore, a truncation or a takeover began',
