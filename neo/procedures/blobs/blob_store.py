@@ -15,7 +15,7 @@ from ...ctl.show import count
 from ...jobs.blob_upkeep.checking import BucketCheck
 from ...jobs.bucket_deletion import ownership
 from ...jobs.bucket_deletion.ownership import Owner
-from ...protocol.packets import SetBlobStore
+from ...protocol.packets import DescribeCluster, SetBlobStore
 from ...protocol.types import BlobSettings, Bucket, Site
 from ..call import Call
 from ..client_connection import translated
@@ -34,7 +34,7 @@ def change(call: Call) -> str:
         if options.endpoint or options.above is not None or options.take_over or options.force:
             raise Misused('set blob-store: `cluster` takes no options')
         return str(call.ask(SetBlobStore(None, None, False)).message)
-    description = call.describe()
+    description = call.ask(DescribeCluster())
     settings = settings_of(description)
     wanted = _named(options, settings)
     with closing(BucketClient(wanted, options.timeout)) as client:

@@ -72,7 +72,7 @@ def find_pins(description: DescribeCluster.Answer,
 def unpin(call: Call) -> str:
     """Remove a pin from the table, and from the prefixes that this cluster owns.  Return the
     answer.  Raises Nothing and NoAnswer."""
-    description, name = call.describe(), call.options.pin
+    description, name = call.ask(DescribeCluster()), call.options.pin
     settings = settings_of(description)
     if not pins.NAME.fullmatch(name) or not settings.buckets:
         raise Nothing('there is no such pin: see `neoctl print blobs`')
