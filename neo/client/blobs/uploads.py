@@ -121,7 +121,8 @@ class TransactionUploads:
         stored = commit.transaction.records
         target = target_of(commit.pin_table())
         blobs = [blob for blob in self._blobs       # unless a later record has replaced its own
-                 if blob.records and stored.get(blob.records[1].oid) is blob.records[1]]
+                 if blob.records and (record := stored.get(blob.records[1].oid))
+                 and record.data is blob.records[1].data]
         if not blobs:
             return
         if target is None:

@@ -9,7 +9,7 @@ from ZODB.utils import p64
 
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
-from ...protocol.types import Record
+from ...protocol.types import Encoding, Record
 from ..core.operation import DONE, Operation
 from ..encoding.compression import Compressor, decompress
 from ..encoding.records import pack
@@ -202,6 +202,9 @@ class Commit:
             # If copies differ, each one reports that the other's revision is not current.
             if conflict.is_check or (conflict.oid, conflict.serial) in resolved:
                 raise conflict_error(conflict)
+            if not conflict.base and self._replace_garbage(conflict):
+                resolved.add((conflict.oid, conflict.serial))
+                return
             data = self._merge(conflict)
         except ConflictError:
             self._give_up(conflict)
@@ -210,6 +213,20 @@ class Commit:
         resolved.add((conflict.oid, conflict.serial))
         if p64(conflict.oid) not in self._resolved:
             self._resolved.append(p64(conflict.oid))
+
+    def _replace_garbage(self, conflict: Unresolved) -> bool:
+        """If a new object has met a pack's deletion, store it again on top of that revision."""
+        oid, serial = conflict.oid, conflict.serial
+        record = self.transaction.records.get(oid)
+        if record is None or record.data is None or not oid:    # packs keep the root
+            return False
+        partition = self.transaction.table.placement.of_oid(oid)
+        found, _ = self.session.run(self.core.list_records, [partition], serial, oid - 1,
+                                    serial + 1)
+        if not any(it.oid == oid and it.encoding == Encoding.COLLECTED for it in found):
+            return False
+        self.store(record._replace(base=serial))
+        return True
 
     def _merge(self, conflict: Unresolved) -> bytes:
         record = self.transaction.records.get(conflict.oid)

@@ -388,18 +388,19 @@ class Collector:
         """The Record with which it comes back; None if it is there, or its data are there no
         more."""
         found, record = [], None
-        try:
-            self._access.run(lambda core: core.load_before(oid, MAX_ID))
-        except NoObject:
-            with suppress(NoObject, NoRevision):    # a pack of somebody else has removed them
-                found, record = self._former(oid)
+        with suppress(NoObject, NoRevision):        # a pack of somebody else has removed them
+            # The serial is read first, so that any later replacement makes the record conflict.
+            (serial, _), *_ = self._access.run(lambda core: core.object_history(oid, MAX_ID, 1))
+            try:
+                self._access.run(lambda core: core.load_before(oid, MAX_ID))
+            except NoObject:
+                found, record = self._former(oid, serial)
         self._marks.write(found or [(oid, 0, 0, b'')])
         return record
 
-    def _former(self, oid):
+    def _former(self, oid, deleted):
         """What Marks want to know of the last data of an object that was deleted, and the Record
         with which it gets them back."""
-        (deleted, _), *_ = self._access.run(lambda core: core.object_history(oid, MAX_ID, 1))
         try:
             tid, _, encoding, expected, data, _ = self._access.repeat(stored, oid, deleted)
         except BrokenData as error:
