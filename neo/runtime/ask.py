@@ -43,7 +43,7 @@ def _run(node, certificates):
     except KeyboardInterrupt:
         raise KeyboardInterrupt(node.doubt() and 'interrupted' + node.doubt()) from None
     finally:
-        driver.close()
+        driver.dispose()
     return succeeded(node)
 
 

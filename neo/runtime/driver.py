@@ -522,6 +522,11 @@ class Driver:
         self._epoll.close()
         self.waker.close()
 
+    def dispose(self):
+        """Close a driver that no other thread uses, and drop the parts that refer back to it."""
+        self.close()
+        del self._do, self._caller, self._rechecker, self.deadlines
+
     # -- epoll ------------------------------------------------------------------------------
     def watch(self, file, mask, handler):
         self._epoll.register(file, mask)

@@ -9,7 +9,6 @@ from ..client.commit.transactions import Unresolved
 from ..client.commit.undo import Undo
 from ..client.core.operation import LOOK
 from ..client.encoding.compression import uncompressed
-from ..client.exception import StoreAgain
 from ..protocol.limits import CLIENT_PATIENCE, LOCK_PATIENCE
 from ..protocol.types import Record
 from . import history
@@ -58,11 +57,13 @@ class WatchedCommit(Commit):
             self._work.suspect('%s would be retried without %#x' % (self._attempt, conflict.serial),
                                conflict.serial + 1)
 
-    def _begin_again(self, error: StoreAgain) -> None:
+    def _begin_again(self) -> bool:
         self._attempt.state = history.OPEN
-        super()._begin_again(error)
+        if not super()._begin_again():
+            return False
         self._attempt.ttid = self.transaction.ttid
         self._world.counts['transactions begun again'] += 1
+        return True
 
     def finish_attempt(self) -> int:
         if self.transaction.checks != self._attempt.checks:

@@ -222,6 +222,8 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         for client in self.clients.values():
             if client.peer is not None:
                 self.close(client.peer)
+                client.peer = None
+            client.transactions.clear()
         self.clients = {}
         self.last_announced = 0
         self.parked = {}

@@ -45,6 +45,12 @@ class ZodbCommit(Commit):
         if self.uploads is not None:
             self.uploads.complete()
 
+    def end(self, tid: int | None) -> None:
+        for function in self.at_end:
+            function(tid)
+        self.at_end = []                # both refer back to this commit
+        self.uploads = None
+
     def finish_and_deliver(self, own: Own) -> int:
         delivery = self._access.delivery
         ttid = self.transaction.ttid
@@ -222,8 +228,7 @@ class Commits:
         self._open.pop(id(transaction), None)
         if commit.imposed:
             self._ledger.record(tid, commit.past)
-        for function in commit.at_end:
-            function(tid)
+        commit.end(tid)
         return p64(tid)
 
     def abort(self, transaction: object) -> None:
@@ -241,8 +246,7 @@ class Commits:
         except NEOStorageError:
             pass                        # the session has ended, so storages abort by themselves
         if not commit.session.inherited:
-            for function in commit.at_end:
-                function(None)
+            commit.end(None)
 
 
 def _identity(value: object) -> object:

@@ -213,7 +213,7 @@ def _has_failed(client: C, transaction: Open[C], part: Part,
 def drop(client: C, transaction: Open[C], part: Part) -> None:
     """Continue without this storage, which is not needed."""
     part.dropped = True
-    del transaction.parts[part.storage]
+    transaction.parts.pop(part.storage, None)   # dropping another part may have ended an import
     transaction.without += part.storage,
     if part.peer is not None:
         client.links.abort(client, part.storage, transaction.ttid)

@@ -51,7 +51,7 @@ class Commit:
         self._chunks: list[Callable[[], Record]] = []
         self._unflushed = 0             # bytes
         self._flushed_at = now()
-        self._resolved: list[bytes] = []                # oids
+        self._resolved: dict[bytes, None] = {}          # an ordered set of oids
         self._failure: str | None = None                # of the vote
         self._may_be_committed = False
 
@@ -125,11 +125,13 @@ class Commit:
             try:
                 self.session.run(start)
                 return
-            except StoreAgain as error:
-                self._begin_again(error)
+            except StoreAgain:
+                if not self._begin_again():
+                    raise
 
-    def _begin_again(self, error: StoreAgain) -> None:
-        """Replace the failed attempt with one that has the same records, chunks and checks."""
+    def _begin_again(self) -> bool:
+        """Replace the failed attempt with one that has the same records, chunks and checks.
+        Return False if no attempt is left."""
         previous = self.transaction
         while self.attempts < TIMES:
             self.attempts += 1
@@ -139,15 +141,16 @@ class Commit:
                     self.session.run(self.core.store_chunk, transaction, read_again())
                 for oid, serial in previous.checks.items():
                     self.session.run(self.core.check, transaction, oid, serial)
-            except StoreAgain as next_error:
-                error = next_error
+            except StoreAgain:
+                if self.attempts == TIMES:
+                    raise
                 continue
             transaction.buffer += previous.records.values()
             transaction.buffer += previous.buffer
             # If a step above fails, the next attempt must start from the previous transaction.
             self.transaction = transaction
-            return
-        raise error
+            return True
+        return False
 
     def _start_next_attempt(self) -> Operation:
         failed = self._beginning
@@ -171,7 +174,7 @@ class Commit:
             raise
         self._failure = None
         self.voted = True
-        return self._resolved
+        return list(self._resolved)
 
     def collect_votes(self) -> list[Unresolved]:
         """Wait for the votes of all storages, or return their conflicts without resolving them."""
@@ -183,8 +186,9 @@ class Commit:
                 while conflicts is None:
                     conflicts = self.session.run(self._route_and_vote)
                 return conflicts
-            except StoreAgain as error:
-                self._begin_again(error)
+            except StoreAgain:
+                if not self._begin_again():
+                    raise
 
     def _prepare_vote(self) -> None:
         """A subclass completes the records here, for each attempt that votes."""
@@ -211,8 +215,7 @@ class Commit:
             raise
         self.store(pack(self.compress, conflict.oid, conflict.serial, self.imposed, data))
         resolved.add((conflict.oid, conflict.serial))
-        if p64(conflict.oid) not in self._resolved:
-            self._resolved.append(p64(conflict.oid))
+        self._resolved[p64(conflict.oid)] = None
 
     def _replace_garbage(self, conflict: Unresolved) -> bool:
         """If a new object has met a pack's deletion, store it again on top of that revision."""
@@ -258,8 +261,9 @@ class Commit:
         while True:
             try:
                 return attempt()
-            except StoreAgain as error:
-                self._begin_again(error)
+            except StoreAgain:
+                if not self._begin_again():
+                    raise
             # ZODB has learned from `vote` which objects were resolved, so no more can be.
             if conflicts := self.collect_votes():
                 self._give_up(conflicts[0])

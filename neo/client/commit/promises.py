@@ -94,6 +94,7 @@ class Promises:
         """Release what is still reserved, unless `holder` has passed the promise on."""
         if promise is not None and promise.holder is holder and promise in self.open:
             del self.open[promise]
+            promise.holder = None
             for storage, ttid in promise.claimed:
                 client.links.abort(client, storage, ttid)
             if client.taken is not None:

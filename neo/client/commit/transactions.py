@@ -425,7 +425,7 @@ class Transaction:
     def abort(self, client: Committer) -> None:
         self.fail(client, TransactionFailed('aborted'))
         self.become(ENDED)
-        if self.promise is not None and self.promise.holder is not self:    # it is being retried
+        if self.promise is not None and self.promise.holder not in (self, None):    # it is retried
             if isinstance(self.error, PrimaryLost):
                 return                  # storages reserve its locks
             if self.described and self.parts:       # its vote may have ended the reservations
@@ -434,6 +434,13 @@ class Transaction:
             if part.peer is not None:
                 # Even after a lost connection: a storage keeps a vote until it is aborted.
                 client.links.abort(client, part.storage, self.ttid)
+
+    def detach(self) -> None:
+        """Drop all that refers back to this ended transaction, so that its records are freed
+        without the cycle collector."""
+        self.parts = {}
+        self.operation = None
+        self.importing = None
 
 
 class Waiting(Operation):

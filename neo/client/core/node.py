@@ -387,6 +387,7 @@ class ClientNode(Node):
     def forget_transaction(self, transaction):
         """It has ended."""
         self.transactions.pop(transaction.ttid, None)
+        transaction.detach()
         if transaction.table is not self.table and self.taken is not None:
             self.take_table()
 

@@ -77,13 +77,13 @@ class Access(ABC):
 
     def repeat(self, function: Callable[[Session, *Args], Result], *args: Unpack[Args]) -> Result:
         """Return `function(session, *args)`, which only reads.  Repeat it after a lost session."""
-        for _ in range(ATTEMPTS):
+        for _ in range(ATTEMPTS - 1):
             session = self.current()
             try:
                 return function(session, *args)
-            except ClientReplaced as error:
-                replaced = error
-        raise replaced
+            except ClientReplaced:
+                continue
+        return function(self.current(), *args)
 
     def run(self, function: Callable[[Client, *Args], Operation], *args: Unpack[Args]) -> Any:
         """Return the result of the operation `function(core, *args)`, which may be repeated."""

@@ -477,6 +477,7 @@ class Node:
     def _orphan(self, peer):
         self._orphans.extend((context, peer) for _code, context in peer.requests.values()
                              if isinstance(context, Context))
+        peer.requests = {}          # contexts refer back to the peer
 
     def _tell_orphans(self):
         # Only now, when what has lost the peer is done: it may ask and close others.

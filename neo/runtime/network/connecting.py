@@ -150,6 +150,7 @@ class Caller:
     def _connect(self, question: Question, candidates: Candidates, reason: str | None) -> None:
         self._questions.discard(question)
         self._driver.deadlines.set(question.late, None)
+        question.late = None
         address = question.address
         self._try(Attempt(address, self.reached.in_order(address, candidates), reason))
 

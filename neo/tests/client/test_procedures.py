@@ -1,4 +1,6 @@
 """Rules of commits and undos that seeds seldom reach: large buffers, interrupts, site changes."""
+import time
+
 import pytest
 from ZODB.POSException import StorageTransactionError
 
@@ -9,7 +11,7 @@ from neo.client.encoding.compression import uncompressed
 from neo.client.exception import SiteChanged
 from neo.client.history.scans import Regroup
 from neo.protocol import limits
-from neo.protocol.packets import Abort, Vote
+from neo.protocol.packets import Abort, Conflict, Vote
 from neo.protocol.types import ErrorCode
 from neo.simulation.access import SimulatedAccess
 
@@ -49,6 +51,32 @@ def test_an_interrupted_vote_cannot_be_repeated() -> None:
     c.run(commit.vote)                  # it is interrupted when it has to wait
     with pytest.raises(StorageTransactionError, match='it was interrupted'):
         c.run(commit.vote)
+
+
+class KeepsOurs:
+    """An application that resolves each conflict in its own favor."""
+
+    def tryToResolveConflict(self, oid: bytes, committed: bytes, old: bytes, data: bytes) -> bytes:
+        return data
+
+
+def seconds_per_conflict(count: int) -> float:
+    c, commit, storage = begun()
+    commit.resolver = KeepsOurs()
+    c.run(commit.store_all, [record(oid, 3) for oid in range(count)])
+    c.run(commit.collect_votes)
+    storage.says(Conflict(commit.transaction.ttid, 0, tuple((oid, 8) for oid in range(count))))
+    began = time.thread_time()
+    c.run(commit.vote)
+    seconds = time.thread_time() - began
+    assert {stored.base for stored in commit.transaction.records.values()} == {8}
+    return seconds / count
+
+
+@pytest.mark.long
+def test_conflicts_are_resolved_in_linear_time() -> None:
+    """This measures CPU time, because a search in a list makes no call that could be counted."""
+    assert seconds_per_conflict(30_000) < 5 * seconds_per_conflict(1000)
 
 
 def test_a_retry_aborts_the_failed_attempt() -> None:

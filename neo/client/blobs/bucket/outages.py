@@ -14,6 +14,10 @@ MANY = 3                        # failing objects: fewer may be damaged, and say
 MEMORY = 60.0                   # seconds beyond the timeout after which a failure says nothing
 
 
+class Waiter:
+    """Identifies one call of `wait`."""
+
+
 class Outages:
     """Knows whether a store is down.  It has no lock, because signal handlers may use it: a race
     only makes one more thread wait, or fail."""
@@ -24,7 +28,7 @@ class Outages:
         self._down_from = math.inf
         self._cause = ''
         self._failing = frozenset[str]()        # URLs, since the last answer
-        self._patient = WeakValueDictionary[None, object]()     # one waiter at most
+        self._patient = WeakValueDictionary[None, Waiter]()     # one waiter at most
 
     # -- requests ---------------------------------------------------------------------------------
     def answered(self) -> None:
@@ -53,16 +57,17 @@ class Outages:
         began, was_down = self._now(), self._is_down(digest)
         if was_down and began >= self._trial_ends + BETWEEN_TRIALS:
             self._trial_ends = began + TRIAL
+        waiter = Waiter()
 
         def check() -> None:
             tick()
             if self._is_down(digest) and self._now() >= self._trial_ends and (
-                    was_down or self._patient.setdefault(None, check) is not check):
+                    was_down or self._patient.setdefault(None, waiter) is not waiter):
                 raise BucketUnavailable('the blob store is down: %s. Check the store and its'
                                         ' endpoint, and try again' % self._cause)
         try:
             check()
             return start().result(check)
         finally:
-            if self._patient.get(None) is check:
+            if self._patient.get(None) is waiter:
                 self._patient.pop(None, None)

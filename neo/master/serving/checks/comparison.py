@@ -80,6 +80,10 @@ class Comparison:
             self.end)
         self._ask(list(self.peers))
 
+    def end_step(self) -> None:
+        """Drop the references to the caller of `step`, which refers to this comparison."""
+        del self._requests, self._done
+
     def _is_known(self) -> bool:
         return self.start.place < self.known.place
 

@@ -17,7 +17,7 @@ class Requests(Context):
         self._node, self._on_failure = node, on_failure
         self._waiting: dict[Peer, Any] = {}
         self._answers: Answers = {}
-        self._then: Callable[[Answers], None] = lambda answers: None
+        self._then: Callable[[Answers], None] | None = None     # refers back to this object
 
     def ask(self, packets: Mapping[Peer, Any], then: Callable[[Answers], None]) -> None:
         self._waiting, self._answers, self._then = dict(packets), {}, then
@@ -26,6 +26,7 @@ class Requests(Context):
 
     def cancel(self) -> None:
         self._waiting = {}
+        self._then = None
 
     def answered(self, node: Node, peer: Peer, answer: Any) -> None:
         packet = self._waiting.get(peer)
@@ -38,8 +39,9 @@ class Requests(Context):
             return
         del self._waiting[peer]
         self._answers[peer.id] = answer
-        if not self._waiting:
-            self._then(self._answers)
+        if not self._waiting and (then := self._then):
+            self._then = None
+            then(self._answers)
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
         self._fail(peer, '%s: %s' % (peer.id, error.message))

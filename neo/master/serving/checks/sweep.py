@@ -40,6 +40,7 @@ class Sweep:
         self._range = self.first, 0     # the end of the range being narrowed, and its bytes
         self._partitions: dict[Peer, list[int]] = {}
         self._requests: Requests | None = None      # of the step under way
+        self._stepping: Comparison | None = None    # likewise
         self._began = 0.0               # that step
         self._share = limits.CHECK_SHARE
         self._refusals = 0              # in a row
@@ -71,7 +72,8 @@ class Sweep:
             if not self.together:
                 self._narrow(list(self.comparisons.values()), self.end, 0)
         if self._narrowing:
-            self._narrowing[0].step(requests, self._compared)
+            self._stepping = self._narrowing[0]
+            self._stepping.step(requests, self._compared)
         else:
             Range(requests, self._partitions_by_peer(), self.metadata, self.position, self.end,
                   self._digested).ask(self.database_size is None)
@@ -138,6 +140,9 @@ class Sweep:
 
     def cancel(self) -> None:
         """Ignore the step under way, if there is one."""
+        if self._stepping is not None:
+            self._stepping.end_step()
+            self._stepping = None
         requests, self._requests = self._requests, None
         if requests is not None:
             requests.cancel()
