@@ -4,7 +4,7 @@ from typing import Any
 
 from ...protocol.limits import LARGEST_READ
 from ...storage.engine.interface import SMALL
-from ...storage.engine.snapshot_reads import End, Row, SnapshotReads
+from ...storage.engine.snapshot_reads import End, Row, SnapshotReads, followed
 
 
 class MemorySnapshots(SnapshotReads):
@@ -28,14 +28,14 @@ class MemorySnapshots(SnapshotReads):
         return end
 
     def _last(self, oid: int, before: int, largest: int) -> list[Row]:
+        rows = followed(self._stored(oid, before), self._stored)
+        return [row for row in rows if len(row[4]) <= largest]
+
+    def _stored(self, oid: int, before: int) -> list[Any]:
         found = self._engine.committed_revision(oid, before)
-        if found is None:
+        if found is None or (found[0], oid) in self._engine.broken:
             return []
-        tid, encoding, checksum, data, data_tid = found
-        if (data is None or data_tid is not None or len(data) > largest
-                or (tid, oid) in self._engine.broken):
-            return []
-        return [(oid, tid, encoding, checksum, data)]
+        return [(oid, *found)]
 
     def close(self) -> None:
         pass

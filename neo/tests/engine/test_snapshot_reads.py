@@ -16,6 +16,7 @@ from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine import open_engine, open_snapshot_reads
 from neo.storage.engine.interface import SMALL, EngineError
 from neo.storage.engine.mysql.mysql_server import Server, parse
+from neo.storage.engine.snapshot_reads import LONGEST_CHAIN
 
 from .conftest import ALL
 from .reader import reader
@@ -61,13 +62,31 @@ def test_the_last_revision_below_a_tid(engine: Any, reads: Any) -> None:
 def test_what_is_omitted_does_not_uncover_an_older_revision(engine: Any, reads: Any) -> None:
     sizes = SMALL, SMALL + 1, LARGEST_READ, LARGEST_READ + 1
     add(engine, 1, 1, records=[record(oid) for oid in (1, 2, 3, *sizes)])
-    add(engine, 2, 2, records=[record(1, None), record(2, None, data_tid=1), record(3, data_tid=1),
+    add(engine, 2, 2, records=[record(1, None), record(2, None), record(3, None),
                                *[record(size, bytes(size)) for size in sizes]])
     engine.commit()
     assert reads.small([1, 2, 3, *sizes], 3) == [row(SMALL, 2, bytes(SMALL))]
     for oid in 1, 2, 3, *sizes:
         assert reads.one(oid, 3) == ([row(oid, 2, bytes(oid))] if oid in sizes[:3] else [])
         assert reads.one(oid, 2) == [row(oid, 1)]
+
+
+def test_undos_are_followed(engine: Any, reads: Any) -> None:
+    large = bytes(LARGEST_READ)
+    add(engine, 1, 1, records=[record(oid, b'older') for oid in range(1, 6)])
+    add(engine, 2, 2, records=[record(1), record(2, large), record(3, None)])
+    # The target of object 4 is missing, and a pack has given object 5 its data.
+    add(engine, 3, 3, records=[*[record(oid, None, data_tid=2) for oid in range(1, 5)],
+                               record(5, data_tid=2)])
+    too_far = 3 + LONGEST_CHAIN
+    for tid in range(4, too_far + 1):
+        add(engine, tid, tid, records=[record(1, None, data_tid=tid - 1)])
+    engine.commit()
+    assert sorted(reads.small(range(6), 4)) == [row(1, 3), row(5, 3)]
+    assert [reads.one(oid, 4) for oid in range(1, 6)] == [
+        [row(1, 3)], [row(2, 3, large)], [], [], [row(5, 3)]]
+    assert reads.one(1, too_far) == reads.small([1], too_far) == [row(1, too_far - 1)]
+    assert reads.one(1, MAX_ID) == reads.small([1], MAX_ID) == []
 
 
 def test_the_ends_of_revisions(engine: Any, reads: Any) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 from ....protocol.limits import LARGEST_READ
 from ....protocol.types import Encoding
 from ..interface import EngineError
-from ..snapshot_reads import End, Row, SnapshotReads
+from ..snapshot_reads import End, Row, SnapshotReads, followed
 from ..sql.sql_packs import OBJECTS
 from .mysql_dialect import BY_OID
 from .mysql_server import PART, Address, Server
@@ -16,17 +16,17 @@ from .mysql_server import PART, Address, Server
 assert LARGEST_READ <= PART, 'ONE reads a single part'
 _LAST = f'{BY_OID} WHERE oid = %s AND tid < %%s ORDER BY oid DESC, tid DESC LIMIT 1'
 # Only the server with the storage's lock may answer: a proxy could choose one that lags.
-_VALID = (f'data_tid IS NULL AND encoding <= {max(Encoding):d} AND LENGTH(checksum) = 16'
-          ' AND IS_USED_LOCK(%s) = %s')
+_VALID = f'encoding <= {max(Encoding):d} AND LENGTH(checksum) = 16 AND IS_USED_LOCK(%s) = %s'
 # The data is NULL for what is omitted: an outer query would need a temporary table on disk.
 ONE = (f'SELECT oid, tid, encoding, checksum, IF({_VALID}, COALESCE(data, (SELECT large.data'
        ' FROM large WHERE id = obj.large AND part = 0'
        ' AND NOT EXISTS (SELECT 1 FROM large AS more WHERE more.id = obj.large AND more.part = 1)'
-       f" AND LENGTH(large.data) <= {LARGEST_READ})), NULL) FROM {_LAST % '%s'}")
-SMALL = ('SELECT oid, tid, encoding, checksum, data'
+       f" AND LENGTH(large.data) <= {LARGEST_READ})), NULL), IF({_VALID}, data_tid, NULL)"
+       f" FROM {_LAST % '%s'}")
+SMALL = ('SELECT oid, tid, encoding, checksum, data, data_tid'
          f" FROM (SELECT o, (SELECT tid FROM {_LAST % 'o'}) AS last"
          " FROM JSON_TABLE(%s, '$[*]' COLUMNS (o BIGINT PATH '$')) AS wanted) AS found"
-         f' STRAIGHT_JOIN {BY_OID} ON oid = o AND tid = last WHERE data IS NOT NULL AND {_VALID}')
+         f' STRAIGHT_JOIN {BY_OID} ON oid = o AND tid = last WHERE large IS NULL AND {_VALID}')
 # Only a literal list makes a server skip the earlier history.  The row of NULLs confirms the lock.
 ENDS = (f'SELECT oid, MIN(tid) FROM {BY_OID} WHERE oid IN %s AND tid >= %s AND tid < %s'
         ' GROUP BY oid UNION ALL SELECT NULL, NULL FROM DUAL WHERE IS_USED_LOCK(%s) = %s')
@@ -41,11 +41,12 @@ class MysqlSnapshots(SnapshotReads):
         self._is_closed = False
 
     def one(self, oid: int, before: int) -> list[Row]:
-        rows = self._ask(ONE, (*self._lock, oid, before))
-        return rows if rows and rows[0][4] is not None else []
+        rows = self._ask(ONE, (*self._lock, *self._lock, oid, before))
+        return followed(rows, lambda *key: self._ask(ONE, (*self._lock, *self._lock, *key)))
 
     def small(self, oids: Sequence[int], before: int) -> list[Row]:
-        return self._ask(SMALL, (before, str(list(oids)), *self._lock))
+        rows = self._ask(SMALL, (before, str(list(oids)), *self._lock))
+        return followed(rows, lambda oid, tid: self._ask(SMALL, (tid, str([oid]), *self._lock)))
 
     def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
         ends: list[End] = []

@@ -8,7 +8,7 @@ from urllib.parse import quote
 from ....protocol.limits import LARGEST_READ
 from ....protocol.types import Encoding
 from ..interface import EngineError
-from ..snapshot_reads import End, Row, SnapshotReads
+from ..snapshot_reads import End, Row, SnapshotReads, followed
 from .large_files import FIRST_KEY, LargeDirectory
 from .sqlite_large import EXTENT, size_in
 from .sqlite_opening import OID_INDEX
@@ -25,17 +25,19 @@ ATTEMPTS = 5
 _LAST = ('oid = {0} AND tid = (SELECT tid FROM obj INDEXED BY %s WHERE oid = {0} AND tid < ?2'
          ' ORDER BY tid DESC LIMIT 1)' % OID_INDEX)
 # TYPEOF and LENGTH do not read the data.
-_VALID = ("data_tid IS NULL AND TYPEOF(oid) = 'integer' AND TYPEOF(tid) = 'integer' AND tid >= 0"
+_VALID = ("TYPEOF(oid) = 'integer' AND TYPEOF(tid) = 'integer' AND tid >= 0"
           " AND TYPEOF(encoding) = 'integer' AND encoding BETWEEN 0 AND %d"
           " AND TYPEOF(checksum) = 'blob' AND LENGTH(checksum) = 16" % max(Encoding))
+_UNDO = 'obj.data IS NULL AND large IS NULL'
 # For a value in a file, its key takes the place of the data.
-ONE = ('SELECT oid, tid, encoding, checksum, COALESCE(obj.data, large.data, large) FROM obj'
-       f" LEFT JOIN large ON id = large WHERE {_LAST.format('?1')} AND {_VALID}"
+ONE = ('SELECT oid, tid, encoding, checksum, COALESCE(obj.data, large.data, large), data_tid'
+       f" FROM obj LEFT JOIN large ON id = large WHERE {_LAST.format('?1')} AND {_VALID}"
        " AND (TYPEOF(obj.data) = 'blob' OR obj.data IS NULL AND TYPEOF(large.data) = 'blob'"
        f' AND LENGTH(large.data) <= {LARGEST_READ} OR obj.data IS NULL AND large.data IS NULL'
-       f" AND TYPEOF(large) = 'integer' AND large >= {FIRST_KEY})")
-SMALL = ('SELECT oid, tid, encoding, checksum, data FROM JSON_EACH(?1) AS wanted CROSS JOIN obj'
-         f" ON {_LAST.format('wanted.value')} WHERE {_VALID} AND TYPEOF(data) = 'blob'")
+       f" AND TYPEOF(large) = 'integer' AND large >= {FIRST_KEY} OR {_UNDO})")
+SMALL = ('SELECT oid, tid, encoding, checksum, data, data_tid FROM JSON_EACH(?1) AS wanted'
+         f" CROSS JOIN obj ON {_LAST.format('wanted.value')}"
+         f" WHERE {_VALID} AND (TYPEOF(data) = 'blob' OR {_UNDO})")
 ENDS = (f'SELECT value, (SELECT tid FROM obj INDEXED BY {OID_INDEX} WHERE oid = wanted.value'
         ' AND tid >= ?2 AND tid < ?3 ORDER BY tid LIMIT 1) FROM JSON_EACH(?1) AS wanted')
 
@@ -66,6 +68,7 @@ class SqliteSnapshots(SnapshotReads):
             rows: list[Any] = self._execute(ONE, (oid, before)).fetchall()
         except sqlite3.Error:
             rows = self._retry(ONE, (oid, before))
+        rows = followed(rows, lambda *key: self._retry(ONE, key))
         if rows and type(rows[0][4]) is int:
             return self._from_file(*rows[0])
         return rows
@@ -83,7 +86,8 @@ class SqliteSnapshots(SnapshotReads):
         return [(oid, tid, encoding, checksum, data)] if self._retry(EXTENT, (key,)) else []
 
     def small(self, oids: Sequence[int], before: int) -> list[Row]:
-        return self._retry(SMALL, (str(list(oids)), before))
+        rows = self._retry(SMALL, (str(list(oids)), before))
+        return followed(rows, lambda oid, tid: self._retry(SMALL, (str([oid]), tid)))
 
     def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
         return self._retry(ENDS, (str(list(oids)), before, horizon))
