@@ -186,6 +186,7 @@ OUTVOTED_AT_ONCE = 50
 # requests of one client that are on their way.
 UNDO_OBJECTS = 500
 UNDO_WINDOW = 8
+POINTER_SIZE = 8        # bytes of a deletion or an undo in the undo log, as in a FileStorage
 # Objects that a thread hands over to its client together: others wait for about 5 ms.
 STORED_AT_ONCE = 500
 # Transactions that are committed together, above what a batch has: each is told to every client.

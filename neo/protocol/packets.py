@@ -710,6 +710,7 @@ class ListRecords:
     blobs: Default(Bool, False)     # return only blobs, chunks, and deletions made by a pack
     columns: Default(Bool, False)   # for a storage
     postpones: New(Bool, False, since=5)
+    sizes: New(Bool, False, since=NEO_2_5)      # return `sizes` instead of `records`
 
     class Answer:
         records: List(StoredRecord)
@@ -717,6 +718,7 @@ class ListRecords:
         broken: Default(Bool, False)    # the record at `next` is corrupt; nothing else is returned
         columns: Default(Optional(Columns), None)
         unreadable: New(Text, '', since=5)
+        sizes: New(List(Revision), (), since=NEO_2_5)   # subtotals; a tid may have several
 
 
 @request(code=50, route='storage -> storage')

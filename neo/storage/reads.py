@@ -187,6 +187,11 @@ def list_records(node, peer, packet, request_id):
         return
     if range_must_wait(node, peer, packet, packet.stop, request_id):
         return
+    if packet.sizes:
+        sizes, next = node.query(node.engine.sizes, packet.start, packet.after_oid, packet.stop,
+                                 node.placement, packet.rows)
+        node.answer(peer, request_id, ListRecords.Answer([], next, sizes=sizes))
+        return
     chunk = (small_chunk_for if packet.background else chunk_for)(node, peer)
     by_columns = packet.columns and peer.kind == STORAGE
     try:

@@ -1,24 +1,11 @@
 """The list of the transactions that can be undone."""
+from itertools import islice
+from sys import maxsize
+
+from ...protocol.limits import CHUNK_ROWS
 from ..blobs.moved import is_move
-from ..history.history import describe
+from ..history.history import FIRST_PAGE, describe
 from .undo import fault, id_of
-
-
-class _Entry(dict):
-    """An entry of the undo log.  Its size costs requests, so it is looked up only when needed."""
-
-    def __init__(self, history, metadata):
-        super().__init__(describe(metadata), id=id_of(metadata.tid))
-        self._history = history
-        self._metadata = metadata
-
-    def __missing__(self, key):
-        if key != 'size':
-            raise KeyError(key)
-        return self.setdefault(key, self._history.size_of(self._metadata))
-
-    def get(self, key, default=None):
-        return self[key] if key == 'size' else super().get(key, default)
 
 
 def undo_log(history, first, last, filter):
@@ -26,15 +13,22 @@ def undo_log(history, first, last, filter):
     `IStorageUndoable.undoLog` wants them."""
     if last < 0:
         last = first - last
-    found, passed, table = [], 0, history.table()
-    for metadata in history.backwards(table.packed) if first < last else ():
-        if fault(table, metadata) or is_move(metadata):
-            continue
-        entry = _Entry(history, metadata)
-        if filter is None or filter(entry):
-            passed += 1
-            if passed > first:
-                found.append(dict(entry, size=entry['size']))
-            if passed >= last:
-                break
-    return found
+    bounds = [min(max(position, 0), maxsize) for position in (first, last)]
+    table = history.table()
+    undoable = (metadata for metadata in history.backwards(table.packed)
+                if not (fault(table, metadata) or is_move(metadata)))
+    if filter is None:                  # skipped entries need no size
+        return list(_entries(history, islice(undoable, *bounds)))
+    return list(islice((entry for entry in _entries(history, undoable) if filter(entry)), *bounds))
+
+
+def _entries(history, transactions):
+    count = FIRST_PAGE
+    while page := list(islice(transactions, count)):
+        sizes = history.sizes_of(page)
+        for metadata in page:
+            entry = describe(metadata)
+            entry['id'] = id_of(metadata.tid)
+            entry.setdefault('size', sizes[metadata.tid])
+            yield entry
+        count = min(2 * count, CHUNK_ROWS)

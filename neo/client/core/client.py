@@ -155,11 +155,6 @@ class Client(ClientNode):
         rows = sorted(set(self.table.placement.of_oids(oids)))
         return self.attempt(scans.Preparation(tid, tuple(rows), tuple(oids)))
 
-    def find_earlier(self, rows, before, count):
-        """Result: a tid, so that from there to `before` there are about `count` transactions of
-        these rows, or None: there are none; or Regroup."""
-        return self.attempt(scans.Earlier(rows, before, count))
-
     def list_objects(self, rows, start, before, background=False, blobs=False):
         """Result: `(StoredRecords, next)`, or Regroup."""
         return self.attempt(scans.ObjectsChunk(ListObjects(start, before, rows, background, blobs)))

@@ -12,17 +12,18 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from ...protocol import limits
-from ...protocol.types import CHUNKS, StoredMetadata
+from ...protocol.types import CHUNKS, MAX_ID, StoredMetadata
 from ..blobs import record as blob_record
 from ..encoding.ids import bound, oid_to_read
 from ..encoding.records import unpack, verify
 from ..exception import BrokenData, NoObject, SiteChanged
-from .iteration import Asked, Iterator, Objects, Transactions, merged
-from .scans import Regroup
+from .iteration import Asked, Iterator, Objects, Pages, Transactions, chunks, merged
+from .scans import Earlier, Regroup
+from .sums import SizesChunk
 
 FIRST_PAGE = 20                 # transactions: what Zope shows at once
-SIZE_SAMPLE = 500               # records of a transaction whose sizes are looked up
-POINTER = 8                     # bytes that a FileStorage writes for a record without data
+SIZE_EXACT = 5000               # records; the size of a larger transaction is extrapolated …
+SIZE_SAMPLE = 500               # … from so many
 
 
 class History:
@@ -83,27 +84,35 @@ class History:
 
     def backwards(self, after=0):
         """StoredMetadata of all transactions above this tid, the last one first."""
-        run, stop, count = self._access.run, self.last_tid() + 1, FIRST_PAGE
+        stop, count = self.last_tid() + 1, FIRST_PAGE
         while True:
             groups = self.groups()
-            start = _earlier(run, groups, stop, count)
+            start = _earlier(self._ask, groups, stop, count)
             if start is None or stop <= after + 1:
                 return
             start = max(start, after + 1)
             yield from reversed(list(merged(self._ask, groups, Transactions(stop), start)))
             stop, count = start, min(2 * count, limits.CHUNK_ROWS)
 
-    def size_of(self, metadata: StoredMetadata) -> int:
-        """Return the bytes of a transaction as a FileStorage counts them, from the stored sizes of
-        its records.  For a large transaction, extrapolate from a sample."""
-        texts = metadata.user, metadata.description, metadata.extension
-        size = TRANS_HDR_LEN + sum(map(len, texts))
-        oids = metadata.oids
-        if oids:
-            sample = Random(metadata.tid).sample(oids, min(len(oids), SIZE_SAMPLE))
-            stored = self._access.repeat(_stored_size, metadata.tid, sample)
-            size += DATA_HDR_LEN * len(oids) + stored * len(oids) // len(sample)
-        return size
+    def sizes_of(self, transactions: list[StoredMetadata]) -> dict[int, int]:
+        """Return the bytes of neighboring transactions by tid, as a FileStorage counts them."""
+        sizes = {}
+        runs: list[list[int]] = [[]]    # the tids between sampled transactions
+        for tid, _, _, user, description, extension, oids in transactions:
+            texts = len(user) + len(description) + len(extension)
+            sizes[tid] = TRANS_HDR_LEN + texts + DATA_HDR_LEN * len(oids)
+            if len(oids) > SIZE_EXACT:
+                sizes[tid] += self._access.repeat(_sampled_size, tid, oids)
+                runs.append([])
+            else:
+                runs[-1].append(tid)
+        for run in filter(None, runs):
+            pages = Pages(partial(SizesChunk, max(run) + 1), MAX_ID)
+            with suppress(BrokenData):  # an undo may be the cure, so the log has to work
+                for page in chunks(self._access, pages, self.groups(), (min(run), None)):
+                    for tid, size in page:
+                        sizes[tid] = sizes.get(tid, 0) + size
+        return sizes
 
     def last_invalidations(self, size):
         """`[(tid, oids)]` of so many transactions, the last one last."""
@@ -158,25 +167,27 @@ def _page(session, oid, before, limit):
             for (tid, size), info in zip(revisions, asked)]
 
 
-def _stored_size(session, tid: int, oids: list[int]) -> int:
-    """Return the bytes of these records.  Corrupt and packed ones do not count."""
-    asked = session.call(lambda: [session.core.object_history(oid, tid + 1, 1) for oid in oids])
+def _sampled_size(session, tid: int, oids: list[int]) -> int:
+    """Estimate the bytes of these records.  Corrupt and packed ones do not count."""
+    sample = Random(tid).sample(oids, SIZE_SAMPLE)
+    asked = session.call(lambda: [session.core.object_history(oid, tid + 1, 1) for oid in sample])
     total = 0
     for operation in asked:
         with suppress(NoObject, BrokenData):
             for revision in session.wait(operation):
                 if revision.tid == tid:
-                    total += revision.size or POINTER
-    return total
+                    total += revision.size or limits.POINTER_SIZE
+    return total * len(oids) // SIZE_SAMPLE
 
 
-def _earlier(run, groups, before, count):
+def _earlier(ask, groups, before, count):
     """Where to begin, so that there are some transactions up to `before`: about `count` from each
     storage.  None: there are none."""
     starts = []
-    for rows in groups:
-        found = run(lambda core, rows=rows: core.find_earlier(rows, before, count))
-        starts.append(_earlier(run, found.groups, before, count)
+    fetch = Pages(partial(Earlier, count=count), before)
+    for asked in [ask(fetch, rows, before) for rows in groups]:
+        found = asked.answer()
+        starts.append(_earlier(ask, found.groups, before, count)
                       if type(found) is Regroup else found)
     return max([start for start in starts if start is not None], default=None)
 

@@ -1,14 +1,12 @@
-"""The pages of `neoctl top`: sums from a storage."""
-from operator import attrgetter
+"""The pages of `neoctl top` and of the undo log: sums from a storage."""
 from typing import Any, NamedTuple
 
 from ...cluster.records.references import class_name
-from ...protocol.packets import SumObjects, SumRecords
-from ...protocol.types import CHUNKS, Encoding, RecordPosition, StoredRecord
+from ...protocol.limits import POINTER_SIZE
+from ...protocol.packets import ListRecords, SumObjects, SumRecords
+from ...protocol.types import CHUNKS, NO_PACK, Encoding, RecordPosition, StoredRecord
 from ..load.failover import Fetcher
-from .scans import Chunk
-
-PLACE = attrgetter('tid', 'oid')
+from .scans import PLACE, Chunk, RecordsChunk
 
 
 class Sum(NamedTuple):
@@ -76,3 +74,17 @@ class RevisionSums(SumsChunk):
 
     def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (self._sums(answer, True), answer.next))
+
+
+class SizesChunk(RecordsChunk):
+    """Result: `([(tid, bytes)], next position or None)`, or Regroup.  NEO 2.4 sends records."""
+
+    __slots__ = ()
+
+    def __init__(self, stop: int, partitions: tuple[int, ...], position: RecordPosition) -> None:
+        super().__init__(ListRecords(*position, stop, partitions, NO_PACK, around=True, sizes=True))
+
+    def take(self, client: Fetcher, answer: Any) -> None:
+        sizes = [(tid, POINTER_SIZE if data is None or data_tid else len(data))
+                 for oid, tid, _, _, data, data_tid in answer.records if oid < CHUNKS]
+        self.succeed(client, (answer.sizes or sizes, answer.next))

@@ -3,7 +3,7 @@ from bisect import bisect_left, bisect_right
 
 from ...cluster.ids import without_chunks
 from ...protocol.checksum import matches
-from ...protocol.limits import SCAN_ROWS
+from ...protocol.limits import POINTER_SIZE, SCAN_ROWS
 from ...protocol.types import (CHUNKS, MAX_ID, Encoding, Loaded, RecordPosition, Revision,
                                StoredRecord)
 from ...storage.engine.interface import SMALL, UNREADABLE_TTID, BrokenData, Engine, Outline
@@ -134,6 +134,17 @@ class MemoryReads(Engine):
                     break
         return found, (RecordPosition(*at) if at is not None and at != self._order[end - 1]
                        else after)
+
+    def sizes(self, start, after_oid, stop, placement, rows):
+        first = bisect_right(self._order, (start, -1 if after_oid is None else after_oid))
+        end = bisect_right(self._order, (stop - 1, MAX_ID))
+        keys = self._order[first:min(end, first + SCAN_ROWS)]
+        found = []
+        for tid, oid in keys:
+            if oid < CHUNKS and placement.of_oid(oid) in rows:
+                _, _, data, data_tid = self._data[oid, tid]
+                found.append((tid, POINTER_SIZE if data is None or data_tid else len(data)))
+        return found, RecordPosition(*keys[-1]) if first + SCAN_ROWS < end else None
 
     def unindexed(self, after, last, placement, rows):
         return None                     # no disk can damage these indexes

@@ -7,7 +7,7 @@ READS = {'current', 'currents', 'earlier', 'find', 'free_space', 'get', 'history
          'last_tid', 'load', 'locked', 'measure', 'metadata_tids', 'missing', 'outlines',
          'possible_blobs', 'recorded', 'records', 'revisions', 'small', 'space', 'tid_of', 'told',
          'transactions', 'unindexed', 'unused', 'index_block', 'index_keys', 'serials',
-         'defer_index'}
+         'defer_index', 'sizes'}
 
 
 def guard(engine):

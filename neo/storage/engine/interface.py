@@ -483,6 +483,11 @@ class Engine(ABC):
         given.  Without `verify`, SMALL data of a record's own may not match their checksum."""
 
     @abstractmethod
+    def sizes(self, start, after_oid, stop, placement, rows):
+        """Like `records`, but return subtotals `(tid, bytes)` in any order, without blob chunks.  A
+        deletion or an undo counts as POINTER_SIZE.  Hidden tids may be included."""
+
+    @abstractmethod
     def unindexed(self, after, last, placement, rows):
         """Return the `(tid, oid)` of a record of these partitions, after < (tid, oid) <= last, that
         `records` finds but `load` would not, or None.  The caller bounds the range."""

@@ -4,13 +4,12 @@ import pytest
 
 from neo.cluster.placement import Placement
 from neo.protocol.checksum import checksum
-from neo.protocol.limits import SCAN_ROWS
+from neo.protocol.limits import POINTER_SIZE, SCAN_ROWS
 from neo.protocol.types import CHUNKS, MAX_ID, MAX_OID, Encoding
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.rows import KEYS
 
-from .samples import (add, all_objects, all_records, all_transactions, clean, lock, metadata,
-                      record)
+from .samples import add, all_objects, all_records, all_transactions, clean, lock, metadata, record
 
 
 # -- reads ----------------------------------------------------------------------------------
@@ -280,6 +279,23 @@ def test_current_tids(engine):
     assert engine.currents([]) == [] and engine.currents([8, 5, 6, 7, 5]) == [20, 20, None, 10, 20]
     engine.truncate(20, 30)
     assert engine.currents([8, 5, 6, 7]) == [None, 10, None, 10]
+
+
+def test_sizes(engine):
+    many = SCAN_ROWS + 2
+    add(engine, 1, 10, [], [record(oid, b'x') for oid in range(many)])
+    add(engine, 2, 20, [], [record(0, None), record(2, None, data_tid=10), record(CHUNKS),
+                            record(4, bytes(5000), data_tid=10), record(1, bytes(295_000)),
+                            record(3, bytes(5000))])
+    add(engine, 3, 30, [], [record(0)])
+    for partition, last in enumerate([3 * POINTER_SIZE, 300_000]):
+        sums = {10: 0, 20: 0}
+        position = 0, None
+        while position:
+            page, position = engine.sizes(*position, 30, Placement(2, 1), [partition])
+            for tid, size in page:
+                sums[tid] += size
+        assert sums == {10: many // 2, 20: last}
 
 
 def test_small_objects(engine):

@@ -21,9 +21,12 @@ from ZODB.utils import maxtid, oid_repr, p64, u64, z64
 from zope.interface.verify import verifyObject
 
 from ...client.commit.undo import _prepare
-from ...client.history.history import SIZE_SAMPLE
+from ...client.history.history import SIZE_EXACT
+from ...protocol.versions import NEO_2_4, PRESENT
 from ..alarms import before_line
 from ..daemons import Cluster
+from ..forkserver import Fork
+from ..former import Releases
 from .calls import TWO, TWO_EQUAL, begin, commit
 
 
@@ -345,17 +348,23 @@ def test_a_pack_while_somebody_iterates(cluster):
     assert [oid for oid, *_ in found] == oids[1:]
 
 
-def test_the_log_has_the_sizes_of_a_filestorage(cluster, tmp_path):
+@pytest.mark.parametrize('version', [PRESENT, NEO_2_4])
+def test_the_log_has_the_sizes_of_a_filestorage(version, tmp_path):
     sizes = []
-    for storage in FileStorage(str(tmp_path / 'Data.fs')), cluster.client():
-        commit(storage)
-        commit(storage, *[(p64(oid), z64, b'x' * oid) for oid in range(1, 9)])
-        commit(storage, *[(p64(oid), z64, b'sampled') for oid in range(10, 11 + SIZE_SAMPLE)])
-        for extension in {'note': 'text'}, {'size': 7}:
-            txn = TransactionMetaData('user', 'description', extension)
-            storage.tpc_begin(txn)
-            finish(storage, txn)
-        sizes.append([entry['size'] for entry in storage.undoLog(0, 4)])
-        assert len(storage.undoLog(filter=lambda entry: entry['size'] > 1000)) == 1
-        storage.close()
+    with Cluster(2, spawn=Fork if version == PRESENT else Releases(version)) as cluster:
+        for storage in FileStorage(str(tmp_path / 'Data.fs')), cluster.client():
+            commit(storage)
+            commit(storage)
+            tid = commit(storage, *[(p64(oid), z64, b'x' * 5 ** oid) for oid in range(1, 9)])
+            commit(storage, *[(p64(oid), z64, b'sampled') for oid in range(10, 11 + SIZE_EXACT)])
+            commit(storage, (p64(7), tid, b'changed'), (p64(9), z64, b'created'))
+            for extension in {'note': 'text'}, {'size': 7}:
+                txn = TransactionMetaData('user', 'description', extension)
+                last, = storage.undoLog(0, 1)
+                storage.tpc_begin(txn)
+                storage.undo(last['id'], txn)
+                finish(storage, txn)
+            sizes.append([entry['size'] for entry in storage.undoLog(0, 6)])
+            assert len(storage.undoLog(filter=lambda entry: entry['size'] > 1000)) == 2
+            storage.close()
     assert sizes[0] == sizes[1]

@@ -135,6 +135,7 @@ class MysqlDialect(schema.Dialect):
         currents='SELECT o, (SELECT tid FROM %s WHERE oid = o' % BY_OID +
                  ' ORDER BY oid DESC, tid DESC LIMIT 1)'
                  " FROM JSON_TABLE(?, '$[*]' COLUMNS (o BIGINT PATH '$')) AS wanted",
+        sizes=_by('obj_tid_oid', STATEMENTS['sizes']) + ', large',  # long GROUP_CONCATs are cut
         small='SELECT o, tid, (SELECT MIN(tid) FROM obj WHERE oid = o AND tid > {0}), encoding,'
               ' checksum, data FROM (SELECT o, (SELECT tid FROM %s WHERE oid = o' % BY_OID +
               ' AND tid <= {2} ORDER BY oid DESC, tid DESC LIMIT 1) AS last'

@@ -7,6 +7,7 @@ from collections import namedtuple
 from types import SimpleNamespace
 
 from ....cluster.placement import OID_SQL, TID_SQL
+from ....protocol.limits import POINTER_SIZE
 from ....protocol.types import CHUNKS, Encoding
 from ..interface import SMALL, EngineError
 
@@ -180,6 +181,10 @@ STATEMENTS = dict(
     some_records=f'SELECT oid, tid, {_revision} FROM obj WHERE (tid, oid) > (?, ?)'
                  f" AND (tid, oid) <= (?, ?) AND {OID_WANTED}"
                  ' ORDER BY tid, oid LIMIT ?',
+    sizes=f'SELECT tid, SUM(CASE WHEN {POINTING} THEN {POINTER_SIZE} ELSE LENGTH(data) END),'
+          " GROUP_CONCAT(CASE WHEN data_tid IS NULL THEN large END, ' ')"
+          ' FROM obj WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)'
+          f' AND oid < {CHUNKS} AND {OID_WANTED} GROUP BY tid',
     keys='SELECT oid, tid FROM obj WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)'
          f" AND {OID_WANTED} ORDER BY tid, oid",
     some_keys='SELECT oid, tid, large FROM obj WHERE (tid, oid) > (?, ?) AND (tid, oid) <= (?, ?)'

@@ -287,6 +287,17 @@ class SqlReads(Engine):
             return found, RecordPosition(found[-1].tid, found[-1].oid)
         return found, end and RecordPosition(*end)
 
+    def sizes(self, start, after_oid, stop, placement, rows):
+        after = start, -1 if after_oid is None else after_oid
+        last = stop - 1, MAX_ID
+        end = self._execute(self._sql.records_end, (*after, *last, SCAN_ROWS)).fetchone()
+        values = *after, *(end or last), *oids_in(placement, rows)
+        found = []
+        for tid, inline, keys in self._execute(self._sql.sizes, values).fetchall():
+            large = [self._large_size(int(key)) or 0 for key in (keys or '').split()]
+            found.append((tid, int(inline or 0) + sum(large)))
+        return found, end and RecordPosition(*end)
+
     def expect_check(self, stop: int, amount: int) -> None:
         self._index_comparison = self._compare_indexes(stop, amount) if stop else iter(())
 
