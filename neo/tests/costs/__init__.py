@@ -1,0 +1,1 @@
+"""The table "What each operation costs" of docs/architecture.md."""
