@@ -73,14 +73,13 @@ GROWING = Shape(3, 1), Shape(12, 1)
 SERVERS = ZEO, PG
 LOADS = Workload(scaled.pages, 1, ('loads of a cold page, seen before', 'ms'),
                  ('loads of a cold page, never seen', 'ms'))
-RANDOM = single(scaled.random_reads, 'cold reads in random order', 'objects/s')
 CONSECUTIVE = single(scaled.consecutive_reads, 'cold reads of consecutive oids', 'objects/s')
 BESIDE_BLOBS = single(scaled.reads_beside_blobs, 'p99 of reads beside blob uploads', 'ms')
 # Rows that share servers are neighbours, since servers stop after their last row.
 ROWS = {
     'pages': compared(LOADS),
     'consecutive': compared(CONSECUTIVE),
-    'random': compared(RANDOM),
+    'random': compared(WORKLOADS['misses']),
     'commit': compared(WORKLOADS['commit']),
     'commit100': compared(WORKLOADS['commit100']),
     'concurrent': compared(WORKLOADS['concurrent']),

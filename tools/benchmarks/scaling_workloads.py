@@ -5,11 +5,10 @@ from typing import Any, TypeVar
 
 from .peers import NEO, BenchError, Peer, worked
 from .site import PAGES
-from .workloads import Scale, made_once, together
+from .workloads import OBJECTS, Scale, made_once, together
 
 T = TypeVar('T')
 BATCH = 3                   # pages: two short ones and a long one
-OBJECTS = 50_000            # for a full round of reads
 
 
 def objects(peer: Peer, scale: Scale) -> str:
@@ -42,11 +41,6 @@ def pages(peer: Peer, scale: Scale) -> list[float]:
         batch(0)
     unseen = batch(number + 1)
     return [batch(number), unseen]
-
-
-def random_reads(peer: Peer, scale: Scale) -> list[float]:
-    count = scale(7500)
-    return [count / together(peer, 1, 'read_cold', objects(peer, scale), count)]
 
 
 def consecutive_reads(peer: Peer, scale: Scale) -> list[float]:

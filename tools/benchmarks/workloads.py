@@ -14,6 +14,7 @@ from .redundancy import until_complete
 
 Scale = Callable[[int], int]
 Run = Callable[..., list[float]]
+OBJECTS = 50_000            # for a full round of reads
 
 
 def together(peer: Peer, processes: int, *work: Any) -> float:
@@ -76,6 +77,15 @@ def reads(work: str) -> Run:
 def readers(peer: Peer, scale: Scale) -> list[float]:
     path, processes = oids(peer, scale), 8
     return [processes * scale(5000) / together(peer, processes, 'read_together', path)]
+
+
+def misses(processes: int) -> Run:
+    """Return a workload in which each process reads a random sample of the objects."""
+    def run(peer: Peer, scale: Scale) -> list[float]:
+        count = scale(7500)
+        path = made_once(peer, 'fill', scale(OBJECTS))
+        return [processes * count / together(peer, processes, 'read_cold', path, count)]
+    return run
 
 
 def cold_pages(peer: Peer, scale: Scale) -> list[float]:
@@ -148,6 +158,8 @@ WORKLOADS = {
                      ('a cold page of a site, 2000 loads', 'ms')),
     'read': Workload(reads('read'), 5, ('cold reads, one by one', 'objects/s')),
     'readers': Workload(readers, 3, ('8 processes read, cold', 'objects/s')),
+    'misses': Workload(misses(1), 5, ('cold reads in random order', 'objects/s')),
+    'misses8': Workload(misses(8), 3, ('8 processes read in random order', 'objects/s')),
     'hot': Workload(reads('read_again'), 5, ('reads from the cache of the client', 'objects/s')),
     'prefetch': Workload(reads('prefetch'), 5, ('prefetch of 1000 objects', 'objects/s')),
     'iterate': Workload(iterate, 5, ('iteration, one object each', 'transactions/s')),
