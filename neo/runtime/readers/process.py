@@ -98,7 +98,8 @@ class ReaderLoop(Loop):
                 if alone is None:
                     self._backlog[connection.number] = connection
                 elif type(alone[0]) is ReadSnapshot and alone[1]:
-                    if not connection.send_now(encode(read(alone[0]), alone[1])):
+                    frame = encode(read(alone[0]), alone[1], connection.decoder.version)
+                    if not connection.send_now(frame):
                         self._added += connection.queued
                         self._unflushed[connection.number] = connection
                 else:

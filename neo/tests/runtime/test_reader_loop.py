@@ -18,7 +18,7 @@ from ...cluster.placement import Placement
 from ...protocol import limits
 from ...protocol.codec import Decoder, encode
 from ...protocol.packets import Identify, Ping, ReadSnapshot
-from ...protocol.versions import LISTENING, READ, preamble
+from ...protocol.versions import LISTENING, OLDER, PRESENT, READ, preamble
 from ...runtime.readers import channel
 from ...runtime.readers.process import ReaderLoop, serve
 from ...runtime.system import clock
@@ -37,13 +37,13 @@ LARGE = 2                       # the oid of an object that no socket takes at o
 class Client(Peer):
     """A read connection to a loop that runs only when the test says so."""
 
-    def __init__(self, loop: ReaderLoop, storage: socket.socket) -> None:
+    def __init__(self, loop: ReaderLoop, storage: socket.socket, version: int = PRESENT) -> None:
         self.socket, theirs = socket.socketpair()
         self.socket.settimeout(20)
-        self.decoder = Decoder(limit=limits.MAX_FRAME)
+        self.decoder = Decoder((version, version), limit=limits.MAX_FRAME)
         with theirs:
             assert channel.send(storage, (channel.CONNECTION, b''), theirs)
-        self.socket.sendall(preamble() + encode(HELLO, 1))
+        self.socket.sendall(preamble((version, version)) + encode(HELLO, 1, version))
         for _ in range(2):
             loop.turn(loop.poll(0))
         assert type(self.receive()[0]) is Identify.Answer
@@ -61,6 +61,16 @@ def reader(tmp_path: Path) -> Iterator[tuple[ReaderLoop, socket.socket]]:
             for change in script.node.readers.current():
                 assert channel.send(ours, channel.message_of(change))
             yield loop, ours
+
+
+@pytest.mark.parametrize('version', OLDER)
+def test_an_older_client_is_answered_in_its_version(reader: Any, version: int) -> None:
+    loop, storage = reader
+    with Client(loop, storage, version) as client:
+        client.socket.sendall(encode(ReadSnapshot(END, 1, (), None), 2, version))
+        client.socket.shutdown(socket.SHUT_WR)
+        loop.poll(inf)                  # until the connection ends
+        assert client.receive()[0].records[0].tid == 100
 
 
 def test_the_calls_of_a_read(reader: Any) -> None:
