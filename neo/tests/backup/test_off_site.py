@@ -304,11 +304,12 @@ def test_follow_is_stopped_during_a_long_turn_of_an_expiry(single: Site,
 def test_a_check_that_cannot_reach_the_store_raises_the_alert(
         single: Site, proxy: FaultyStore, monkeypatch: pytest.MonkeyPatch) -> None:
     single.commit({0: b'root'})
+    single.back_up()
     monkeypatch.setattr(s3, 'FIRST_DELAY', .001)
     monkeypatch.setattr('neo.backup.medium.bucket.TIMEOUT', .1)
     proxy.inject(away)
     assert 'is unavailable' in fails('--check', single.folder, *address(single.cluster))
-    assert str(single.folder) in single.cluster.ctl('print', 'summary')[0]
+    assert str(single.folder) in single.cluster.ctl('print', 'summary', '--check')[0]
 
 
 @pytest.mark.release

@@ -186,7 +186,7 @@ def test_a_pack_between_two_copies(source, destination, packed):
     side = source if packed == 'source' else destination
     pack(side, before=5)
     databases.append(source, 3)
-    with pytest.raises(Differ, match='%s was packed after .* --quick.* truncate' % side):
+    with pytest.raises(Differ, match='%s was packed after .* --quick.* a new file' % side):
         migrate(source, destination)
     with pytest.raises(Differ, match='was packed after .* differs. Copy everything again'):
         migrate(source, destination, quick=True)

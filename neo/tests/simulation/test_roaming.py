@@ -296,7 +296,7 @@ def test_an_import_into_a_fenced_site_fails(sites: TwoSites) -> None:
     assert sites.run_for(5, lambda: a.client.table.site.fenced)
 
     def thread() -> Thread:
-        yield a.client.restore((a.client.heard + 1, ' ', b'', b'', b'', []), 0)
+        yield a.client.restore((a.client.heard + 1, ' ', b'', b'', b'', []))
     outcome = a.do(thread())
     sites.run_for(5)
     assert type(outcome.error) is ReadOnlyError
