@@ -1,11 +1,23 @@
 """The list of the transactions that can be undone."""
-from itertools import islice
-from sys import maxsize
+from functools import cache, partial
 
-from ...protocol.limits import CHUNK_ROWS
 from ..blobs.moved import is_move
-from ..history.history import FIRST_PAGE, describe
+from ..history.history import describe
 from .undo import fault, id_of
+
+
+class _Entry(dict):
+    """An entry of the undo log.  If a filter reads its size, the whole page is measured."""
+
+    __slots__ = 'tid', 'sizes'
+
+    def __missing__(self, key):
+        if key != 'size':
+            raise KeyError(key)
+        return self.setdefault(key, self.sizes()[self.tid])
+
+    def get(self, key, default=None):
+        return self[key] if key == 'size' else super().get(key, default)
 
 
 def undo_log(history, first, last, filter):
@@ -13,22 +25,20 @@ def undo_log(history, first, last, filter):
     `IStorageUndoable.undoLog` wants them."""
     if last < 0:
         last = first - last
-    bounds = [min(max(position, 0), maxsize) for position in (first, last)]
-    table = history.table()
-    undoable = (metadata for metadata in history.backwards(table.packed)
-                if not (fault(table, metadata) or is_move(metadata)))
-    if filter is None:                  # skipped entries need no size
-        return list(_entries(history, islice(undoable, *bounds)))
-    return list(islice((entry for entry in _entries(history, undoable) if filter(entry)), *bounds))
-
-
-def _entries(history, transactions):
-    count = FIRST_PAGE
-    while page := list(islice(transactions, count)):
-        sizes = history.sizes_of(page)
-        for metadata in page:
-            entry = describe(metadata)
-            entry['id'] = id_of(metadata.tid)
-            entry.setdefault('size', sizes[metadata.tid])
-            yield entry
-        count = min(2 * count, CHUNK_ROWS)
+    found, passed, table = [], 0, history.table()
+    for page in history.pages_backwards(table.packed) if first < last else ():
+        undoable = {it.tid: it for it in page if not (fault(table, it) or is_move(it))}
+        all_sizes = cache(partial(history.sizes_of, page, undoable))
+        chosen = []
+        for tid, metadata in undoable.items():
+            entry = _Entry(describe(metadata), id=id_of(tid))
+            entry.tid, entry.sizes = tid, all_sizes
+            if passed < last and (filter is None or filter(entry)):
+                passed += 1
+                if passed > first:
+                    chosen.append(entry)
+        sizes = history.sizes_of(page, {entry.tid for entry in chosen if 'size' not in entry})
+        found += [{'size': sizes.get(entry.tid), **entry} for entry in chosen]
+        if passed >= last:
+            break
+    return found

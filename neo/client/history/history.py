@@ -1,7 +1,8 @@
 """The past, as ZODB asks for it: of one object, and of all."""
+from collections.abc import Container
 from contextlib import suppress
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from operator import index
 from random import Random
 
@@ -24,6 +25,7 @@ from .sums import SizesChunk
 FIRST_PAGE = 20                 # transactions: what Zope shows at once
 SIZE_EXACT = 5000               # records; the size of a larger transaction is extrapolated …
 SIZE_SAMPLE = 500               # … from so many
+SIZE_GAP = 200                  # unwanted records that cost as much to scan as another request
 
 
 class History:
@@ -84,6 +86,9 @@ class History:
 
     def backwards(self, after=0):
         """StoredMetadata of all transactions above this tid, the last one first."""
+        return chain.from_iterable(self.pages_backwards(after))
+
+    def pages_backwards(self, after):
         stop, count = self.last_tid() + 1, FIRST_PAGE
         while True:
             groups = self.groups()
@@ -91,26 +96,33 @@ class History:
             if start is None or stop <= after + 1:
                 return
             start = max(start, after + 1)
-            yield from reversed(list(merged(self._ask, groups, Transactions(stop), start)))
+            yield list(merged(self._ask, groups, Transactions(stop), start))[::-1]
             stop, count = start, min(2 * count, limits.CHUNK_ROWS)
 
-    def sizes_of(self, transactions: list[StoredMetadata]) -> dict[int, int]:
-        """Return the bytes of neighboring transactions by tid, as a FileStorage counts them."""
+    def sizes_of(self, page: list[StoredMetadata], tids: Container[int]) -> dict[int, int]:
+        """Return the bytes of these transactions of a page by tid, as a FileStorage counts them."""
         sizes = {}
-        runs: list[list[int]] = [[]]    # the tids between sampled transactions
-        for tid, _, _, user, description, extension, oids in transactions:
+        runs: list[list[int]] = [[]]    # of tids that one scan covers
+        gap = 0                         # records since the last of them
+        for tid, _, _, user, description, extension, oids in page:
+            if tid not in tids:
+                gap += len(oids)
+                continue
             texts = len(user) + len(description) + len(extension)
             sizes[tid] = TRANS_HDR_LEN + texts + DATA_HDR_LEN * len(oids)
             if len(oids) > SIZE_EXACT:
                 sizes[tid] += self._access.repeat(_sampled_size, tid, oids)
                 runs.append([])
+            elif gap > SIZE_GAP:
+                runs.append([tid])
             else:
                 runs[-1].append(tid)
+            gap = 0
         for run in filter(None, runs):
             pages = Pages(partial(SizesChunk, max(run) + 1), MAX_ID)
             with suppress(BrokenData):  # an undo may be the cure, so the log has to work
-                for page in chunks(self._access, pages, self.groups(), (min(run), None)):
-                    for tid, size in page:
+                for sums in chunks(self._access, pages, self.groups(), (min(run), None)):
+                    for tid, size in sums:
                         sizes[tid] = sizes.get(tid, 0) + size
         return sizes
 

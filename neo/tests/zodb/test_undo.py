@@ -22,8 +22,10 @@ from zope.interface.verify import verifyObject
 
 from ...client.commit.undo import _prepare
 from ...client.history.history import SIZE_EXACT
+from ...client.history.sums import SizesChunk
 from ...protocol.versions import NEO_2_4, PRESENT
 from ..alarms import before_line
+from ..counting import calls_of
 from ..daemons import Cluster
 from ..forkserver import Fork
 from ..former import Releases
@@ -368,3 +370,17 @@ def test_the_log_has_the_sizes_of_a_filestorage(version, tmp_path):
             assert len(storage.undoLog(filter=lambda entry: entry['size'] > 1000)) == 2
             storage.close()
     assert sizes[0] == sizes[1]
+
+
+def test_the_log_scans_no_records_that_its_filter_rejects():
+    with Cluster() as cluster:
+        storage = cluster.client()
+        for first, count in (1, 1), (1000, 500), (2, 2), (4, 3), (7, 4):
+            commit(storage, *[(p64(first + oid), z64, b'x') for oid in range(count)])
+        entries = storage.undoLog()
+        for positions, scans in ([], 0), ([0, 2], 1), ([0, 2, 4], 2):
+            wanted = {entries[at]['id']: entries[at] for at in positions}
+            with calls_of(SizesChunk.__init__) as calls:
+                found = storage.undoLog(filter=lambda entry, ids=wanted: entry['id'] in ids)
+            assert (found, len(calls)) == (list(wanted.values()), scans)
+        assert storage.undoLog(1, 3, lambda entry: entry.get('size')) == entries[1:3]
