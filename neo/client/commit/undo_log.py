@@ -9,8 +9,6 @@ from .undo import fault, id_of
 class _Entry(dict):
     """An entry of the undo log.  If a filter reads its size, the whole page is measured."""
 
-    __slots__ = 'tid', 'sizes'
-
     def __missing__(self, key):
         if key != 'size':
             raise KeyError(key)
@@ -28,7 +26,7 @@ def undo_log(history, first, last, filter):
     found, passed, table = [], 0, history.table()
     for page in history.pages_backwards(table.packed) if first < last else ():
         undoable = {it.tid: it for it in page if not (fault(table, it) or is_move(it))}
-        all_sizes = cache(partial(history.sizes_of, page, undoable))
+        all_sizes = cache(partial(history.sizes_of, page, set(undoable)))
         chosen = []
         for tid, metadata in undoable.items():
             entry = _Entry(describe(metadata), id=id_of(tid))

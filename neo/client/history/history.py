@@ -1,5 +1,4 @@
 """The past, as ZODB asks for it: of one object, and of all."""
-from collections.abc import Container
 from contextlib import suppress
 from functools import partial
 from itertools import chain, islice
@@ -99,7 +98,7 @@ class History:
             yield list(merged(self._ask, groups, Transactions(stop), start))[::-1]
             stop, count = start, min(2 * count, limits.CHUNK_ROWS)
 
-    def sizes_of(self, page: list[StoredMetadata], tids: Container[int]) -> dict[int, int]:
+    def sizes_of(self, page: list[StoredMetadata], tids: set[int]) -> dict[int, int]:
         """Return the bytes of these transactions of a page by tid, as a FileStorage counts them."""
         sizes = {}
         runs: list[list[int]] = [[]]    # of tids that one scan covers

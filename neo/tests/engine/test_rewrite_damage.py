@@ -1,6 +1,6 @@
 """Damage that SQLite does not notice must not make a pack lose records, or stop the storage."""
 import sqlite3
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -90,3 +90,11 @@ def test_a_schema_that_cannot_be_copied_is_an_obstacle(path: Path, cause: str) -
         assert prepare(engine).obstacle
         engine.commit()
         assert pack_all(engine, PACK) == 2
+
+
+@pytest.mark.parametrize('damage', ["large = 'x'", "large = x'ff'", 'large = 1.5', 'tid = 5.5'])
+def test_a_corrupt_record_does_not_stop_the_undo_log(path: Path, damage: str) -> None:
+    execute(path, 'UPDATE obj SET %s WHERE tid = 5' % damage)
+    with closing(opened(path)) as engine, suppress(BrokenData):
+        sizes, _ = engine.sizes(0, None, 100, UNPARTITIONED, (0,))
+        assert (80, 1) in sizes and all(type(tid) is int for tid, _ in sizes)

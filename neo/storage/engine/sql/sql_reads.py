@@ -294,8 +294,9 @@ class SqlReads(Engine):
         values = *after, *(end or last), *oids_in(placement, rows)
         found = []
         for tid, inline, keys in self._execute(self._sql.sizes, values).fetchall():
-            large = [self._large_size(int(key)) or 0 for key in (keys or '').split()]
-            found.append((tid, int(inline or 0) + sum(large)))
+            large = [self._large_size(int(it)) or 0 for it in (keys or '').split() if it.isdigit()]
+            if type(tid) is int:        # corrupt tids and keys do not count
+                found.append((tid, int(inline or 0) + sum(large)))
         return found, end and RecordPosition(*end)
 
     def expect_check(self, stop: int, amount: int) -> None:
