@@ -135,8 +135,10 @@ class TransactionUploads:
             if reference != blob.reference:
                 assert blob.records is not None
                 blob.reference = reference
+                pickle = blob.records[0]
+                base = stored[pickle.oid].base          # a replacement of garbage has changed it
                 # A flush here could begin another attempt, under another Target.
-                commit.transaction.buffer.append(blob.wrap(blob.records[0]))
+                commit.transaction.buffer.append(blob.wrap(pickle._replace(base=base)))
 
     def ended(self, tid: int | None) -> None:
         self._uploads.close()

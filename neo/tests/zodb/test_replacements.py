@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 import ZODB
+from BTrees.Length import Length
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 from ZODB.POSException import ConflictError, POSKeyError
@@ -12,7 +13,8 @@ from ZODB.utils import u64, z64
 
 from neo.protocol.versions import NEO_2_4
 
-from ..buckets import use_bucket
+from ..alarms import before_line
+from ..buckets import new_prefix, use_bucket
 from ..daemons import Cluster
 from ..former import Releases
 from ..pages import files
@@ -20,6 +22,7 @@ from .calls import begin, commit
 from .test_collector_steps import Scene, scene, shared_scene  # noqa: F401
 
 MAPPING = ObjectWriter().serialize(PersistentMapping())
+LENGTH = ObjectWriter().serialize(Length(1))
 
 
 def cure(cluster, oid, replacement):
@@ -91,3 +94,88 @@ def test_a_race_with_the_collector_has_one_winner(scene, first):
     with pytest.raises(ConflictError):
         commit(storage, (oid, z64, MAPPING))
     assert storage.load(oid)[0] == (MAPPING if first == 'replacement' else original)
+
+
+def test_the_collector_never_overwrites_a_replacement(scene):
+    storage = scene.storage
+    scene.begin(12)
+    scene.deleting().end()
+    with scene.found(scene.last()) as collector:
+        for line, oid in enumerate(scene.oids, 1):
+            def replace(oid=oid):
+                commit(storage, (oid, commit(storage, (oid, z64, LENGTH)), MAPPING))
+            with before_line(line, lambda code: code.co_name == '_return', replace) as struck:
+                record = collector._return(u64(oid))
+            if not struck:
+                break
+            if record is not None:
+                collector._change([record]).end()
+            assert storage.load(oid)[0] == MAPPING
+    assert line > 1 and not struck
+
+
+def test_garbage_is_not_deleted_again(scene):
+    storage, (oid,) = scene.storage, scene.oids
+    scene.deleting().end()
+    transaction = begin(storage)
+    storage.deleteObject(oid, z64, transaction)
+    try:
+        with pytest.raises(ConflictError):
+            storage.tpc_vote(transaction)
+    finally:
+        storage.tpc_abort(transaction)
+
+
+def test_a_replacement_is_undone_and_redone(scene):
+    storage, (oid,) = scene.storage, scene.oids
+
+    def undo():
+        transaction = begin(storage)
+        storage.undo(storage.undoLog(0, 1)[0]['id'], transaction)
+        storage.tpc_vote(transaction)
+        storage.tpc_finish(transaction)
+    scene.deleting().end()
+    commit(storage, (oid, z64, LENGTH))
+    undo()
+    with pytest.raises(POSKeyError):
+        storage.load(oid)
+    undo()
+    assert storage.load(oid)[0] == LENGTH
+
+
+@pytest.mark.release
+def test_a_voted_blob_is_retried_in_another_bucket(tmp_path):
+    with Cluster(admin=True) as cluster:
+        use_bucket(cluster)
+        scene = Scene(cluster)
+        scene.begin()
+        scene.pack()
+        storage, (oid,) = scene.storage, scene.oids
+        path = tmp_path / 'blob'
+        path.write_bytes(b'new')
+        transaction = begin(storage)
+        storage.storeBlob(oid, z64, ObjectWriter().serialize(Blob()), str(path), '', transaction)
+        storage.tpc_vote(transaction)
+        cluster.master.kill()
+        cluster.start()
+        use_bucket(cluster, new_prefix())
+        serial = storage.tpc_finish(transaction)
+        with cluster.client().openCommittedBlobFile(oid, serial) as file:
+            assert file.read() == b'new'
+
+
+@pytest.mark.long
+def test_a_retried_replacement_conflicts_with_one_that_came_between():
+    def overtake():
+        cluster.master.kill()
+        cluster.start()
+        commit(cluster.client(), (oid, z64, LENGTH))
+    with Cluster() as cluster:
+        scene = Scene(cluster)
+        scene.begin()
+        scene.pack()
+        oid, = scene.oids
+        with (before_line(1, lambda code: code.co_name == '_replace_garbage', overtake) as struck,
+              pytest.raises(ConflictError)):
+            commit(scene.storage, (oid, z64, LENGTH))
+        assert struck
