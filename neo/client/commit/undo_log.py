@@ -9,6 +9,8 @@ from .undo import fault, id_of
 class _Entry(dict):
     """An entry of the undo log.  If a filter reads its size, the whole page is measured."""
 
+    __slots__ = 'tid', 'sizes'
+
     def __missing__(self, key):
         if key != 'size':
             raise KeyError(key)
