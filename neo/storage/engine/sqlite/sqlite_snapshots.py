@@ -68,6 +68,8 @@ class SqliteSnapshots(SnapshotReads):
             rows: list[Any] = self._execute(ONE, (oid, before)).fetchall()
         except sqlite3.Error:
             rows = self._retry(ONE, (oid, before))
+        if rows and type(rows[0][4]) is bytes:
+            return [rows[0][:5]]
         rows = followed(rows, lambda *key: self._retry(ONE, key))
         if rows and type(rows[0][4]) is int:
             return self._from_file(*rows[0])
