@@ -238,6 +238,7 @@ def test_tls_leaves_no_cycles(tmp_path):
 def assert_no_cycles(site, work):
     work(site)                          # imports of modules leave garbage, once
     site.collect()
+    gc.freeze()                         # the databases of earlier tests can be released later
     gc.disable()
     try:
         for _ in range(ROUNDS):
