@@ -120,8 +120,10 @@ class Rebuilds:
         for partition, cells in enumerate(before.rows):
             for id in sorted(cells.keys() - after.rows[partition].keys() - self.sim.world.dropped):
                 is_automatic = id in replaced or (partition, id) in before.rebuild.stand_ins
-                if self.is_alone and not (
-                        is_automatic and len(after.readable[partition]) > after.replicas):
+                copies = set(after.readable[partition])
+                if after.ptid > before.ptid + 1:    # a second table may have outdated another copy
+                    copies |= after.rows[partition].keys() & before.readable[partition]
+                if self.is_alone and not (is_automatic and len(copies) > after.replicas):
                     yield 'partition %d of %s without a command: %s, then %s' % (
                         partition, id, before, after)
                 if is_automatic:

@@ -74,7 +74,8 @@ def shows(process, answer):
 def promises(process, answer):
     """A voter gives each term to one candidate; its word is known by its promise alone."""
     node, world = process.node, process.world
-    if answer.granted:
+    # If the same step has promised a later term, the state has that term's candidate.
+    if answer.granted and node.state.term <= answer.promised:
         voter = node.state.identity
         candidate = world.promises.setdefault((voter, answer.promised), node.state.candidate)
         if candidate != node.state.candidate:
