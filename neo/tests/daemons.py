@@ -11,6 +11,7 @@ import tempfile
 from collections import deque
 from weakref import WeakSet
 
+from ..cluster.ids import time_of
 from ..cluster.placement import MODULO
 from ..local.cluster import LocalCluster
 from ..local.process import Process, poll
@@ -45,6 +46,12 @@ def wait_for(condition, what, deadline=DEADLINE, interval=None):
 def sync_with_primary(storage):
     """Wait until a Storage has received all that the primary has sent to it."""
     storage._access.run(lambda core: core.sync())
+
+
+def after_last_commit(storage):
+    """Return a Unix time between the last commit and the next one.  `time.time()` would not do:
+    a running master ignores the steps by which some virtual machines correct their clock."""
+    return time_of(int.from_bytes(storage.lastTransaction(), 'big')) + 1e-5
 
 
 def last_words():

@@ -7,7 +7,7 @@ import ZODB
 from OFS.Application import Application
 from OFS.Folder import Folder
 
-from ..daemons import Cluster
+from ..daemons import Cluster, after_last_commit
 from ..pages import text
 
 
@@ -21,7 +21,7 @@ def test_a_folder_comes_back() -> None:
         app['Plone']._setObject('news', Folder('news'))
         app['Plone']['news'].title = 'of today'
         transaction.commit()
-        before = datetime.now(timezone.utc).replace(tzinfo=None)
+        before = datetime.fromtimestamp(after_last_commit(db), timezone.utc).replace(tzinfo=None)
         app['Plone']._delObject('news')
         transaction.commit()
         script = re.sub(r'^setSite\(site\).*', '', script, flags=re.M)      # it is no Plone

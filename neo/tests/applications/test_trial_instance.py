@@ -12,6 +12,7 @@ from ZODB.POSException import ReadConflictError
 from ...client.Storage import Storage
 from ...local.cluster import LocalCluster
 from ...scripts import neoctl
+from ..daemons import after_last_commit
 from ..forkserver import Fork
 from ..pages import files
 from ..process.test_tls import files as credentials
@@ -46,14 +47,17 @@ def test_a_trial_instance(tmp_path):
         with production.transaction() as connection:
             connection.root().update(page=PersistentMapping(), file=Blob())
         write(production, b'old')
-        moment = datetime.now(UTC).strftime('%Y-%m-%dT%H:%M:%S.%f')
+        moment = datetime.fromtimestamp(after_last_commit(production), UTC)
         with trial() as db:
+            opened = datetime.now(UTC).timestamp()
+            while after_last_commit(production) < opened:   # the master's clock may be behind
+                write(production, b'old')
             write(production, b'new')
             assert read(db) == {b'old'}
             write(db, b'tried')
             assert read(db) == {b'tried'}
 
-        fixed = section.replace('now', moment)
+        fixed = section.replace('now', moment.strftime('%Y-%m-%dT%H:%M:%S.%f'))
         section = fixed.replace('</before>', '</before>\n<filestorage changes>\npath %s/Changes.fs'
                                 '\nblob-dir %s/blobs\n</filestorage>' % (tmp_path, tmp_path))
         with trial() as db:

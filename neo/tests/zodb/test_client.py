@@ -20,7 +20,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import load_current, p64, z64
 
 from ...client.exception import NEOStorageError, OutcomeUnknown
-from ..daemons import Cluster, wait_for
+from ..daemons import Cluster, after_last_commit, wait_for
 from ..forkserver import ROOT
 from ..pages import text
 from .calls import (TWO, TWO_EQUAL, begin, commit, count, in_child, result, retried, soon,
@@ -218,7 +218,7 @@ def test_what_was_deleted_is_copied_out_of_the_past():
             news=PersistentMapping(today=PersistentMapping(text='old')), count=1)
         site['news']['picture'] = Blob(b'pixels')
         transaction.commit()
-        before = datetime.now(timezone.utc).replace(tzinfo=None)
+        before = datetime.fromtimestamp(after_last_commit(db), timezone.utc).replace(tzinfo=None)
         del site['news']
         site['count'] = 2
         transaction.commit()

@@ -27,7 +27,7 @@ from neo.protocol.types import Encoding
 
 from ..advice import advised
 from ..alarms import before_line
-from ..daemons import Cluster
+from ..daemons import Cluster, after_last_commit
 from ..full_disk import SmallDisk
 from .test_interrupts import lose
 
@@ -149,7 +149,7 @@ def test_weak_references_keep_nothing(application):
 def test_what_is_newer_is_kept_with_all_it_refers_to(application):
     """Of what was removed after the time of the pack, the history is still there."""
     gone = application.add('gone', 10)
-    time_of_pack = time.time()
+    time_of_pack = after_last_commit(application.storage)
     application.remove('gone')
     younger = application.add('younger', 10)
     application.remove('younger')
@@ -162,7 +162,7 @@ def test_what_was_deleted_later_can_come_back_with_all_it_refers_to(application)
     """By another collector of garbage, which was wrong."""
     oids, storage = application.add('gone', 10), application.storage
     application.remove('gone')
-    time_of_pack, txn = time.time(), TransactionMetaData()
+    time_of_pack, txn = after_last_commit(storage), TransactionMetaData()
     storage.tpc_begin(txn)
     storage.deleteObject(oids[0], storage.getTid(oids[0]), txn)
     storage.tpc_vote(txn)
@@ -569,7 +569,7 @@ def test_a_blob_comes_back_with_its_data_after_a_pack_that_was_cut_off(gc):
         application.root['blob'] = blob = Blob(b'some')
         application.manager.commit()
         application.remove('blob')
-        steps, time_of_pack = Steps(application.storage), time.time()
+        steps, time_of_pack = Steps(application.storage), after_last_commit(application.storage)
         assert steps.delete() == 2
         application.root['again'] = blob
         application.manager.commit()

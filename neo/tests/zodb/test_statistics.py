@@ -1,5 +1,4 @@
 """What an application hears of its storage."""
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -10,6 +9,7 @@ from prometheus_client import CollectorRegistry
 
 from ...client.prometheus import Collector
 from ...client.Storage import all_statistics
+from ...runtime.system import clock
 from ..daemons import Cluster, wait_for
 
 
@@ -30,14 +30,14 @@ def work(db: ZODB.DB) -> None:
 
 
 def test_statistics(cluster: Cluster) -> None:
-    began = time.time()
+    began = clock.now()
     storage = cluster.client(cache_size=0)
     db = ZODB.DB(storage)
     before = storage.statistics()
     work(db)
     found = storage.statistics()
     assert found['connected'] and found['primary'] == 'M1' and found['reconnections'] == 0
-    assert began - 1 < found['since'] < time.time() + 1
+    assert began - 1 < found['since'] < clock.now() + 1
     assert found['commits']['count'] == before['commits']['count'] + 2
     assert found['reads']['count'] > before['reads']['count']
     for name in 'commits', 'reads':
