@@ -30,8 +30,8 @@ class Joined:
         self.name = packet.name
         self.client_kind, self.read_only = parse_client_label(packet.database)
         self.topology = packet.topology         # its machine …
-        # … and what keeps a storage's data
-        self.database = '' if packet.kind == CLIENT else packet.database
+        # … and what keeps a storage's data, or a client's label
+        self.database = packet.database
         self.session = session
         self.cluster_id = packet.cluster_id     # it knows a cluster; None: it is new
         self.clock_offset = packet.clock - now  # seconds that its clock is ahead of ours

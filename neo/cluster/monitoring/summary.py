@@ -62,7 +62,8 @@ def nodes(description: DescribeCluster.Answer, kind: int | None = None) -> list[
     return [{'id': info.id, 'kind': NodeKind(info.kind).name.lower(),
              'address': readable(info.address) if info.address else None,
              'state': NodeState(info.state).name, 'name': info.name,
-             'topology': info.topology or None, 'database': info.database or None,
+             'topology': info.topology or None,
+             'database': None if info.kind == NodeKind.CLIENT else info.database or None,
              'condition': info.condition or condition_of_master(description, info)}
             for info in description.nodes if kind in (None, info.kind)]
 

@@ -2,6 +2,7 @@
 import re
 from contextlib import closing, redirect_stderr
 
+from neo.client.tool_storages import WorkerStorage
 from neo.procedures.admin_connection import Admins
 from neo.procedures.identity import masters_of
 from neo.protocol.packets import DescribeHolds
@@ -55,7 +56,8 @@ def test_a_cluster_without_a_primary_says_so(prod, tmp_path, capsys):
 
 def test_the_guard_describes_the_cluster(prod):
     wait_for(lambda: prod.describe().used, 'the sizes')
-    with closing(prod.client()), redirect_stderr(Watchful()) as errors:
+    with (closing(prod.client()), closing(WorkerStorage(prod.masters, 'prod')),
+          redirect_stderr(Watchful()) as errors):
         assert main(['-a', str(prod.admin_port), 'truncate', '0x0']) == 130
     assert re.search(r'\nHosts: 127.0.0.1; size: about \S+ .iB; last commit: \d+ s ago\n'
                      r'1 application connected: pid \d+ at ', errors.getvalue())
