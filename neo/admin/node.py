@@ -19,38 +19,18 @@ LOOK_INTERVAL = 2.0
 
 
 class Look(Context):
-    """The context of a DescribeIds that nobody at neoctl has asked for."""
+    """The context of a periodic request for the status page or the alerts."""
 
     __slots__ = ()
 
     def answered(self, node, peer, answer):
-        node.cluster_id, node.ids = answer.cluster_id, answer
-
-    def refused(self, node, peer, error):
-        pass
-
-
-class ActivityLook(Context):
-    """The context of DescribeActivity."""
-
-    __slots__ = ()
-
-    def answered(self, node, peer, answer):
-        if peer is node.primary:
-            node.activity.record(node.now, answer)
-
-    def refused(self, node, peer, error):
-        pass
-
-
-class VitalsLook(Context):
-    """The context of DescribeVitals."""
-
-    __slots__ = ()
-
-    def answered(self, node, peer, answer):
-        if peer is node.primary:
-            node.activity.record_vitals(answer.nodes)
+        if type(answer) is DescribeIds.Answer:
+            node.cluster_id, node.ids = answer.cluster_id, answer
+        elif peer is node.primary:
+            if type(answer) is DescribeVitals.Answer:
+                node.activity.record_vitals(answer.nodes)
+            else:
+                node.activity.record(node.now, answer)
 
     def refused(self, node, peer, error):
         pass
@@ -151,14 +131,14 @@ class Admin(Node):
             if self.primary is not None and not self.primary.silent:
                 self.ask(self.primary, DescribeIds(), Look())
                 if self.has_page:
-                    self.ask(self.primary, DescribeVitals(), VitalsLook())
+                    self.ask(self.primary, DescribeVitals(), Look())
             self.set_timer(LOOK, self.now + LOOK_INTERVAL)
         elif name == ACTIVITY:
             primary = self.primary
             if primary is None or primary.silent:
                 self.activity.record_outage(self.now)
             else:
-                self.ask(primary, DescribeActivity(), ActivityLook())
+                self.ask(primary, DescribeActivity(), Look())
             self.set_timer(ACTIVITY, self.now + INTERVAL)
         elif name == 'leave':
             self.exit(0, 'the cluster has stopped; its master exits last')
