@@ -143,9 +143,6 @@ class Admin(Node):
         elif name == 'leave':
             self.exit(0, 'the cluster has stopped; its master exits last')
 
-    def stop(self):
-        """A clean end of this process: nothing here is durable."""
-
     # -- neoctl -----------------------------------------------------------------------------
     def identify(self, peer, packet, request_id):
         # neoctl knows an address and nothing else: the name of the cluster is not compared.

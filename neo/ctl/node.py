@@ -69,9 +69,6 @@ class Ctl(Node):
         ordered = self.was_asked and type(self.request) not in (DescribeCluster, DescribeConflicts)
         return ('. ' + IN_DOUBT) * ordered
 
-    def stop(self):
-        """A clean end of this process."""
-
     def fail(self, reason, unsupported=False):
         self.failure, self.unsupported = ' '.join(reason.split()), unsupported
         self.exit(1)
