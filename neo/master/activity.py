@@ -3,21 +3,20 @@
 Nodes are polled only when an admin node asks.  The figures of clients are only added up, so that
 the sum can be sent whatever they report.
 """
-from __future__ import annotations
-
 from collections import deque
+from functools import partial
 from math import inf
 
 from ..cluster.monitoring.activity import INTERVAL, NONE, added, all_added
 from ..cluster.monitoring.conflicts import ConflictTable
 from ..cluster.monitoring.vitals import vitals_of
-from ..cluster.nodes.context import Context
 from ..cluster.nodes.node import Node, Peer
 from ..protocol.limits import CONFLICTS_KEPT, CONFLICT_HOURS, MAX_NAME, MAX_NODES, SLOW_OF_ALL
 from ..protocol.packets import (ConflictsMet, DescribeActivity, DescribeConflicts, DescribeVitals,
-                                Error, TellActivity, TellVitals)
+                                TellActivity, TellVitals)
 from ..protocol.types import NodeKind, SlowOperation, StorageActivity, Vitals
 from .members import Members
+from .round import Poller
 
 PAUSE = 1.0                     # seconds between two questions, however many admin nodes ask
 HOUR = 3600.0
@@ -28,7 +27,7 @@ class Activity:
     def __init__(self, node: Node, members: Members) -> None:
         self._node, self._members = node, members
         self._asked = -inf              # time of the last poll
-        self._waiting: set[Peer] = set()        # peers that have not answered yet
+        self._poller = Poller(node)
         # Totals of all clients; each storage's figures are kept with its Peer.
         self._commits = self._reads = NONE
         self._conflicts = self._written = 0
@@ -49,10 +48,8 @@ class Activity:
         counts = self._node.now - self._asked < 3 * INTERVAL
         self._asked = self._node.now
         for peer in [*self._members.clients.values(), *self._members.storages.values()]:
-            if peer not in self._waiting:
-                self._waiting.add(peer)
-                self._node.ask(peer, TellActivity(),
-                               Question(self, counts or self._failed_over(peer)))
+            record = partial(self._record, counts=counts or self._failed_over(peer))
+            self._poller.ask(peer, TellActivity(), record)
 
     def _failed_over(self, peer: Peer) -> bool:
         """Return whether this client has just come from another primary.  Its first answer then has
@@ -60,8 +57,7 @@ class Activity:
         return (peer.kind == NodeKind.CLIENT and peer.data.cluster_id is not None
                 and self._node.now - peer.since < 3 * INTERVAL)
 
-    def answered(self, peer: Peer, answer: TellActivity.Answer, counts: bool) -> None:
-        self._waiting.discard(peer)
+    def _record(self, peer: Peer, answer: TellActivity.Answer, counts: bool) -> None:
         for slow in answer.slow:
             self._slow.append(slow._replace(client=self._members.describe(peer.id)[:MAX_NAME]))
         if not counts:
@@ -75,34 +71,14 @@ class Activity:
             self._conflicts = added(self._conflicts, answer.conflicts)
             self._written = added(self._written, answer.written)
 
-    def has_no_answer(self, peer: Peer) -> None:
-        self._waiting.discard(peer)
 
-
-class Question(Context):
-
-    __slots__ = '_asked_by', '_counts'
-
-    def __init__(self, asked_by: Activity, counts: bool) -> None:
-        self._asked_by, self._counts = asked_by, counts
-
-    def answered(self, node: Node, peer: Peer, answer: TellActivity.Answer) -> None:
-        self._asked_by.answered(peer, answer, self._counts)
-
-    def refused(self, node: Node, peer: Peer, error: Error) -> None:
-        self._asked_by.has_no_answer(peer)
-
-    def lost(self, node: Node, peer: Peer) -> None:
-        self._asked_by.has_no_answer(peer)
-
-
-class AllVitals(Context):
-    """Also the context of each TellVitals."""
+class AllVitals:
+    """The latest process figures of each daemon."""
 
     def __init__(self, node: Node, members: Members) -> None:
         self._node, self._members = node, members
         self._asked = -inf              # time of the last poll
-        self._waiting: set[Peer] = set()        # peers that have not answered yet
+        self._poller = Poller(node)
         self._told: dict[Peer, Vitals | None] = {}
 
     def describe(self) -> DescribeVitals.Answer:
@@ -112,23 +88,14 @@ class AllVitals(Context):
         if self._node.now - self._asked >= PAUSE:
             self._asked = self._node.now
             for peer in peers:
-                if peer not in self._waiting:
-                    self._waiting.add(peer)
-                    self._node.ask(peer, TellVitals(), self)
+                self._poller.ask(peer, TellVitals(), self._record)
         # A peer reports only on itself, whatever id it gives.
         found = [vitals_of(self._node), *[
             told._replace(node=peer.id) for peer, told in self._told.items() if told]]
         return DescribeVitals.Answer(tuple(filter(None, found))[:MAX_NODES])
 
-    def answered(self, node: Node, peer: Peer, answer: TellVitals.Answer) -> None:
-        self._waiting.discard(peer)
+    def _record(self, peer: Peer, answer: TellVitals.Answer) -> None:
         self._told[peer] = answer.vitals
-
-    def refused(self, node: Node, peer: Peer, error: Error) -> None:
-        self._waiting.discard(peer)
-
-    def lost(self, node: Node, peer: Peer) -> None:
-        self._waiting.discard(peer)
 
 
 class ConflictHistory:

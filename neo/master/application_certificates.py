@@ -5,22 +5,22 @@ the primary asks a client whose certificate is due which one it would use now.
 """
 from ..cluster.monitoring.certificate_expiry import application_warning
 from ..cluster.nodes import roles
-from ..cluster.nodes.context import Context
 from ..cluster.nodes.node import Node, Peer
-from ..protocol.packets import DescribeCertificate, Error
+from ..protocol.packets import DescribeCertificate
 from .announcements import Announcements
 from .members import Members
+from .round import Poller
 
 TIMER = 'application certificates'
 INTERVAL = 5.                   # seconds between checks
 
 
-class ApplicationCertificates(Context):
+class ApplicationCertificates:
 
     def __init__(self, node: Node, members: Members, announcements: Announcements) -> None:
         self._node, self._members, self._announcements = node, members, announcements
         self._is_watching = False
-        self._asked: set[Peer] = set()
+        self._poller = Poller(node)
 
     def joined(self, client: Peer) -> None:
         if _is_watched(client):
@@ -37,10 +37,8 @@ class ApplicationCertificates(Context):
         for client in list(filter(_is_watched, self._members.clients.values())):
             self._keep_watching()
             self._update(client)
-            if client.data.expiry and client.knows(DescribeCertificate) and (
-                    client not in self._asked):
-                self._asked.add(client)
-                node.ask(client, DescribeCertificate(), self)
+            if client.data.expiry and client.knows(DescribeCertificate):
+                self._poller.ask(client, DescribeCertificate(), self._record)
 
     def _update(self, client: Peer) -> None:
         text = application_warning(client.certificate, client.data.name, self._node.now)
@@ -50,17 +48,10 @@ class ApplicationCertificates(Context):
             client.data.expiry = text
             self._announcements.condition_changed(client)
 
-    def answered(self, node: Node, peer: Peer, answer: DescribeCertificate.Answer) -> None:
-        self._asked.discard(peer)
+    def _record(self, peer: Peer, answer: DescribeCertificate.Answer) -> None:
         if answer.certificate is not None and self._members.clients.get(peer.id) is peer:
             peer.certificate = answer.certificate
             self._update(peer)
-
-    def refused(self, node: Node, peer: Peer, error: Error) -> None:
-        self._asked.discard(peer)
-
-    def lost(self, node: Node, peer: Peer) -> None:
-        self._asked.discard(peer)
 
 
 def _is_watched(client: Peer) -> bool:

@@ -1,4 +1,4 @@
-"""One question to several storages, by which something of the present term goes on."""
+"""Questions to several nodes: rounds, by which the present term goes on, and periodic polls."""
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -66,3 +66,26 @@ class Obedience(Context):
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
         node.drop(peer, 'it failed: %s' % error.message)
+
+
+class Poller(Context):
+    """Asks each peer one question at a time.  A refusal or a loss only ends the wait."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._waiting: dict[Peer, Callable[[Peer, Any], None]] = {}
+
+    def ask(self, peer: Peer, packet: Any, on_answer: Callable[[Peer, Any], None]) -> None:
+        if peer not in self._waiting:
+            self._waiting[peer] = on_answer
+            self._node.ask(peer, packet, self)
+
+    def answered(self, node: Node, peer: Peer, answer: Any) -> None:
+        on_answer = self._waiting.pop(peer)
+        on_answer(peer, answer)
+
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
+        del self._waiting[peer]
+
+    def lost(self, node: Node, peer: Peer) -> None:
+        del self._waiting[peer]
