@@ -48,7 +48,16 @@ def is_wildcard(host: str) -> bool:
     return not host.lower().removeprefix('::ffff:').strip('0.:')
 
 
+def is_address(host: str) -> bool:
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
 def is_loopback(host: str) -> bool:
+    """Return whether this name or address means "this machine" on every machine."""
     try:
         return ip_address(host).is_loopback
     except ValueError:

@@ -7,10 +7,10 @@ from configparser import (ConfigParser, DuplicateOptionError, DuplicateSectionEr
                           MissingSectionHeaderError, ParsingError)
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
-from ipaddress import ip_address
 from itertools import combinations
 from typing import NamedTuple
 
+from ..cluster.addresses import is_address
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain
 from ..cluster.table.policies import BLOB_GRACE, POLICIES
@@ -296,12 +296,10 @@ def _host_hint(section: Section, hostname: str) -> str | None:
 
 
 def _is_host(text: str) -> bool:
-    try:
-        ip_address(text)
-    except ValueError:
-        is_range = re.fullmatch(r'([a-z_-]+)\d+-\1\d+', text, re.I)     # db1-db3
-        return not is_range and bool(re.fullmatch(r'\w[\w-]*(\.\w[\w-]*)*', text, re.A))
-    return True
+    if is_address(text):
+        return True
+    is_range = re.fullmatch(r'([a-z_-]+)\d+-\1\d+', text, re.I)     # db1-db3
+    return not is_range and bool(re.fullmatch(r'\w[\w-]*(\.\w[\w-]*)*', text, re.A))
 
 
 def _unread(file: str, sections: list[Section], own: str, default_section: str) -> list[str]:

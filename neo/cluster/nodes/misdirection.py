@@ -5,10 +5,9 @@ cluster by then.
 """
 import re
 from hashlib import sha256
-from ipaddress import ip_address
 
 from ...protocol import limits
-from ..addresses import readable
+from ..addresses import is_address, readable
 
 Address = tuple[str, int]
 ANOTHER_NODE = 'another node answers at its address'
@@ -27,11 +26,7 @@ def names_a_storage(callee: str) -> bool:
 
 def can_move(address: Address) -> bool:
     """Return whether the host is a name, which may lead to another machine later."""
-    try:
-        ip_address(address[0])
-    except ValueError:
-        return address[0] != 'localhost'
-    return False
+    return not is_address(address[0]) and address[0] != 'localhost'
 
 
 class Refusals:

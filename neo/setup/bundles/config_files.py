@@ -4,9 +4,9 @@ from importlib import resources
 from pathlib import Path
 from urllib.parse import urlencode
 
-from ...cluster.addresses import readable
-from .layout import (ADMIN, APPLICATION, CA, MASTER, MONITOR, OPERATOR, PAGE, STORAGE, Layout,
-                     Site, file_name, guest_name, is_address, is_loopback)
+from ...cluster.addresses import is_address, is_loopback, readable
+from .layout import (ADMIN, APPLICATION, CA, MASTER, MONITOR, OPERATOR, PAGE, STORAGE, Layout, Site,
+                     file_name, guest_name)
 
 ETC = '/etc/neo'
 NEO_CONF, LOCAL_CONF = ETC + '/neo.conf', ETC + '/local.conf'

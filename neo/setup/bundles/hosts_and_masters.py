@@ -1,8 +1,9 @@
 """Which machines `neoctl init` adds to a layout or removes from it, and which run a master."""
 from pathlib import Path
 
+from ...cluster.addresses import is_loopback
 from ...configuration.conf_syntax import UsageError
-from .layout import MASTERS, Layout, addresses_of, file_name, is_loopback
+from .layout import MASTERS, Layout, addresses_of, file_name
 from .writing import deploy_command
 
 

@@ -12,6 +12,7 @@ from datetime import datetime, timezone
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from ...cluster.addresses import is_loopback
 from ...cluster.nodes import roles
 from ...cluster.table.blob_settings import SCHEME, parse_endpoint, parse_url
 from ...configuration.options import MASTER_PORT, UsageError
@@ -23,7 +24,7 @@ from ..grammar import CLUSTER, DATA
 from . import backup_secrets, changeover, config_files, hosts_and_masters, sites, writing
 from .ancestry import IF_LOST
 from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MONITOR, OPERATOR, READ_ONLY,
-                     STORAGE, Layout, Site, file_name, guest_name, is_loopback, is_within)
+                     STORAGE, Layout, Site, file_name, guest_name, is_within)
 from .release import own_release
 from .removal_advice import removal_order
 from .settings import read_settings

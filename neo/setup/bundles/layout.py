@@ -2,7 +2,6 @@
 import re
 import socket
 from dataclasses import dataclass, field
-from ipaddress import ip_address
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
@@ -88,19 +87,6 @@ def guest_name(layout: Layout, holder: str) -> str:
 def file_name(host: str) -> str:
     """Return the name of a host's bundle and certificate.  To scp, a colon means a remote file."""
     return re.sub('^-', '0-', host.replace(':', '-'))
-
-
-def is_address(host: str) -> bool:
-    try:
-        ip_address(host)
-    except ValueError:
-        return False
-    return True
-
-
-def is_loopback(host: str) -> bool:
-    """Return whether this name or address means "this machine" on every machine."""
-    return ip_address(host).is_loopback if is_address(host) else host == 'localhost'
 
 
 def addresses_of(host: str) -> set[str]:

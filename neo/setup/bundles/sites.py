@@ -5,11 +5,12 @@ import shlex
 from datetime import datetime
 from pathlib import Path
 
+from ...cluster.addresses import is_loopback
 from ...cluster.nodes import roles
 from ...configuration.conf_syntax import UsageError
 from ...ctl.commands import LIFETIME
 from ...procedures import certificates
-from .layout import APPLICATION, CA, Layout, Site, guest_name, is_loopback
+from .layout import APPLICATION, CA, Layout, Site, guest_name
 
 LAYOUT = 'cluster.json'
 NONE = 'none'

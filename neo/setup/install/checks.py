@@ -9,6 +9,7 @@ import time
 from ipaddress import ip_address
 from typing import Any
 
+from ...cluster.addresses import is_address
 from ...cluster.formatting import duration
 from ...configuration.conf_syntax import UsageError, one_line
 from ...protocol.limits import CLOCK_TOLERANCE
@@ -17,7 +18,7 @@ from ...runtime.network.listening import ListenError, listen
 from ...runtime.security import validity
 from ..bundles.bundle import Bundle
 from ..bundles.config_files import PROGRAMS, RELEASES
-from ..bundles.layout import HIDDEN, Layout, addresses_of, is_address, is_within
+from ..bundles.layout import HIDDEN, Layout, addresses_of, is_within
 from ..changes import ids
 from .services import call
 
