@@ -135,13 +135,16 @@ class PartitionTable:
 
     def rewritten(self, term):
         """The same cells, as the first table of the primary of `term`."""
-        return self._changed(term=term)
+        return self.next(term=term)
 
     def amended(self, **changes):
         """Return this table, which was not sent yet, with other fields but the same ptid."""
         return PartitionTable(**_fields_of(self, **changes))
 
-    def _changed(self, **changes):
+    def next(self, rows=None, **changes):
+        """Return the next table, with these fields changed."""
+        if rows is not None:
+            changes['rows'] = rows
         return self.amended(**{'ptid': self.ptid + 1, **changes})
 
     def outdated(self, cells):
@@ -160,44 +163,32 @@ class PartitionTable:
         rows = [dict(row) for row in self.rows]
         for row, storage in cells:
             rows[row][storage] = CellState.FEEDING if (row, storage) in going else state
-        return self._changed(rows=rows)
-
-    def next(self, rows=None, replicas=None, leaving=None, drained=None):
-        """The next one of the same primary, with other rows, another number of copies, or other
-        storages that leave, or are drained."""
-        return self._changed(replicas=self.replicas if replicas is None else replicas,
-                             rows=self.rows if rows is None else rows,
-                             leaving=self.leaving if leaving is None else leaving,
-                             drained=self.drained if drained is None else drained)
+        return self.next(rows=rows)
 
     def with_masters(self, masters):
         """The next one of the same primary, in which these masters vote."""
-        return self._changed(masters=masters)
-
-    def relisted(self, listed):
-        """Return this table, which was not sent yet, with another list of masters."""
-        return self.amended(listed=listed)
+        return self.next(masters=masters)
 
     def to_be_packed(self, tid):
         """The next one of the same primary, in which nothing up to `tid` may be undone."""
-        return self._changed(packed=max(tid, self.packed))
+        return self.next(packed=max(tid, self.packed))
 
     def with_pack(self, last, collected):
         """The next one of the same primary, by which storages pack; see types.Pack."""
-        return self._changed(last_pack=Pack(self.packed, last,
-                                            max(collected, self.last_pack.collected)))
+        return self.next(last_pack=Pack(self.packed, last,
+                                        max(collected, self.last_pack.collected)))
 
     def with_adopted_pack(self, packed, collected):
         """Return the next table, in which the history counts as packed although nothing goes."""
-        return self._changed(packed=packed, last_pack=Pack(0, packed, collected))
+        return self.next(packed=packed, last_pack=Pack(0, packed, collected))
 
     def with_collection(self, collects):
         """The next one of the same primary, by which packs collect garbage, or do not."""
-        return self._changed(collects=collects)
+        return self.next(collects=collects)
 
     def with_policies(self, policies):
         """Return the next table, with these Policies."""
-        return self._changed(policies=policies)
+        return self.next(policies=policies)
 
     def suspending_deletion(self, reason):
         """Return this very table, with deletion in buckets suspended."""
@@ -205,31 +196,31 @@ class PartitionTable:
 
     def finalized(self):
         """Return the next table, with the cluster version of this release."""
-        return self._changed(version=FINALIZED)
+        return self.next(version=FINALIZED)
 
     def with_pruned(self, tid):
         """Return the next table, in which emptied transactions up to `tid` may lack metadata."""
-        return self._changed(pruned=max(tid, self.pruned))
+        return self.next(pruned=max(tid, self.pruned))
 
     def with_rebuild(self, rebuild, rows=None):
         """Return the next table, with this Rebuild, and with other rows if they are given."""
-        return self._changed(rebuild=rebuild, rows=rows or self.rows)
+        return self.next(rebuild=rebuild, rows=rows or self.rows)
 
     def with_maintenance(self, maintenance):
         """Return the next table, with these Maintenance entries."""
-        return self._changed(maintenance=maintenance)
+        return self.next(maintenance=maintenance)
 
     def with_upstream(self, upstream):
         """The next one of the same primary, with this Upstream."""
-        return self._changed(upstream=upstream, restoring=False)
+        return self.next(upstream=upstream, restoring=False)
 
     def with_site(self, site):
         """Return the next table, with this Site."""
-        return self._changed(site=site)
+        return self.next(site=site)
 
     def with_restore(self, restoring, policies):
         """Return the next table, in which a restore has begun, or has finished."""
-        return self._changed(restoring=restoring, policies=policies)
+        return self.next(restoring=restoring, policies=policies)
 
     @property
     def whole(self):
@@ -238,17 +229,17 @@ class PartitionTable:
 
     def with_disputes(self, disputes):
         """The next one of the same primary, with these Disputes, one for a row at most."""
-        return self._changed(disputes=disputes)
+        return self.next(disputes=disputes)
 
     def cut(self, cut):
         """The next one of the same primary, of another history."""
-        return self._changed(cuts=(*self.cuts, cut)[-MAX_CUTS:])
+        return self.next(cuts=(*self.cuts, cut)[-MAX_CUTS:])
 
     def forced(self, term, rows, masters, cut, disputes):
         """The first one of the primary of `term`, with nobody who is away; `disputes` are new."""
         rest = [it for it in self.disputes if it.row not in {new.row for new in disputes}]
-        return self._changed(term=term, rows=rows, masters=masters,
-                             cuts=(*self.cuts, cut)[-MAX_CUTS:], disputes=(*rest, *disputes))
+        return self.next(term=term, rows=rows, masters=masters,
+                         cuts=(*self.cuts, cut)[-MAX_CUTS:], disputes=(*rest, *disputes))
 
     def without(self, storages):
         """The next one of the same primary, with all that these have to be read out of date."""

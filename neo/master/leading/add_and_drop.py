@@ -111,7 +111,7 @@ class Change:
             members.set_address(id, address)
         # A master that has moved with its state file keeps its id and its vote.
         others = [master for master in listed if master.id != id]
-        self._write(table.next().relisted([*others, Listed(id, address)]),
+        self._write(table.next(listed=[*others, Listed(id, address)]),
                     '%s (%s) is added to the masters' % (id, readable(address)))
 
     def _probed(self, result: DescribeMaster.Answer | str) -> None:
@@ -184,7 +184,7 @@ class Change:
         else:
             for voter in self._members.masters_at(address):
                 self._members.set_address(voter, None)
-            self._write(table.with_masters(set(table.masters) - voters).relisted(staying),
+            self._write(table.with_masters(set(table.masters) - voters).amended(listed=staying),
                         '%s (%s) is dropped from the masters' % (id, readable(address)))
 
     def _voters_at(self, address: Any) -> set[str]:

@@ -92,7 +92,7 @@ class PeerMasters:
     def first_of_term(self, table: Any, is_forced: bool = False) -> Any:
         """Return the first table of this master's term, with the list that it must have."""
         if self.resets or is_forced and self.why_not_lead(table):
-            return table.relisted(self.stored)
+            return table.amended(listed=self.stored)
         return table
 
     def __bool__(self) -> bool:

@@ -75,4 +75,4 @@ def commit(site: two_sites.Site, count: int = 1) -> None:
 
 def changed(state: State, **table: Any) -> State:
     """Return this state with other values in its partition table."""
-    return state._replace(table=state.table._changed(**table))
+    return state._replace(table=state.table.next(**table))
