@@ -4,7 +4,7 @@ from collections import Counter
 from copy import copy
 
 from ..cluster.ids import term_of
-from ..cluster.table.timelines import is_removed, was_removed
+from ..cluster.table.timelines import is_removed
 
 OPEN, FINISHING = 'open', 'finishing'
 COMMITTED, ABORTED, UNKNOWN = 'committed', 'aborted', 'unknown'
@@ -163,3 +163,8 @@ def _without(attempt, cuts):
     if not attempt.imposed and attempt.state == COMMITTED:
         attempt.state = UNKNOWN
     return attempt
+
+
+def was_removed(cuts, tid, term):
+    """Return whether a transaction of this term was removed.  Its tid may have come back."""
+    return is_removed([cut for cut in cuts if not cut.term or term <= cut.term], tid)

@@ -4,10 +4,10 @@ from bisect import bisect_right
 
 from ..client.blobs.record import chunks_of
 from ..cluster.ids import term_of
-from ..cluster.table.timelines import is_removed, was_removed
+from ..cluster.table.timelines import is_removed
 from . import packs, pruning
 from .application import attempt_of, unpack
-from .history import ABORTED, COMMITTED, OPEN
+from .history import ABORTED, COMMITTED, OPEN, was_removed
 
 
 MISSING = object()

@@ -242,7 +242,7 @@ class Process:
             self._point('send')
 
     def _broadcast(self, effect):
-        for send in events.sends_of(effect):
+        for send in sends_of(effect):
             self._send(send)
 
     def _connect(self, effect):
@@ -324,3 +324,9 @@ class Process:
                     end.lose()
                 self._drop(end)
         self.ends.clear()
+
+
+def sends_of(broadcast):
+    """Return the Sends to which a Broadcast is equivalent."""
+    return [events.Send(connection, shared.packet, 0)
+            for connection in broadcast.connections for shared in broadcast.shared]

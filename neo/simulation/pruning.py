@@ -4,8 +4,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ..cluster.ids import term_of
-from ..cluster.table.timelines import was_removed
 from ..protocol.packets import PrunedUpTo
+from .history import was_removed
 from .past import Past
 
 ROUNDS = 3                      # over the same tids: a late copy or a pack asks for another one

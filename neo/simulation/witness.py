@@ -4,12 +4,12 @@ from itertools import chain
 from operator import attrgetter
 
 from ..cluster.ids import term_of
-from ..cluster.table.timelines import was_removed
 from ..protocol.limits import LOCK_PATIENCE
 from ..protocol.packets import (ClientIsSilent, Error, Filled, Finish, Load, Lock,
                                 OrderPack, NodesChanged, RemoveAbove, RequestTerm, ReserveOids,
                                 Settle, TableInForce, WhatBecameOf, WriteTable)
 from ..protocol.types import CellState, ErrorCode, NodeKind
+from .history import was_removed
 
 # Why nodes close others who keep to the protocol.
 EXPECTED = ('no answer for', 'did not identify itself', 'does not answer',

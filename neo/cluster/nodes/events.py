@@ -70,12 +70,6 @@ class Shared:
         self.frames = {}
 
 
-def sends_of(broadcast):
-    """Return the Sends to which a Broadcast is equivalent."""
-    return [Send(connection, shared.packet, 0)
-            for connection in broadcast.connections for shared in broadcast.shared]
-
-
 class Batch:
     """What a turn has led to.  With `commit`, the engine must be committed before the effects."""
 

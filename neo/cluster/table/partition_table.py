@@ -241,10 +241,6 @@ class PartitionTable:
         return self.next(term=term, rows=rows, masters=masters,
                          cuts=(*self.cuts, cut)[-MAX_CUTS:], disputes=(*rest, *disputes))
 
-    def without(self, storages):
-        """The next one of the same primary, with all that these have to be read out of date."""
-        return self.outdated(self.cells_of(storages))
-
     def cells_of(self, storages):
         """The readable cells, (row, storage), that these have."""
         return [(row, storage) for row, readable in enumerate(self.readable)

@@ -53,11 +53,6 @@ def is_removed(cuts, tid):
     return any(cut.tid < tid <= cut.last for cut in cuts)
 
 
-def was_removed(cuts, tid, term):
-    """The same of what was begun under a primary of that term: it may have come back since."""
-    return is_removed([cut for cut in cuts if not cut.term or term <= cut.term], tid)
-
-
 def binding(cuts):
     """Those whose tids stay used, each up to where they do: what they have removed can't come back
     with its tids, as long as no truncation with a term goes below it."""

@@ -151,7 +151,7 @@ class Conversation(driven.Driven):
 
     def outdates(self, *ids):
         """The primary has left these storages behind."""
-        self.changes_table(self.table.without(ids))
+        self.changes_table(self.table.outdated(self.table.cells_of(ids)))
 
     def gives_ids(self):
         """The primary answers what is asked ahead, whatever it is."""
@@ -209,7 +209,7 @@ def begun(**options):
 def one_is_filled():
     """(conversation, storages): S2 lacks all of the only row."""
     c = Conversation(storages=2, partitions=1, replicas=1)
-    c.table = c.table.without(['S2'])
+    c.table = c.table.outdated(c.table.cells_of(['S2']))
     return c, c.up(last_tid=10)
 
 

@@ -24,7 +24,7 @@ def test_who_is_filled_is_written_to_and_its_vote_is_told():
 
 def test_who_is_filled_and_away_is_not_written_to():
     c = Conversation(storages=2, partitions=1, replicas=1)
-    c.table = c.table.without(['S2'])
+    c.table = c.table.outdated(c.table.cells_of(['S2']))
     c.welcome(last_tid=10)
     c.gives_ids()
     one = c.meet('S1')

@@ -309,7 +309,7 @@ def test_a_measurement_gives_up_on_a_storage_that_is_cut_off():
 def test_a_copy_that_is_being_filled_is_not_measured():
     c = Conversation(storages=2, replicas=1)
     one, two = c.up()
-    c.changes_table(c.table.without(['S2']))
+    c.changes_table(c.table.outdated(c.table.cells_of(['S2'])))
     measure = c.do('measure')
     _, answer = one.hears(Measure)
     answer(Measure.Answer(10, 1000))

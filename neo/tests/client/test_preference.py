@@ -65,7 +65,8 @@ def test_local_storages_share_evenly() -> None:
     assert Counter(chosen(c)) == dict(S1=2, S2=2, S3=2)
     c.outdates('S2')
     assert Counter(chosen(c)) == dict(S1=3, S3=3)
-    assert c.client.links.for_reading(c.table.without(['S1']), 0).id == 'S3'
+    table = c.table.outdated(c.table.cells_of(['S1']))
+    assert c.client.links.for_reading(table, 0).id == 'S3'
 
 
 def test_loads_prefetches_and_scans_use_the_same_copy() -> None:

@@ -231,7 +231,7 @@ class Cluster:
         away = rnd.sample(ids, rnd.choice([0, 0, 1]))
         if not self.table.operational(set(ids) - set(away)):
             away = []
-        self.table = self.table.without(away)
+        self.table = self.table.outdated(self.table.cells_of(away))
         self.homes = {id: home for id, home in homes.items() if id not in (*leaving, *away)}
         self.leaving = [id for id in leaving if id not in away]
         self.copies = rnd.randint(0, max(0, len(self.homes) - 1)) + 1

@@ -5,6 +5,7 @@ from collections import deque
 from neo.cluster.nodes import events
 from neo.cluster.nodes.turn import finish_turn, take_turn
 from neo.protocol.codec import HEADER_SIZE, decode, encode
+from neo.simulation.process import sends_of
 
 
 def through_codec(packet, request_id=0):
@@ -107,7 +108,7 @@ class Driven:
             party.heard.append(packet)
 
     def broadcasts(self, effect):
-        for send in events.sends_of(effect):
+        for send in sends_of(effect):
             self.sends(send)
 
     def connects(self, effect):
