@@ -2,6 +2,7 @@
 from collections.abc import Collection
 
 from ...protocol.types import CellState
+from ..formatting import count
 from ..ids import node_order
 from ..table.partition_table import READABLE, PartitionTable
 
@@ -39,16 +40,12 @@ def changes_text(id: str, before: PartitionTable, after: PartitionTable,
             gone += removed
         elif old.get(id) == CellState.FEEDING:
             kept += 1
-    return ', '.join([text for count, text in (
-        (copied, '%s to replicate from %s' % (_partitions(copied), _names(sources))),
-        (given, '%s to hand over to %s' % (_partitions(given), _names(takers))),
-        (kept, '%s to keep after all' % _partitions(kept)),
-        (wrong, '%s to replicate again because the copy is corrupt' % _partitions(wrong)),
-        (gone, '%s to remove' % _partitions(gone))) if count])
-
-
-def _partitions(count: int) -> str:
-    return '%d partition%s' % (count, 's' * (count != 1))
+    return ', '.join([text for number, text in (
+        (copied, '%s to replicate from %s' % (count(copied, 'partition'), _names(sources))),
+        (given, '%s to hand over to %s' % (count(given, 'partition'), _names(takers))),
+        (kept, '%s to keep after all' % count(kept, 'partition')),
+        (wrong, '%s to replicate again because the copy is corrupt' % count(wrong, 'partition')),
+        (gone, '%s to remove' % count(gone, 'partition'))) if number])
 
 
 def _names(ids: Collection[str]) -> str:

@@ -11,7 +11,7 @@ from ...protocol.types import (MAX_TIME, NO_BUCKETS, CellState, ClusterState, No
 from ..addresses import readable
 from ..balancing import balance, topology
 from ..durations import period_text
-from ..formatting import duration
+from ..formatting import count, duration
 from ..ids import moment, node_order, utc
 from ..placement import Placement
 from ..table.blob_settings import bucket_of, forgotten_buckets, location_of, store_text, url_of
@@ -261,8 +261,7 @@ def following(description: DescribeCluster.Answer) -> Data | None:
     milliseconds, transactions, more, trouble = description.lag or (None, None, False, '')
     behind = [] if milliseconds is None else [duration(milliseconds // 1000)]
     if transactions is not None:
-        behind.append('%s%d transaction%s' % (
-            'at least ' * more, transactions, 's' * (transactions != 1)))
+        behind.append('at least ' * more + count(transactions, 'transaction'))
     text = 'cluster ' + upstream.cluster + (', %s behind' % ' and '.join(behind)) * bool(behind)
     if upstream.whole is not None:
         text += "; replicated data becomes visible once it is past the upstream's last pack"

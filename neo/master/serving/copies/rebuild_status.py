@@ -4,7 +4,7 @@ from math import ceil
 from typing import NamedTuple
 
 from ....cluster.balancing import rebuilds
-from ....cluster.formatting import duration
+from ....cluster.formatting import count, duration
 from ....cluster.ids import node_order, utc
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.policies import MAINTENANCE_LEFT, REBUILD_AFTER, REPLACES
@@ -121,8 +121,7 @@ def _replacements(outlook: Outlook) -> list[str]:
 
 
 def _count(partitions: Iterable[int]) -> str:
-    count = len(set(partitions))
-    return '%d partition%s' % (count, 's' * (count != 1))
+    return count(len(set(partitions)), 'partition')
 
 
 def _names(ids: Iterable[str]) -> str:
