@@ -5,8 +5,7 @@ only in the same transaction or its undo: a database restored from an old copy r
 """
 from bisect import bisect_left
 from collections.abc import Iterable
-from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, lru_cache, partial
 from hashlib import blake2b
 
 from ...protocol.checksum import checksum
@@ -40,7 +39,7 @@ class Reuse:
     def __init__(self, directory: Directory, writer: Writer, copy: int) -> None:
         self._directory, self._writer, self._copy = directory, writer, copy
         self._branches = [branch.files for branch in reversed(directory.branches)]
-        self._indexes: dict[Name, Digests] = {}
+        self._index = lru_cache(CACHED)(partial(_read_index, directory, copy))
 
     def is_likely(self, record: StoredRecord) -> bool:
         """Guess cheaply, ahead of time, whether `digest` will know this blob."""
@@ -74,18 +73,14 @@ class Reuse:
     def _noted(self) -> Digests:
         return Digests(read_notes(self._directory.contents))
 
-    def _index(self, name: Name) -> Digests:
-        found = self._indexes.pop(name, None)
-        if found is None:
-            found = Digests()
-            if name.copy != self._copy:
-                self._directory.expect_contents(name)
-            with suppress(Damaged):
-                found = Digests(self._directory.blobs(name))
-        if len(self._indexes) >= CACHED:
-            del self._indexes[next(iter(self._indexes))]
-        self._indexes[name] = found
-        return found
+
+def _read_index(directory: Directory, copy: int, name: Name) -> Digests:
+    if name.copy != copy:
+        directory.expect_contents(name)
+    try:
+        return Digests(directory.blobs(name))
+    except Damaged:
+        return Digests()
 
 
 def _key(tid: int, oid: int, of_record: bytes) -> bytes:
