@@ -333,7 +333,7 @@ class NewContent:
 
     def add(self, data: bytes) -> None:
         if self._waiting_size >= PIECE:
-            self._submit(self._append)
+            self._submit(self.write)
         self._waiting.append(data)
         self._waiting_size += len(data)
         self._additions.added += len(data)
@@ -349,10 +349,6 @@ class NewContent:
 
     def discard(self) -> None:
         self._submit(self._discard)
-
-    def write(self, data: bytes, is_last: bool) -> NewFile:
-        """Write in this thread, instead of `add`.  Return the file for `Additions.keep`."""
-        return self._append(data, is_last)
 
     def _discard(self, _: bytes) -> None:
         if self._file is not None:
@@ -378,10 +374,11 @@ class NewContent:
         if self._additions.has(digest, self._size):
             self._discard(data)
         else:
-            self._additions.keep(self._append(data, True), digest, self._size)
+            self._additions.keep(self.write(data, True), digest, self._size)
         return self._size, digest
 
-    def _append(self, data: bytes, is_last: bool = False) -> NewFile:
+    def write(self, data: bytes, is_last: bool = False) -> NewFile:
+        """Write in this thread, instead of `add`.  Return the file for `Additions.keep`."""
         if self._file is None:
             self._file, key = self._additions.create(), self._additions.contents.key
             if key is not None:
