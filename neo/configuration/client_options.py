@@ -9,6 +9,7 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from .. import __version__
 from ..cluster.addresses import parse_list, readable
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain, understood
@@ -125,7 +126,7 @@ def check_config(command: str, settings: Settings, files: dict[str, Any],
 
 # -- neobackup and neomigrate -------------------------------------------------------------------
 def add_client_options(parser: ArgumentParser, holder: str, *section_flags: str) -> None:
-    """Add the options that `complete_client` reads, except the masters and the cluster name."""
+    """Add the options that both commands have, except the masters and the cluster name."""
     parser.add_argument('-f', '--file', metavar='FILE', help='configuration file to read the'
                         ' cluster name, masters and TLS files from; the command line overrides it'
                         ' (default: %s)' % CTL_FILE)
@@ -135,6 +136,10 @@ def add_client_options(parser: ArgumentParser, holder: str, *section_flags: str)
     for option in tls_options(holder):
         option.add_to(parser, None)
     parser.add_argument('--check-config', action='store_true', help=sources.CHECK_CONFIG)
+    parser.add_argument('-l', '--logfile', metavar='FILE',
+                        help='log to this file (default: stderr)')
+    parser.add_argument('-v', '--verbose', action='store_true', help='log in more detail')
+    parser.add_argument('--version', action='version', version='%(prog)s ' + __version__)
 
 
 def complete_client(given: Namespace, writes: bool) -> Settings:

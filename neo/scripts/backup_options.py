@@ -5,7 +5,6 @@ import re
 import shlex
 import sys
 
-from .. import __version__
 from ..backup.backup import BUCKET_INTERVAL
 from ..backup.store.branches import OrLatest, Span
 from ..backup.store.checksums_and_encryption import read_key
@@ -171,9 +170,6 @@ def parser() -> Parser:
         ' if the backup is in another one (default: --endpoint)')
     add('--encryption-key', metavar='FILE', help='key that encrypts the backup (default: none)')
     add_client_options(result, 'neobackup; a read-only one is enough for backups', '-s')
-    add('-l', '--logfile', metavar='FILE', help='log to this file (default: stderr)')
-    add('-v', '--verbose', action='store_true', help='log in more detail')
-    add('--version', action='version', version='%(prog)s ' + __version__)
     return result
 
 

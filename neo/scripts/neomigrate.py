@@ -14,7 +14,6 @@ from transaction.interfaces import TransientError
 from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
-from .. import __version__
 from ..backup.restoring.without_history import ClusterHistory
 from ..backup.verifying.report import suspensions
 from ..client.Storage import Storage
@@ -95,10 +94,6 @@ def parser():
     result.add_argument('--compress', metavar='HOW', help='compress data in the'
                         ' cluster: yes, no, zlib[=LEVEL] or zstd[=LEVEL] (default: no)')
     add_client_options(result, 'neomigrate')
-    result.add_argument('-l', '--logfile', metavar='FILE',
-                        help='log to this file (default: stderr)')
-    result.add_argument('-v', '--verbose', action='store_true', help='log in more detail')
-    result.add_argument('--version', action='version', version='%(prog)s ' + __version__)
     return result
 
 
@@ -165,8 +160,7 @@ def open_cluster(masters, options, unavailable, read_only):
     if options.refresh:                 # applications are refused until it has finished
         open_storage = WorkerStorage
     storage = open_storage(master_nodes=masters, name=options.cluster, read_only=read_only,
-                           compress=options.compress, ca=options.ca, cert=options.cert,
-                           key=options.key, secret_file=options.secret_file)
+                           compress=options.compress, **credentials(options))
     return NEOSide('cluster %s' % options.cluster, storage, unavailable, options.future)
 
 
@@ -251,8 +245,7 @@ def copy_database(options, progress, stop, refresh):
     def unavailable(error):
         if stop():
             raise MigrationError('interrupted while waiting for the cluster: %s' % error)
-        progress.clear()
-        print('neomigrate: trying again: %s' % reason(error), file=sys.stderr)
+        notify(progress, 'trying again: %s' % reason(error))
 
     check_sides(options)
     began = time.monotonic()
