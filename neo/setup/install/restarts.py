@@ -7,13 +7,13 @@ from copy import copy
 from hashlib import sha256
 from typing import Any
 
-from ...cluster.monitoring import health, summary
+from ...cluster.monitoring import health
 from ...cluster.monitoring.may_stop import why_not_stop
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration.advertising import address_of
 from ...configuration.conf_syntax import UsageError
 from ...protocol.packets import DescribeCluster
-from ...protocol.types import ClusterState, NodeInfo, NodeKind, NodeState
+from ...protocol.types import NodeInfo, NodeKind, NodeState
 from ..bundles.config_files import ETC
 from ..bundles.layout import MASTER, MASTERS, STORAGE
 from ..bundles.settings import AWS, INITIAL
@@ -62,8 +62,7 @@ def reason(started: Fingerprint | None, wanted: Fingerprint) -> str | None:
 
 # -- the cluster ----------------------------------------------------------------------------------
 def serves(description: Description | None) -> bool:
-    return bool(description and description.state == ClusterState.RUNNING
-                and not description.reason and summary.may_lose(description))
+    return description is not None and health.is_serving(description)
 
 
 def label(node: NodeInfo) -> str:
