@@ -10,10 +10,11 @@ from ZODB.utils import p64
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.types import Encoding, Record
-from ..core.operation import DONE, Operation
+from ..core.operation import DONE, Operation, failed
 from ..encoding.compression import Compressor, decompress
 from ..encoding.records import pack
-from ..exception import ClientReplaced, NEOStorageError, StorageClosed, StoreAgain
+from ..exception import (ClientReplaced, NEOStorageError, StorageClosed, StoreAgain,
+                         TransactionFailed)
 from ..session.access import Access
 from .part import size_of
 from .retry import TIMES, BeginAgain
@@ -54,6 +55,7 @@ class Commit:
         self._resolved: dict[bytes, None] = {}          # an ordered set of oids
         self._failure: str | None = None                # of the vote
         self._may_be_committed = False
+        self._aborted = False           # perhaps by another thread, or by a signal handler
 
     def begin(self, records: Sequence[Record] = ()) -> None:
         self.transaction: Transaction = self.session.run(self._start_first_attempt)
@@ -66,7 +68,8 @@ class Commit:
         return self._beginning
 
     def abort(self) -> None:
-        """Release the locks.  This does nothing once *finish* has been sent."""
+        """Release the locks.  A *finish* that has been sent may succeed, but is not retried."""
+        self._aborted = True
         if self._beginning is not None:
             self.session.call(self.core.abort_begun, self._beginning)
 
@@ -153,9 +156,11 @@ class Commit:
         return False
 
     def _start_next_attempt(self) -> Operation:
-        failed = self._beginning
+        if self._aborted:
+            return failed(TransactionFailed('aborted'))
+        previous = self._beginning
         self._beginning = self.core.attempt(BeginAgain(self.transaction))
-        self.core.abort_begun(failed)
+        self.core.abort_begun(previous)
         return self._beginning
 
     def vote(self) -> list[bytes]:
@@ -279,6 +284,8 @@ class Commit:
         return self._access.find_out(self.transaction)
 
     def _send_finish(self) -> Operation:
+        if self._aborted:
+            return failed(TransactionFailed('aborted'))
         self._may_be_committed = True
         return self.core.finish(self.transaction)
 

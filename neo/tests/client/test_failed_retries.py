@@ -5,8 +5,9 @@ import pytest
 
 from neo.client.commit.procedure import Commit
 from neo.client.encoding.compression import uncompressed
-from neo.protocol.packets import Vote
-from neo.protocol.types import CHUNKS, Record
+from neo.client.exception import TransactionFailed
+from neo.protocol.packets import Abort, Finish, Vote
+from neo.protocol.types import CHUNKS, ErrorCode, Record
 from neo.simulation.access import SimulatedAccess
 
 from .conversation import METADATA, Conversation, record
@@ -69,3 +70,28 @@ def test_nothing_is_lost_if_the_next_primary_fails_during_a_retry() -> None:
     c.run(commit.flush)
     assert commit.attempts == 3
     assert_the_vote_is_complete(c, commit)
+
+
+def test_an_aborted_commit_is_not_retried() -> None:
+    c = Conversation()
+    commit = needing_a_retry(c, lambda: None)
+    c.run(commit.abort)
+    with pytest.raises(TransactionFailed, match='aborted'):
+        c.run(commit.flush)
+    assert not c.client.transactions
+
+
+def test_a_refused_retry_releases_its_locks_after_an_abort() -> None:
+    c = Conversation()
+    storage, = c.up()
+    commit = Commit(SimulatedAccess(c), None, uncompressed, lambda: c.now, METADATA, None)
+    c.run(commit.begin, [record(ROUTED, 5)])
+    for is_retry in False, True:
+        c.run(commit.collect_votes)
+        storage.votes()
+        c.run(commit.finish_attempt)
+        if is_retry:
+            c.run(commit.abort)
+        c.master.refuses(Finish, ErrorCode.RETRY)
+    storage.hears(Abort)                # of the first attempt
+    storage.hears(Abort, ttids=(commit.transaction.ttid,))
