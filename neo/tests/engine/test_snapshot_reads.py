@@ -89,6 +89,20 @@ def test_undos_are_followed(engine: Any, reads: Any) -> None:
     assert reads.one(1, MAX_ID) == reads.small([1], MAX_ID) == []
 
 
+def test_an_undo_has_the_encoding_of_its_target(engine: Any, reads: Any) -> None:
+    add(engine, 1, 1, records=[record(1, encoding=1)])
+    add(engine, 2, 2, records=[record(1, None, data_tid=1)])
+    engine.commit()
+    assert reads.one(1, 3) == reads.small([1], 3) == [(1, 2, 1, checksum(b'data'), b'data')]
+
+
+def test_a_corrupt_back_pointer_reveals_no_later_revision(engine: Any, reads: Any) -> None:
+    add(engine, 1, 1, records=[record(1, None, data_tid=2)])
+    add(engine, 2, 2, records=[record(1)])
+    engine.commit()
+    assert reads.one(1, 2) == reads.small([1], 2) == []
+
+
 def test_the_ends_of_revisions(engine: Any, reads: Any) -> None:
     add(engine, 1, 1, records=[record(oid) for oid in (1, 2, 3, 4)])
     add(engine, 2, 2, records=[record(1, None), record(2, None, data_tid=1)])

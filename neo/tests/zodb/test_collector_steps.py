@@ -113,6 +113,16 @@ def test_what_an_unfinished_pack_has_deleted_comes_back(scene: Scene, function: 
         assert scene.count(scene.oids) == 2 and collector.known == scene.last()
 
 
+def test_a_chain_of_objects_comes_back_in_one_pass(scene: Scene) -> None:
+    scene.begin(3)
+    scene.deleting().end()
+    with scene.found(scene.last()) as collector:
+        scene.link()
+        collector._catch_up()
+        collector._bring_back()
+        assert scene.count(scene.oids) == 3
+
+
 def test_only_a_deletion_after_the_last_pack_is_unfinished(scene: Scene) -> None:
     scene.deleting().end()
     with scene.found(scene.tid) as collector:

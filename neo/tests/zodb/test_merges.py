@@ -6,11 +6,13 @@ import pytest
 import ZODB
 from BTrees.Length import Length
 from ZODB.POSException import ConflictError
-from ZODB.utils import u64
+from ZODB.serialize import ObjectWriter
+from ZODB.utils import u64, z64
 
 from ..counting import calls_of
 from ..daemons import Cluster
 from ..process.copies import stop
+from .calls import begin, commit
 
 
 def test_copies_that_differ_do_not_keep_a_transaction_forever() -> None:
@@ -34,3 +36,14 @@ def test_copies_that_differ_do_not_keep_a_transaction_forever() -> None:
             connection.root()['counter'].change(1)
         assert merges
         db.close()
+
+
+def test_the_vote_returns_each_resolved_object(cluster: Cluster) -> None:
+    storage = cluster.client()
+    oids = [storage.new_oid() for _ in range(3)]
+    data = ObjectWriter().serialize(Length(1))
+    base = commit(storage, *[(oid, z64, data) for oid in oids])
+    commit(storage, *[(oid, base, data) for oid in oids[:2]])
+    transaction = begin(storage, *[(oid, base, data) for oid in oids])
+    assert sorted(storage.tpc_vote(transaction)) == sorted(oids[:2])
+    storage.tpc_abort(transaction)

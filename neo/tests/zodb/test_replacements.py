@@ -1,5 +1,6 @@
 """A new object is stored under the oid of one that a pack has collected."""
 # ruff: noqa: F811
+import sqlite3
 from contextlib import closing
 
 import pytest
@@ -11,6 +12,8 @@ from ZODB.POSException import ConflictError, POSKeyError
 from ZODB.serialize import ObjectWriter
 from ZODB.utils import u64, z64
 
+from neo.jobs.blob_upkeep import references
+from neo.client.packing.deletions import Change, deletion, return_of
 from neo.protocol.versions import NEO_2_4
 
 from ..alarms import before_line
@@ -18,6 +21,7 @@ from ..buckets import new_prefix, use_bucket
 from ..daemons import Cluster
 from ..former import Releases
 from ..pages import files
+from ..process.copies import stop
 from .calls import begin, commit
 from .test_collector_steps import Scene, scene, shared_scene  # noqa: F401
 
@@ -77,6 +81,48 @@ def test_only_a_new_object_replaces_only_garbage(scene):
     storage.tpc_finish(transaction)
     with pytest.raises(ConflictError):
         commit(storage, (oid, z64, MAPPING))
+
+
+def test_the_root_is_never_replaced(scene):
+    with pytest.raises(ConflictError):
+        commit(scene.storage, (z64, z64, MAPPING))
+
+
+def test_an_object_that_was_written_beside_garbage_is_not_replaced(scene):
+    storage, access = scene.storage, scene.storage._access
+    scene.begin(2)
+    kept, garbage = sorted(scene.oids)
+    serial = u64(storage.load(kept)[1])
+    records = [return_of(u64(kept), serial, 0, LENGTH), deletion(u64(garbage), serial)]
+    Change(access, access.core.past, records).end()
+    with pytest.raises(ConflictError):
+        commit(storage, (kept, z64, MAPPING))
+    assert storage.load(kept)[0] == LENGTH
+
+
+def test_a_replacement_is_not_reported_as_a_resolved_conflict(scene):
+    storage, (oid,) = scene.storage, scene.oids
+    scene.deleting().end()
+    transaction = begin(storage, (oid, z64, MAPPING))
+    resolved = storage.tpc_vote(transaction)
+    storage.tpc_finish(transaction)
+    assert not resolved
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('damaged', [0, 1])
+def test_a_copy_that_lacks_the_deletion_prevents_the_replacement(damaged):
+    with Cluster(storages=2, replicas=1, admin=True, mysql=()) as cluster:
+        scene = Scene(cluster)
+        scene.begin()
+        tid, _ = scene.deleting().end()
+        cluster.close_clients()
+        stop(cluster)
+        with closing(sqlite3.connect(cluster.databases[damaged])) as database, database:
+            assert database.execute('DELETE FROM obj WHERE tid = ?', (tid,)).rowcount == 1
+        cluster.start()
+        with pytest.raises(ConflictError):
+            commit(cluster.client(), (scene.oids[0], z64, LENGTH))
 
 
 @pytest.mark.parametrize('first', ['replacement', 'collector'])
@@ -158,8 +204,10 @@ def test_a_voted_blob_is_retried_in_another_bucket(tmp_path):
         storage.tpc_vote(transaction)
         cluster.master.kill()
         cluster.start()
-        use_bucket(cluster, new_prefix())
+        bucket = use_bucket(cluster, new_prefix())
         serial = storage.tpc_finish(transaction)
+        found, = references.scan(storage.internals, start=u64(serial))
+        assert found.reference.bucket == bucket.id
         with cluster.client().openCommittedBlobFile(oid, serial) as file:
             assert file.read() == b'new'
 

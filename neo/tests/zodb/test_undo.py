@@ -1,6 +1,7 @@
 """Undo, deletions, and iteration over what is current, beyond what ZODB's suites try."""
 import time
 from itertools import islice
+from random import Random
 
 import pytest
 import transaction
@@ -12,6 +13,7 @@ from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
 from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
+from ZODB.FileStorage.format import DATA_HDR_LEN, TRANS_HDR_LEN
 from ZODB.interfaces import (IExternalGC, IStorageCurrentRecordIteration, IStorageRestoreable,
                              IStorageUndoable)
 from ZODB.POSException import (ConflictError, POSKeyError, ReadOnlyError, StorageTransactionError,
@@ -23,6 +25,7 @@ from zope.interface.verify import verifyObject
 from ...client.commit.undo import _prepare
 from ...client.history.history import SIZE_EXACT
 from ...client.history.sums import SizesChunk
+from ...protocol.limits import SCAN_ROWS
 from ...protocol.versions import NEO_2_4, PRESENT
 from ..alarms import before_line
 from ..counting import calls_of
@@ -370,6 +373,27 @@ def test_the_log_has_the_sizes_of_a_filestorage(version, tmp_path):
             assert len(storage.undoLog(filter=lambda entry: entry['size'] > 1000)) == 2
             storage.close()
     assert sizes[0] == sizes[1]
+
+
+@pytest.mark.parametrize('version', [PRESENT, pytest.param(NEO_2_4, marks=pytest.mark.release)])
+def test_the_sizes_of_the_log_exclude_blob_files(version):
+    with Cluster(spawn=Fork if version == PRESENT else Releases(version)) as cluster:
+        db = ZODB.DB(cluster.client())
+        with db.transaction() as connection:
+            blob = connection.root.blob = Blob(Random(0).randbytes(10_000))
+        stored = sum(db.history(oid)[0]['size'] for oid in (z64, blob._p_oid))
+        assert db.undoLog()[0]['size'] == TRANS_HDR_LEN + 2 * DATA_HDR_LEN + stored < 1000
+        db.close()
+
+
+@pytest.mark.long
+def test_the_sizes_of_the_log_cover_more_records_than_one_scan():
+    with Cluster() as cluster:
+        storage = cluster.client()
+        for first in range(0, SCAN_ROWS + 1, SIZE_EXACT):
+            commit(storage, *[(p64(first + oid), z64, b'x') for oid in range(SIZE_EXACT)])
+        newest, *older = storage.undoLog()
+        assert {entry['size'] for entry in older} == {newest['size']}
 
 
 def test_the_log_scans_no_records_that_its_filter_rejects():
