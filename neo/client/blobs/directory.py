@@ -49,7 +49,7 @@ class BlobDir:
         self._limit = limit
         self._shared = shared and path is not None
         self._log = log
-        self._known = set()             # places of files that are whole
+        self._known = set()             # files that are whole; hashes are smaller than places
         self._added = 0                 # bytes, since the size was looked at
         self._cleaner = None            # a thread
         self._wanted = False            # the limit is to be looked at, by that thread
@@ -156,7 +156,7 @@ class BlobDir:
 
     def is_known(self, place):
         """Is there a file which is known to be whole?"""
-        return place in self._known and _touch(place)
+        return hash(place) in self._known and _touch(place)
 
     def is_whole(self, place, size, has_hole):
         """Is there one of so many bytes, all of which were written?  `has_hole` gets it open."""
@@ -176,7 +176,7 @@ class BlobDir:
     def _remember(self, place):
         if len(self._known) >= KNOWN:
             self._known.clear()
-        self._known.add(place)
+        self._known.add(hash(place))
 
     def put(self, path, place):
         """Move a file that is whole to its place."""
