@@ -59,7 +59,7 @@ class ThreadHost:
         self._seeks[is_here] = core.seek
         threads = ThreadedNode(
             core, log=lambda level, text: self.log(level, 'as a client of %s: %s' % (
-                cluster.name, text)), certificates=protection(**cluster.files))
+                cluster.name, text)), certificates=protection(**cluster.files), free=core.free)
         with closing(threads):
             yield Session(core, threads)
 

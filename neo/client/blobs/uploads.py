@@ -71,6 +71,7 @@ class Uploads:
     def close(self) -> None:
         """Cancel the uploads that are still in progress."""
         self._scope.cancel()
+        self._tick = int                # a failed upload would keep the transaction through it
 
 
 class StoredBlob:

@@ -316,6 +316,14 @@ class Cache:
         self._prefetched = Prefetched()
         self._small, self._main = Queue(), Queue()
 
+    def free(self):
+        """Drop all entries for good.  They stay valid for a thread that is still saving them."""
+        self.newest.clear()
+        self._ghosts.clear()
+        self._prefetched = Prefetched()
+        for queue in self._small, self._main:
+            queue.entries.clear()
+
     def _shrink(self):
         small_size = self._for_guesses if self.along else self.max_size * SMALL_SHARE
         while self.size > self.max_size:

@@ -151,6 +151,11 @@ class ClientNode(Node):
         if legacy.keeps_garbage:
             self.keeping = primary_requests.KeepGarbage(False)
 
+    def free(self):
+        """Free most of the memory of an ended client; the rest waits for the cycle collector."""
+        self.cache.free()
+        self.changes.forget(self.heard)
+
     @property
     def past(self):
         """As long as it is the same, so is what was read.  It outlives this client."""

@@ -75,7 +75,7 @@ class ThreadAccess(Access):
         core.holds.failed_connections = lambda: self.connections.tids(failed=True)
         core.holds.free_garbage = lambda: self.later(free_garbage)
         threads = ThreadedNode(core, StorageClosed, ClientReplaced, Reentered, self._log, news,
-                               tell, certificates=protection)
+                               tell, certificates=protection, free=core.free)
         readers = threads.attached = ReadConnections(core, threads, protection, self._log)
         core.prefetches.readers = BackgroundReads(readers, threads)
         core.links.awake_since = threads.awake_since

@@ -40,10 +40,12 @@ class ThreadedNode(Background):
     """
 
     def __init__(self, node, closed=RuntimeError, lost=RuntimeError, reentered=RuntimeError,
-                 log=None, news=None, tell=None, lock_timeout=LOCK_TIMEOUT, certificates=None):
+                 log=None, news=None, tell=None, lock_timeout=LOCK_TIMEOUT, certificates=None,
+                 free=lambda: None):
         super().__init__(node, closed, lost, reentered, lock_timeout, log=log, news=news, tell=tell)
         self._process = os.getpid()
         self._certificates = certificates
+        self._free = free               # called with the lock, once the node is closed or lost
         self._released = Once()         # all is closed
         self._released.set()
         register(self)
@@ -67,7 +69,7 @@ class ThreadedNode(Background):
             if self._reader is waiter or id(waiter.operation) in self._waiters:
                 self._do(self._leave, (waiter,), ended=True)
         if operation.error is not None:
-            _raise(operation.error)
+            raise_copy(operation.error)
         return operation
 
     def call(self, function, *args):
@@ -187,6 +189,7 @@ class ThreadedNode(Background):
         if self.attached is not None:
             self.attached.hang_up()
         self._background_waker.close()
+        self._free()
         self._released.set()
 
     def at_exit(self):
@@ -222,7 +225,7 @@ class ThreadedNode(Background):
             self._background_waker.close()
 
 
-def _raise(error):
+def raise_copy(error: BaseException) -> None:
     """Raise a copy: one error may end the operations of many threads, and each has its own
     traceback."""
     try:
@@ -231,6 +234,6 @@ def _raise(error):
     except Exception:
         fresh = error.with_traceback(None)
     try:
-        raise fresh from error.__cause__
+        raise fresh.with_traceback(error.__traceback__) from error.__cause__
     finally:
         del fresh, error

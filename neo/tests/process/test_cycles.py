@@ -4,7 +4,8 @@ NEO_TEST_ROUNDS=1000 repeats each kind of work that often."""
 import gc
 import os
 import re
-from contextlib import closing
+import sys
+from contextlib import closing, contextmanager
 from urllib.request import urlopen
 
 import pytest
@@ -18,10 +19,12 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError, POSKeyError, UndoError
 from ZODB.utils import p64, z64
 
+from ...client.exception import NEOStorageError
+from ...client.Storage import Storage
 from ...scripts import neoctl
 from .. import cycles
 from ..buckets import use_bucket
-from ..daemons import Cluster, sync_with_primary
+from ..daemons import Cluster, sync_with_primary, wait_for
 from .copies import wait_complete
 
 ROUNDS = int(os.environ.get('NEO_TEST_ROUNDS', 2))
@@ -233,6 +236,76 @@ def test_tls_leaves_no_cycles(tmp_path):
     with Cluster(tls=tls, spawn=cycles.spawn) as cluster:
         cluster.options = tls
         assert_no_cycles(Site(cluster), new_client)
+
+
+@contextmanager
+def freed_afterwards(data):
+    """Check that the block's references to `data` end without the collector."""
+    before = sys.getrefcount(data)
+    gc.disable()
+    try:
+        yield
+        wait_for(lambda: sys.getrefcount(data) == before, 'the release of the data')
+    finally:
+        gc.enable()
+
+
+def interrupt(storage):
+    def interrupted(core):
+        raise KeyboardInterrupt
+    with pytest.raises(KeyboardInterrupt):
+        storage._access.call(interrupted)
+    storage.load(z64)
+
+
+@pytest.mark.parametrize('end', [Storage.close, interrupt])
+def test_ended_core_frees_its_cache(site, end):
+    data = bytes(bytearray(site.data))
+    with closing(site.cluster.client()) as storage, freed_afterwards(data):
+        oid = storage.new_oid()
+        metadata = TransactionMetaData()
+        storage.tpc_begin(metadata)
+        storage.store(oid, z64, data, '', metadata)
+        storage.tpc_vote(metadata)
+        tid = storage.tpc_finish(metadata)
+        assert storage.loadSerial(oid, tid) is data
+        end(storage)
+
+
+def failed_upload(site, data):
+    path = site.cluster.directory / 'upload'
+    path.write_bytes(os.urandom(100))
+    pickle = site.storage.load(site.root['file']._p_oid)[0]
+    metadata = site.begin()
+    site.storage.store(site.storage.new_oid(), z64, data, '', metadata)
+    site.storage.storeBlob(site.storage.new_oid(), z64, pickle, str(path), '', metadata)
+    with pytest.raises(NEOStorageError, match='s3://'):
+        site.storage.tpc_vote(metadata)
+    site.storage.tpc_abort(metadata)
+
+
+def failed_download(site, data):
+    """`data` stands for the local variables of the application."""
+    with pytest.raises(NEOStorageError, match='s3://'):
+        site.root['file'].open()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('work', [failed_upload, failed_download])
+def test_failed_transfer_frees_the_data_of_its_caller(work, monkeypatch):
+    with Cluster(admin=True) as cluster:
+        use_bucket(cluster)
+        site = Site(cluster)
+        blob(site)
+        os.unlink(site.root['file'].committed())
+        monkeypatch.setenv('AWS_ACCESS_KEY_ID', 'unknown')
+        monkeypatch.setenv('AWS_SECRET_ACCESS_KEY', 'wrong')
+        for client in site.storage._blobs.buckets._clients.values():
+            client.close()              # it reads the credentials again
+            client.prepare()
+        data = bytes(bytearray(site.data))
+        with freed_afterwards(data):
+            work(site, data)
 
 
 def assert_no_cycles(site, work):

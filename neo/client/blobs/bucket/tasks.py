@@ -11,6 +11,7 @@ from typing import Generic, TypeVar
 
 from ....runtime.system.locks import Once
 from ....runtime.threads.fork_and_exit import is_exiting
+from ....runtime.threads.threaded import raise_copy
 from ...exception import NEOStorageError
 
 Item = TypeVar('Item')
@@ -81,6 +82,8 @@ class Task(Generic[Result]):
 
     def result(self, tick: Callable[[], object] = int) -> Result:
         self.wait(tick)
+        if isinstance(self._error, NEOStorageError):
+            raise_copy(self._error)     # the original would keep the caller's frames in a cycle
         if self._error is not None:
             raise self._error
         return self._result
