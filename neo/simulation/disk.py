@@ -88,7 +88,7 @@ class Apart:
     def used(self):
         return None
 
-    def promise(self, ttid, size, count, frees=False):
+    def promise(self, ttid, size, count, frees=False, records=()):
         return frees or not self.full
 
     def affordable(self, amount):

@@ -1,9 +1,16 @@
 """Reports the size of a storage's disk, and how much of it is in use, to the primary."""
+from ..cluster.balancing.nearly_full import low_space
 from ..protocol.limits import DISK_USE_STEP
 from ..protocol.packets import DiskUseChanged
 from ..protocol.types import UNKNOWN_DISK, DiskUse
 from .base import StorageBase
 from .engine.interface import Space
+
+
+def low_disks(space: Space | None) -> list[Space]:
+    """Return the disks that are nearly full, beginning with the one that has least space."""
+    disks = filter(None, [space, space and space.volume])
+    return sorted([it for it in disks if it.free < low_space(it.size)], key=lambda it: it.free)
 
 
 class DiskUseReports:
@@ -14,6 +21,10 @@ class DiskUseReports:
 
     def measured(self, space: Space | None) -> None:
         """Measure the database too, and report a change that is worth a message."""
+        if space is not None and space.volume is not None:
+            low = low_disks(space)
+            free = low[0].free if low else space.free + space.volume.free
+            space = space._replace(free=free, size=space.size + space.volume.size)
         self._measured = DiskUse(space and space.size or None, space and space.free,
                                  self._node.engine.used())
         if any(map(_differs, self._measured, self._reported)):

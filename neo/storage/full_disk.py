@@ -18,7 +18,7 @@ from ..protocol.types import Encoding, ErrorCode, Metadata, Record
 from .base import StorageBase
 from .commit.transactions import Transactions
 from .conditions import Conditions
-from .disk_use import DiskUseReports
+from .disk_use import DiskUseReports, low_disks
 from .engine.interface import Space as DiskSpace
 from .replication.watermarks import Cells
 
@@ -63,7 +63,7 @@ class Space:
                 transactions: Sequence[Metadata] = ()) -> None:
         """Reserve space for these records and metadata of `size` bytes, or raise Refused."""
         if not self._node.engine.promise(ttid, size, len(records) + len(transactions),
-                                         _is_of_a_pack(records, transactions)):
+                                         _is_of_a_pack(records, transactions), records):
             txn = self._transactions.by_ttid.get(ttid)
             oids = [*[record.oid for record in records], *(txn.writes if txn is not None else ())]
             placement = self._node.placement
@@ -72,8 +72,10 @@ class Space:
 
     def _refusal(self, ttid: int, size: int, partitions: set[int]) -> Refused:
         node = self._node
+        space = node.engine.space()
+        fullest, *_ = low_disks(space) or [space]
         text = 'no space for %s more: %s' % (
-            size_text(size), _advice(node.engine.space(), size + limits.SPACE_BACK))
+            size_text(size), _advice(fullest, size + limits.SPACE_BACK))
         if self._refused_at is None or node.now - self._refused_at >= limits.SPACE_INTERVAL:
             self._refused_at = node.now         # immediate retries are not logged
             node.log('%s', text, level=logging.WARNING)
@@ -118,7 +120,7 @@ class Space:
         if not self.full:
             return True
         space = self._node.engine.space()
-        return space is None or space.free >= limits.SPACE_BACK
+        return space is None or min(space.free, (space.volume or space).free) >= limits.SPACE_BACK
 
     def _describe(self) -> str:
         if self._refuses:
@@ -139,14 +141,17 @@ class Space:
                 self._on_room()
             elif node.now - self._full_at >= limits.SPACE_INTERVAL:     # else a table is on its way
                 self.full = False
-        if space is not None and space.free < low_space(space.size):
+        if low := low_disks(space):
+            space = low[0]
             self._refuses &= space.free < limits.SPACE_BACK
             what = self._describe()
-            if self._reported is None or self._reported[1] != what or (     # skip small changes
+            other = ''.join([' (%s is short of space too)' % it.path for it in low[1:]])
+            problem = what + space.path + other
+            if self._reported is None or self._reported[1] != problem or (  # skip small changes
                     not self._reported[0] / 2 <= space.free <= self._reported[0] * 2):
-                self._reported = space.free, what
+                self._reported = space.free, problem
                 full = self.full or self._refuses
-                self._conditions.change_disk('%s: %s' % (what, _advice(
+                self._conditions.change_disk('%s: %s' % (what + other, _advice(
                     space, limits.SPACE_BACK if full else low_space(space.size))), full)
         elif self._reported is not None:
             self._reported, self._refuses = None, False

@@ -54,6 +54,30 @@ class SmallDisk:
         subprocess.run(['umount', '-l', self.folder], capture_output=True)
 
 
+class Volume(SmallDisk):
+    """A disk for the large values of a database.  It keeps its files while it is unmounted."""
+
+    def __init__(self, folder, size, database, is_linked=False):
+        super().__init__(folder, size)
+        large = '%s-large' % database
+        self.point = self.folder + '-mounted' if is_linked else large
+        os.makedirs(self.point, exist_ok=True)
+        self.mount()
+        if is_linked:
+            os.mkdir(self.point + '/neo')
+            os.symlink(self.point + '/neo', large)
+
+    def mount(self):
+        self._mount('--bind', self.folder, self.point)
+
+    def unmount(self):
+        subprocess.run(['umount', '-l', self.point], capture_output=True)
+
+    def close(self):
+        self.unmount()
+        super().close()
+
+
 class Elsewhere(MariaDB):
     """On a machine with another name, as far as it knows: storages don't see its disk."""
 

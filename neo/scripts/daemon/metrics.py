@@ -93,3 +93,6 @@ def _of_storage(node: 'Storage') -> Figures:
     if size is not None:
         yield 'neo_storage_disk_free_bytes', 'Disk space available for writing', free
         yield 'neo_storage_disk_size_bytes', 'Disk size', size
+    if volume := node.space.seen and node.space.seen.volume:
+        yield 'neo_storage_volume_free_bytes', 'Space available for large values', volume.free
+        yield 'neo_storage_volume_size_bytes', 'Size of the volume for large values', volume.size

@@ -206,7 +206,7 @@ class MemoryEngine(MemoryIndex, MemoryReads, MemoryPacks):
         if free is not None:
             return Space('memory', free, self.reserve, sum(self._promised.values()))
 
-    def promise(self, ttid, size, count, frees=False):
+    def promise(self, ttid, size, count, frees=False, records=()):
         cost, free = size + count * ROW, self._free(self.reserve // 2 if frees else self.reserve)
         if free is not None and cost > free:
             return False

@@ -20,10 +20,10 @@ from ...protocol.types import MAX_ID, NO_PACK, Pack
 
 # Bytes: `free` for more data, on the disk and in unused pages of the file; `reserved` beside that,
 # so that a commit never meets a full disk; `promised` to open transactions.
-Space = namedtuple('Space', 'path free reserved promised size kept',
-                   defaults=[0, FREE_SPACE_RESERVE])
+Space = namedtuple('Space', 'path free reserved promised size kept volume',
+                   defaults=[0, FREE_SPACE_RESERVE, None])
 Space.__doc__ = """In bytes; `size` is that of the whole disk, or 0; `kept` is what should
-be reserved."""
+be reserved; `volume` is the Space of another disk that has the large values."""
 
 # A revision; `has_data` is false for a deletion.
 Outline = namedtuple('Outline', 'tid encoding checksum has_data')
@@ -183,10 +183,10 @@ class Engine(ABC):
         """The Space, for the operator; None where that can't be known."""
 
     @abstractmethod
-    def promise(self, ttid, size, count, frees=False):
+    def promise(self, ttid, size, count, frees=False, records=()):
         """Keep space for `count` more records of a transaction, with `size` bytes of data, until it
         is locked or forgotten: its lock does not meet a full disk.  False: there is not enough.
-        What `frees` space in the end may have a part of the reserve."""
+        What `frees` space in the end may have a part of the reserve.  `records` may need a volume."""
 
     def affordable(self, amount: int) -> int:
         """Return how many of `amount` rows can be changed before the next commit, so that it fits

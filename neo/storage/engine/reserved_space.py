@@ -37,6 +37,7 @@ class Reserve:
         self.size = 0                   # of the file
         self.turn = 0                   # bytes that the next commit will have written
         self.is_short = False           # the file system had little space at the last look
+        self.volume: Reserve | None = None        # if large values are on another disk
         self._lent = 0                  # bytes that the file has released since `take_back`
         self._unused = unused
         self._promises: dict[int, tuple[int, int]] = {}     # ttid -> bytes in the log, in the file
@@ -64,6 +65,10 @@ class Reserve:
         self._add(ttid, log, file)
         return True
 
+    def change_promise(self, ttid: int, change: int) -> None:
+        """Promise more or less of a volume, where data is written only once."""
+        self._add(ttid, 0, max(0, self.release(ttid) + change))
+
     def _grows(self, log: int, file: int) -> bool:
         # Less of the disk is needed if the database itself has room.
         return self._covers(log + file) or self._covers(log + max(0, file - self._unused()))
@@ -73,9 +78,9 @@ class Reserve:
         reserve does not count: it can only get what the database releases."""
         return self._covers(self.turn + self._log + self._file)
 
-    def is_ample(self) -> bool:
+    def is_ample(self, more: int = 0) -> bool:
         """Return whether the reserve holds too, so that data may go beside the database."""
-        return self._covers(self.kept + self.turn + self._log + self._file)
+        return self._covers(self.kept + self.turn + self._log + self._file + more)
 
     def is_mostly_inside(self) -> bool:
         """Return whether the database has more free space than its file system."""
@@ -95,6 +100,8 @@ class Reserve:
 
     def release(self, ttid: int) -> int:
         """End a promise, and return its size."""
+        if self.volume is not None:
+            self.volume.release(ttid)
         log, file = self._promises.pop(ttid, (0, 0))
         self._log -= log
         self._file -= file
@@ -122,10 +129,10 @@ class Reserve:
         """Account for the deletion of `count` SQL rows."""
         self.wrote(count * KiB)
 
-    def make_room(self) -> None:
+    def make_room(self, margin: int = MARGIN) -> None:
         """Release the space that the next commit lacks."""
         self._checked = self.turn
-        lacks = self.turn + MARGIN - self._left()
+        lacks = self.turn + margin - self._left()
         if lacks > 0 and self.size:
             self._lend(min(lacks, self.size))
 

@@ -279,7 +279,7 @@ class Repair:
         node, (tid, oid) = self._node, place
         engine = node.engine
         size = 0 if oid is None else sum([len(record.data or b'') for record in found])
-        if not engine.promise(COPIED, size, len(found)):
+        if not engine.promise(COPIED, size, len(found), False, () if oid is None else found):
             return
         try:
             if oid is None:

@@ -202,7 +202,7 @@ class Transfer(Job):
         filling, records, next = self._filling, answer.records, answer.next
         tids, data = (answer.columns.tids, answer.columns.data) if answer.columns else ((), b'')
         size = len(data) + sum([len(record.data) for record in records if record.data])
-        _promise(node, size, len(tids) + len(records) + answer.broken)
+        _promise(node, size, len(tids) + len(records) + answer.broken, records)
         node.engine.replace_records(
             before(asked.start, asked.after_oid), before(*next) if next else (self.upto, MAX_ID),
             node.placement, self.rows,
@@ -223,6 +223,6 @@ def _is_huge(node: StorageBase, records: Any) -> bool:
     return len(records) == 1 and len(records[0].data or b'') > node.amounts.fill_chunk
 
 
-def _promise(node: StorageBase, size: int, count: int) -> None:
-    if not node.engine.promise(COPIED, size, count):
+def _promise(node: StorageBase, size: int, count: int, records: Any = ()) -> None:
+    if not node.engine.promise(COPIED, size, count, False, records):
         raise NoSpace(size)

@@ -133,7 +133,7 @@ class SqlEngine(SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
     def space(self):
         return self._space.space()
 
-    def promise(self, ttid, size, count, frees=False):
+    def promise(self, ttid, size, count, frees=False, records=()):
         return self._space.promise(ttid, size, count, frees)
 
     def unused(self):

@@ -19,6 +19,7 @@ from typing import NamedTuple, TypeVar
 from ....disk import fsync_path, makedirs_as_owner, open_as_owner
 from ....protocol.limits import KiB, MiB
 from ..interface import EngineError
+from ..reserved_space import Reserve
 from .sqlite_files import lock_log
 
 T = TypeVar('T')
@@ -32,8 +33,10 @@ UNSYNCED = 16 * MiB         # bounds the time of one fsync
 SYNC_AHEAD = 2 * MiB        # bytes that are worth an fsync in the background
 WRITE_BACK = 128 * KiB      # bytes that are worth sending to the disk before the fsync
 STAMP_SIZE = 64
+SLACK = 64 * KiB            # for the file system's own records of a large value
 HELP = 'See "Large values" in docs/troubleshooting.md'
 
+ALLOCATE = 1                # FALLOC_FL_KEEP_SIZE
 PUNCH_HOLE = 3              # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
 START_WRITING = 2           # SYNC_FILE_RANGE_WRITE, which leaves errors for the fsync to report
 NO_HOLES = errno.EOPNOTSUPP, errno.ENOSYS
@@ -79,8 +82,8 @@ def padded(size: int) -> int:
     return -(-size // BLOCK) * BLOCK
 
 
-def _punch(descriptor: int, offset: int, size: int) -> None:
-    while _fallocate(descriptor, PUNCH_HOLE, offset, size):
+def _change_blocks(descriptor: int, mode: int, offset: int, size: int) -> None:
+    while _fallocate(descriptor, mode, offset, size):
         code = ctypes.get_errno()
         if code != errno.EINTR:
             raise OSError(code, os.strerror(code))
@@ -144,16 +147,44 @@ class LargeDirectory:
                 for name in os.listdir(os.path.join(self.path, group))
                 if name.isdecimal() and int(name) > above]
 
-    def matching_stamp(self, expected: Stamp | None, size: int) -> Stamp | None:
+    def is_on_another_disk(self) -> bool:
+        return os.stat(self.path).st_dev != os.stat(os.path.dirname(self.path)).st_dev
+
+    def is_volume(self) -> bool:
+        """Return whether this is a mount point, or a link to a directory."""
+        return os.path.isdir(self.path) and (
+            os.path.islink(self.path) or self.is_on_another_disk()
+            or mount_of(self.path) != mount_of(os.path.dirname(self.path)))
+
+    def is_taken(self) -> bool:
+        return bool(self.numbers()) or self.is_volume() and os.path.exists(self.stamp_path)
+
+    def check_mounted(self, is_expected: bool) -> None:
+        """Refuse a dangling link and, if a volume `is_expected`, an empty directory."""
+        if self.is_volume():
+            if not os.access(self.path, os.W_OK):
+                raise EngineError('no permission to write %s' % self.path)
+        elif os.path.islink(self.path) or (
+                is_expected and os.path.isdir(self.path) and not os.listdir(self.path)):
+            raise self._not_mounted()
+
+    def _not_mounted(self) -> EngineError:
+        return EngineError('the volume for the large values of %s is not mounted at %s. Nothing was'
+                           ' changed. %s' % (self._database, os.path.realpath(self.path), HELP))
+
+    def matching_stamp(self, expected: Stamp | None, size: int, claimed: int = 0) -> Stamp | None:
         """Return the stamp, or None if there is no intact one.  Raise EngineError unless it suits a
         database with `size` bytes here.  `expected` is None if that never had any."""
+        self.check_mounted(is_expected=False)
         try:
             with open(self.stamp_path, 'rb') as file:
                 found = _unpacked(file.read(STAMP_SIZE))
         except PermissionError:
             raise EngineError('no permission to write %s' % self.stamp_path) from None
         except FileNotFoundError:
-            if not size and not self.numbers():
+            if claimed and os.path.isdir(self.path) and not self.numbers():
+                raise self._not_mounted() from None
+            if not size and not claimed and not self.numbers():
                 return None
             missing = self.stamp_path if os.path.isdir(self.path) else self.path
             raise EngineError('%s is incomplete: %s is missing. The database consists of the file'
@@ -168,13 +199,16 @@ class LargeDirectory:
         if found.generation > expected.generation:
             raise EngineError('%s is older than its large values in %s: restore both from the same'
                               ' copy. %s' % (self._database, self.path, HELP))
+        if found.generation < claimed:      # older than the volume: it was left underneath
+            raise self._not_mounted()
         return found
 
     def delete(self) -> None:
         """Remove the directory, except for what others have put there."""
         with suppress(FileNotFoundError), open(self.stamp_path, 'r+b') as stamp:
             lock_log(stamp.fileno(), fcntl.LOCK_EX)
-        for path in [*map(self.path_of, self.numbers()), self.stamp_path]:
+        for path in [*map(self.path_of, self.numbers()), self.path + '/space-reserve',
+                     self.stamp_path]:
             with suppress(FileNotFoundError):
                 os.unlink(path)
         for group in [*self._groups(), '']:
@@ -189,6 +223,7 @@ class LargeFiles(LargeDirectory):
     def __init__(self, database: str, syncs: bool) -> None:
         super().__init__(database)
         self.last = 0                       # the highest number that a file has had
+        self.reserve: Reserve | None = None       # only on another disk
         self._syncs = syncs
         self._stamp: int | None = None      # descriptor
         self._stamped = b''                 # its contents
@@ -203,10 +238,12 @@ class LargeFiles(LargeDirectory):
     def close(self) -> None:
         self._close_file()
         self._syncer.shutdown()
+        if self.reserve is not None:
+            self.reserve.close()
         for descriptor in self._stamp, self._spare:
             if descriptor is not None:
                 os.close(descriptor)
-        self._stamp = self._spare = None
+        self._stamp = self._spare = self.reserve = None
 
     def read(self, key: int, size: int) -> bytes:
         return self.with_descriptor(super().read, key, size)
@@ -251,6 +288,7 @@ class LargeFiles(LargeDirectory):
 
     def write_stamp(self, stamp: Stamp, durably: bool) -> None:
         if self._stamp is not None and stamp != self._durable_stamp:
+            self._make_room(0)
             os.pwrite(self._stamp, stamp.packed(), 0)
             self._stamped = stamp.packed()
             if durably:
@@ -263,9 +301,13 @@ class LargeFiles(LargeDirectory):
                 _is_at(self._stamp, self.stamp_path)
                 and os.pread(self._stamp, STAMP_SIZE, 0) == self._stamped):
             raise OSError(errno.ESTALE, '%s was removed or replaced while in use. That directory is'
-                          ' part of the database: put it back' % self.stamp_path)
+                          ' part of the database: put it back, or mount it' % self.stamp_path)
 
     # -- writing ----------------------------------------------------------------------------
+    def _make_room(self, size: int) -> None:
+        if self.reserve is not None:
+            self.reserve.make_room(size + SLACK)
+
     def append(self, data: bytes, stamp: Stamp) -> int:
         """Write a value, which is durable after `sync`, and return its key."""
         if self._file is not None:
@@ -274,11 +316,15 @@ class LargeFiles(LargeDirectory):
                 self.sync()
             if is_full or self._end == self._synced and not self._is_in_place(self._file):
                 self._close_file()
+        self._make_room(len(data))
         if self._file is None:
             self.check_stamp()
             with _harmless():
                 self._file = self._create(stamp)
         offset, written = padded(self._end), 0
+        if self.reserve is not None and self.reserve.is_short:
+            with _harmless():               # another program may have taken the room
+                _change_blocks(self._file, ALLOCATE, offset, len(data))
         while written < len(data):
             written += os.pwrite(self._file, memoryview(data)[written:], offset + written)
         self._end = offset + written
@@ -314,9 +360,9 @@ class LargeFiles(LargeDirectory):
         assert self._stamp is not None
         if self._spare is None:
             self._spare = os.dup(self._stamp)
-        if os.stat(self.path).st_dev != os.stat(os.path.dirname(self.path)).st_dev:
-            raise NotDone('it is on another file system, where no space is reserved')
-        _punch(self._stamp, BLOCK, BLOCK)   # raises if the space of values could not be released
+        if self.reserve is None and self.is_on_another_disk():
+            raise NotDone('its volume is not used until this storage is restarted')
+        _change_blocks(self._stamp, PUNCH_HOLE, BLOCK, BLOCK)   # raises if holes are unsupported
         path = self.path_of(self.last + 1)
         group = os.path.dirname(path)
         if group != self._durable_group or not os.path.isdir(group):
@@ -355,7 +401,7 @@ class LargeFiles(LargeDirectory):
         with _harmless(), suppress(FileNotFoundError), open(self.path_of(number), 'r+b', 0) as file:
             try:
                 for key, size in extents:
-                    _punch(file.fileno(), address_of(key)[1], padded(size))
+                    _change_blocks(file.fileno(), PUNCH_HOLE, address_of(key)[1], padded(size))
             except OSError as error:
                 if error.errno not in NO_HOLES:     # else the space returns with the whole file
                     raise

@@ -6,6 +6,7 @@ import logging
 import os
 import secrets
 import sqlite3
+import sys
 from contextlib import suppress
 from copy import deepcopy
 from functools import partial
@@ -28,12 +29,12 @@ from ..sql.sql_writes import ROW_OF_DATA
 from . import sqlite_load_schema as load
 from . import sqlite_loading as loading
 from . import sqlite_packs
-from .large_files import LargeDirectory
+from .large_files import LargeDirectory, Stamp
 from .rewriting.rewrite import SqliteRewrite
 from .sqlite_compaction import Compaction
 from .sqlite_database import Database, check_not_replaced, explain, wait_for_readers
 from .sqlite_files import REWRITE, left_behind
-from .sqlite_large import STATE, URGENT, LargeValues, is_in_file
+from .sqlite_large import CLAIMED, STATE, URGENT, LargeValues, is_in_file, size_in_files
 from .sqlite_matching import check_matching
 from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_leftovers, ids_of, is_busy,
                              is_full, uri_of)
@@ -126,10 +127,11 @@ class SqliteEngine(SqlEngine):
             self._resume_load()
             self._read_state()
             self._locks.sign(secrets.randbits(62))
-            self._extents.open(self._values.get(STATE))
+            self._extents.open(self._values.get(STATE), self._values.get(CLAIMED, 0))
             self._indexes_blobs = bool(self._execute(sql.indexes_blobs).fetchall())
             file.watch()
             self._end_damaged_load()
+            self._remember_volume()
             for name in left_behind(self.path):
                 LOGGER.warning('%s was set aside when %s was replaced while in use, and may have'
                                ' later commits. Delete it once it is no longer needed',
@@ -139,6 +141,15 @@ class SqliteEngine(SqlEngine):
             if isinstance(error, (sqlite3.Error, OSError)):
                 raise explain(self.path, error) from error
             raise
+
+    def _remember_volume(self) -> None:
+        """Make later starts refuse a missing volume, even one that has no values yet."""
+        is_volume = self._extents.files.is_volume()
+        if is_volume != bool(self._values.get(CLAIMED)):
+            self._change()
+            self.put(CLAIMED, self._extents.claim(self.commit) if is_volume else 0)
+            self.commit()
+            self._file.cut_log()        # `reset` reads the file without its log
 
     def _connected(self) -> None:
         self._connection = self._file.connection
@@ -166,7 +177,9 @@ class SqliteEngine(SqlEngine):
     def space(self):
         """Also check the files: an idle storage commits nothing."""
         self._file.check_files()
-        return super().space()
+        files = self._extents.files
+        volume = files.reserve and files.reserve.space()._replace(path=files.path)
+        return super().space()._replace(volume=volume)
 
     def _failure(self, error):
         """What to raise for an error after which nothing is certain."""
@@ -301,14 +314,24 @@ class SqliteEngine(SqlEngine):
         free = self.free_space()
         return free is None or free > size
 
-    def promise(self, ttid: int, size: int, count: int, frees: bool = False) -> bool:
-        """Do not refuse a write for space that a pack has just freed, or is using."""
-        if self._space.promise(ttid, size, count, frees):
-            return True
-        if self._rewrite is not None:
-            self._rewrite.abandon('commits need the free space', at_once=True)
-        self.release(URGENT + 4 * size // ROW_OF_DATA)
-        return self._space.promise(ttid, size, count, frees)
+    def promise(self, ttid: int, size: int, count: int, frees: bool = False, records=()) -> bool:
+        """Do not refuse a write for space that a pack has just freed, or is using.  Promise large
+        values on both disks: the database takes those that a volume rejects."""
+        volume = self._space.volume
+        large = size_in_files(records) if volume and self.may_use_files else 0
+        if large and not volume.is_ample(large):
+            self.release(URGENT + 4 * size // ROW_OF_DATA)
+            if not volume.is_ample(large):
+                return False
+        if not self._space.promise(ttid, size, count, frees):
+            if self._rewrite is not None:
+                self._rewrite.abandon('commits need the free space', at_once=True)
+            self.release(URGENT + 4 * size // ROW_OF_DATA)
+            if not self._space.promise(ttid, size, count, frees):
+                return False
+        if large:
+            volume.change_promise(ttid, large)
+        return True
 
     # -- large values: in a file, or else in the table ----------------------------------------
     @property
@@ -346,10 +369,12 @@ class SqliteEngine(SqlEngine):
                 self._extents.drop(key)
         super()._drop_large([row for row in keys if not is_in_file(row[0])])
 
-    def pend(self, *args):
+    def pend(self, ttid, records):
         """A crash forgets pending records, so the commits of others need not sync them."""
         needs_sync = self._extents.needs_sync
-        super().pend(*args)
+        super().pend(ttid, records)
+        if self._space.volume is not None:
+            self._space.volume.change_promise(ttid, -size_in_files(records))
         self._extents.needs_sync = needs_sync
 
     def _lock_pended(self, *args):
@@ -560,7 +585,11 @@ def reset(database, dry_run=False):
         has_file = os.path.exists(path) and os.path.getsize(path)
         if has_file and ids_of(path)[0] != APPLICATION_ID:
             raise EngineError('%s is not a NEO database, and was not deleted' % path)
-        exists = bool(has_file or large.numbers() or os.path.exists(path + '-wal'))
+        large.check_mounted(is_expected=not has_file or bool(_peek(path, CLAIMED)))
+        state = has_file and _peek(path, STATE)
+        if isinstance(state, list) and large.is_volume() and os.path.exists(large.stamp_path):
+            large.matching_stamp(Stamp(state[0], sys.maxsize), 0)   # refuses another storage's
+        exists = bool(has_file or large.is_taken() or os.path.exists(path + '-wal'))
         if dry_run:
             return exists
         if has_file:

@@ -12,7 +12,7 @@ import os
 import secrets
 import sqlite3
 import zlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -20,6 +20,7 @@ from ....disk import fsync_path
 from ....protocol.limits import KiB
 from .. import rows
 from ..interface import BrokenData, EngineError, Unreadable
+from ..reserved_space import Reserve
 from ..sql.schema import STATEMENTS
 from ..sql.sql_writes import ROW_OF_DATA
 from .large_files import FIRST_KEY, HELP, LargeFiles, NotDone, Stamp, address_of, key_of, padded
@@ -33,6 +34,7 @@ URGENT = 2000               # rows of releasing that a write waits for on a full
 PATROL = 100                # files that one call of `lost_files` looks for
 RETRY = 12                  # calls of `lost_files` until a failed release is tried again
 STATE = 'large files'       # the named value: identity, generation, last file, bytes
+CLAIMED = 'large volume'    # the named value: the first generation on a volume, or 0
 
 _COLUMNS = 'size INTEGER NOT NULL, checksum INTEGER NOT NULL'
 CREATE = (f'CREATE TABLE IF NOT EXISTS extent (id INTEGER PRIMARY KEY, {_COLUMNS})',
@@ -67,6 +69,11 @@ def is_in_file(key: object) -> bool:
     return type(key) is int and key >= FIRST_KEY
 
 
+def size_in_files(records: Sequence[Any]) -> int:
+    sizes = [len(record.data) for record in records if record.data]
+    return sum([padded(size) for size in sizes if size >= SMALLEST])
+
+
 class LargeValues:
 
     def __init__(self, tables: Tables, synchronous: str) -> None:
@@ -96,7 +103,7 @@ class LargeValues:
             LOGGER.warning('%s: %s', self.files.path, text)
 
     # -- opening ----------------------------------------------------------------------------
-    def open(self, state: tuple[str, int, int, int] | None) -> None:
+    def open(self, state: tuple[str, int, int, int] | None, claimed: int) -> None:
         """Refuse a directory that does not match the database, and clean up after a crash."""
         files = self.files
         self._has_extents = bool(self._tables.execute(HAS_TABLES).fetchall())
@@ -107,16 +114,28 @@ class LargeValues:
             identity, generation, files.last, self.size = state
             self._stamp = Stamp(identity, generation)
         expected = self._stamp if self._has_extents else None
-        if files.matching_stamp(expected, self.size) is None and self.size:
+        if files.matching_stamp(expected, self.size, claimed) is None and self.size:
             self._warn_once('its stamp is empty or corrupt, and is written again')
         try:
             with suppress(FileNotFoundError):
-                files.open_stamp()
+                files.open_stamp(os.O_CREAT if files.is_volume() else 0)
         except PermissionError:
             raise EngineError('no permission to write %s' % files.stamp_path) from None
         if self._has_extents or os.path.exists(files.stamp_path):
             self._recover()
             self._tables.space.take_back()
+        if files.is_volume() and files.is_on_another_disk():
+            files.reserve = Reserve(files.path + '/space', lambda: 0, self._tables.space.kept)
+            self._tables.space.volume = files.reserve
+
+    def claim(self, commit: Callable[[], None]) -> int:
+        """Stamp the directory with a generation that no earlier copy of it has, and return that."""
+        self._create_extents()
+        self.is_touched = True
+        self._dropped_from.add(0)           # no file has this number
+        commit()
+        self.files.write_stamp(self._stamp, durably=True)
+        return self._stamp.generation
 
     def _recover(self) -> None:
         self._tables.space.make_room()
@@ -210,7 +229,7 @@ class LargeValues:
         if len(data) >= SMALLEST:
             self.is_touched = True
             self._offered += len(data)
-            if self._offered >= WORTH_A_SYNC and self._has_room_beside():
+            if self.files.reserve or self._offered >= WORTH_A_SYNC and self._has_room_beside():
                 try:
                     return self._add_extent(data)
                 except NotDone as error:
@@ -283,6 +302,8 @@ class LargeValues:
             self._stamp = Stamp(identity, generation + 1)
             self.files.write_stamp(self._stamp, durably=not generation)
             self._releasable = self._dropped
+        if self.files.reserve is not None:
+            self.files.reserve.committed()
         self.is_touched = self.needs_sync = False
         self._offered, self._appended, self._dropped_from = 0, [], set()
 

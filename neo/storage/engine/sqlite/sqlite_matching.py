@@ -18,7 +18,7 @@ from ..interface import EngineError
 from .large_files import HELP as LARGE_HELP
 from .large_files import LargeDirectory, Stamp, address_of, key_of
 from .sqlite_files import Watermark
-from .sqlite_large import BELOW, HAS_TABLES, STATE, size_in
+from .sqlite_large import BELOW, CLAIMED, HAS_TABLES, STATE, size_in
 from .sqlite_logs import SECTOR, Commit, Entry, commits_in, entries_in, rollback_entries
 from .sqlite_opening import PAGE_SIZE, uri_of
 
@@ -232,11 +232,15 @@ def _check_large(path: str, view: sqlite3.Connection) -> None:
     if not view.execute(HAS_TABLES).fetchall():
         directory.matching_stamp(None, 0)
         return
+    claimed = 0
+    for name, value, checksum in view.execute(LARGE_STATE, (CLAIMED,)).fetchall():
+        if rows.is_whole(rows.value_sum, (name, value), checksum):
+            claimed = msgpack.unpackb(value)
     for name, value, checksum in view.execute(LARGE_STATE, (STATE,)).fetchall():
         if not rows.is_whole(rows.value_sum, (name, value), checksum):
             return                      # the engine reports that
         identity, generation, last_file, size = msgpack.unpackb(value)
-        found = directory.matching_stamp(Stamp(identity, generation), size)
+        found = directory.matching_stamp(Stamp(identity, generation), size, claimed)
         # A power failure can also leave an old stamp, but loses only values of unfinished work.
         if found and found.generation < generation and not view.execute(UNFINISHED).fetchall():
             _check_last_value(path, view, last_file)

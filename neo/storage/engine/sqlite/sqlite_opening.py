@@ -190,10 +190,11 @@ def check_leftovers(path: str) -> None:
                           ' a database there, or delete that file to start with an empty one'
                           % (path, aside))
     large = LargeDirectory(path)
-    if large.numbers():
+    if large.is_taken():
         raise EngineError('%s exists without its database: restore the database file. If you have'
                           ' moved the file, move this directory too: it holds the blobs. See'
                           ' "Large values" in docs/troubleshooting.md' % large.path)
+    large.check_mounted(is_expected=True)
 
 
 def create_file(path: str) -> None:

@@ -1,0 +1,200 @@
+"""Large values on a file system of their own, behind a mount point or a symbolic link."""
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from neo.protocol.limits import KiB, MiB
+from neo.protocol.types import MAX_ID, Pack
+from neo.storage.engine.interface import EngineError
+from neo.storage.engine.sqlite.sqlite import check_complete, reset
+
+from ..database_files import large_bytes
+from ..full_disk import SmallDisk, Volume
+from .samples import add, pack_all, record
+from .test_large_files import SIZE, intact, opened, release, value, write
+
+
+@pytest.fixture
+def disk(tmp_path: Path) -> Iterator[SmallDisk]:
+    with closing(SmallDisk(tmp_path / 'fast', 24 * MiB)) as disk:
+        yield disk
+
+
+@pytest.fixture
+def path(disk: SmallDisk) -> str:
+    return '%s/data' % disk.folder
+
+
+@pytest.fixture(params=['mount', 'link'])
+def volume(request: Any, tmp_path: Path, path: str) -> Iterator[Volume]:
+    with closing(Volume(tmp_path / 'cheap', 40 * MiB, path, request.param == 'link')) as volume:
+        yield volume
+
+
+def promise(engine: Any, tid: int, count: int) -> list[Any]:
+    """Return the records, or none if they are refused."""
+    records = [record(oid, value(tid, oid)) for oid in range(count)]
+    return records if engine.promise(tid, count * SIZE, count, False, records) else []
+
+
+def test_a_full_volume_refuses_only_large_values_until_a_pack(path: str, volume: Volume) -> None:
+    with opened(path, MiB) as engine:
+        tid = 1
+        while records := promise(engine, tid, 4):
+            add(engine, tid, tid, records=records)
+            engine.commit()
+            tid += 1
+        space = engine.space()
+        assert large_bytes(path) >= 38 * MiB and engine.used() - large_bytes(path) < MiB
+        assert space.volume.free < MiB < space.free and space.volume.path == path + '-large'
+        assert space.promised == space.volume.promised == 0
+        assert engine.snapshot_reads().one(1, MAX_ID)[0][4] == value(tid - 1, 1)
+        assert engine.promise(tid, KiB, 1, False, [record(1, bytes(KiB))])
+        volume.fill()
+        pack_all(engine, Pack(tid, tid, 0))
+        engine.commit()
+        assert promise(engine, tid, 8) and intact(engine) == 4
+
+
+def test_a_single_value_goes_to_the_volume(path: str, volume: Volume) -> None:
+    with opened(path) as engine:
+        add(engine, 1, 1, records=[record(1, bytes(32 * KiB))])
+        assert large_bytes(path) == 32 * KiB
+
+
+@pytest.mark.parametrize('full', ['disk', 'volume', 'disk volume'])
+def test_promises_hold(path: str, disk: SmallDisk, volume: Volume, full: str) -> None:
+    with opened(path, MiB) as engine:
+        for tid, records in {tid: promise(engine, tid, 16) for tid in (1, 2)}.items():
+            for name in full.split():
+                {'disk': disk, 'volume': volume}[name].fill()
+            add(engine, tid, tid, records=records)
+            engine.commit()
+        assert intact(engine) == large_bytes(path) // SIZE == 32
+
+
+def test_promises_end(path: str, volume: Volume) -> None:
+    with opened(path) as engine:
+        engine.pend(1, promise(engine, 1, 4)[:3])
+        assert not promise(engine, 2, 100)      # too much for the database's disk
+        assert engine.space().volume.promised == SIZE
+        engine.forget(1)
+        assert engine.space().volume.promised == 0
+
+
+def test_the_database_takes_promised_values_whose_room_is_gone(path: str, volume: Volume) -> None:
+    with opened(path) as engine:
+        write(engine, 1, 0)
+        records = promise(engine, 2, 4)
+        os.truncate(path + '-large/space-reserve', 0)
+        volume.fill()
+        add(engine, 2, 2, records=records)
+        engine.commit()
+    with opened(path) as engine:
+        assert intact(engine) == 5 and large_bytes(path) == SIZE
+
+
+@pytest.mark.parametrize('values', [None, 0, 2], ids=['new', 'empty', 'used'])
+def test_an_unmounted_volume_is_refused(path: str, volume: Volume, values: int | None) -> None:
+    if values is not None:
+        with opened(path) as engine:
+            write(engine, 1, *range(values))
+    volume.unmount()
+    for call in opened, check_complete, reset:
+        with pytest.raises(EngineError, match='is not mounted at ' + volume.point):
+            call(path)
+    assert not os.listdir(volume.point)
+    volume.mount()
+    with opened(path) as engine:
+        assert intact(engine) == (values or 0)
+
+
+@pytest.mark.parametrize('values', [0, 2])
+def test_unmounted_while_in_use(path: str, volume: Volume, values: int) -> None:
+    with opened(path) as engine:
+        write(engine, 1, *range(values))
+        volume.unmount()
+        for call in engine.lost_files, lambda: write(engine, 2, 1):
+            with pytest.raises(EngineError, match='or mount it'):
+                call()
+    assert not os.listdir(volume.point)
+    volume.mount()
+    with opened(path) as engine:
+        assert intact(engine) == values
+
+
+def test_moving_to_a_volume_and_back(path: str, tmp_path: Path) -> None:
+    """The original under the mount point is not mistaken for the volume."""
+    with opened(path) as engine:
+        write(engine, 1, 0, 1)
+    for _ in range(2):
+        with closing(Volume(tmp_path / 'cheap', 40 * MiB, path)) as volume:
+            volume.unmount()
+            shutil.copytree(volume.point, volume.folder, dirs_exist_ok=True)
+            volume.mount()
+            with opened(path) as engine:
+                assert intact(engine) == 2
+            volume.unmount()
+            with pytest.raises(EngineError, match='is not mounted'):
+                opened(path)
+            shutil.copytree(volume.folder, volume.point, dirs_exist_ok=True)
+        with opened(path) as engine:
+            assert intact(engine) == 2 and engine.space().volume is None
+
+
+@pytest.mark.parametrize('values', [0, 2])
+def test_the_volume_of_another_storage(path: str, volume: Volume, values: int) -> None:
+    with opened(path) as engine:
+        write(engine, 1, *range(values))
+    with opened(other := path + '.other') as engine:
+        write(engine, 1, 0)
+    shutil.rmtree(other + '-large')
+    os.symlink(path + '-large', other + '-large')
+    for call in opened, reset:
+        with pytest.raises(EngineError, match='belongs to another database'):
+            call(other)
+    os.unlink(other)
+    with pytest.raises(EngineError, match='exists without its database'):
+        opened(other)
+    with opened(path) as engine:
+        assert intact(engine) == values
+
+
+@pytest.mark.parametrize('is_lost', [False, True])
+def test_reset_keeps_the_volume(path: str, volume: Volume, is_lost: bool) -> None:
+    large = Path(path + '-large')
+    (large / 'lost+found').mkdir()
+    with opened(path) as engine:
+        write(engine, 1, 0, 1)
+    (large / 'space-reserve').touch()       # as after a kill
+    if is_lost:
+        shutil.rmtree(large / '0000')
+        (large / 'stamp').unlink()
+    assert reset(path) and os.listdir(large) == ['lost+found']
+    with opened(path) as engine:
+        write(engine, 1, 0)
+        release(engine)
+        assert large_bytes(path) == SIZE and engine.space().volume
+
+
+def test_a_removed_database_is_rescued(path: str, disk: SmallDisk, volume: Volume) -> None:
+    disk.resize(1024 * MiB)
+    with opened(path) as engine:
+        write(engine, 1, 0, 1)
+        os.unlink(path)
+    with pytest.raises(EngineError, match='needs the large values'):
+        reset(path)
+    next(Path(path).parent.glob('*.rescued-*')).rename(path)
+    with opened(path) as engine:
+        assert intact(engine) == 2
+
+
+def test_a_read_only_volume_is_refused(path: str, volume: Volume) -> None:
+    volume.protect()
+    with pytest.raises(EngineError, match='no permission to write .*-large'):
+        opened(path)
