@@ -186,7 +186,8 @@ class Engine(ABC):
     def promise(self, ttid, size, count, frees=False, records=()):
         """Keep space for `count` more records of a transaction, with `size` bytes of data, until it
         is locked or forgotten: its lock does not meet a full disk.  False: there is not enough.
-        What `frees` space in the end may have a part of the reserve.  `records` may need a volume."""
+        What `frees` space in the end may have a part of the reserve.
+        The large values among `records` also need space on any volume."""
 
     def affordable(self, amount: int) -> int:
         """Return how many of `amount` rows can be changed before the next commit, so that it fits

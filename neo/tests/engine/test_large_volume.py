@@ -15,6 +15,7 @@ from neo.storage.engine.sqlite.sqlite import check_complete, reset
 
 from ..database_files import large_bytes
 from ..full_disk import SmallDisk, Volume
+from .rewriting import ORDER, prepare
 from .samples import add, pack_all, record
 from .test_large_files import SIZE, intact, opened, release, value, write
 
@@ -76,6 +77,24 @@ def test_promises_hold(path: str, disk: SmallDisk, volume: Volume, full: str) ->
             add(engine, tid, tid, records=records)
             engine.commit()
         assert intact(engine) == large_bytes(path) // SIZE == 32
+
+
+def test_a_rewrite_with_a_full_volume(path: str, disk: SmallDisk, volume: Volume) -> None:
+    disk.resize(2048 * MiB)
+    with opened(path) as engine:
+        for tid in range(1, 9):
+            write(engine, tid, 0, 1)
+        volume.fill()
+        rewrite = prepare(engine, ORDER._replace(pack=Pack(8, 8, 0)))
+        assert not promise(engine, 9, 100)
+        release(engine)
+        assert rewrite.removed is not None
+        assert pack_all(engine, Pack(8, 8, 0)) == 14    # a rewrite leaves the values in files
+        release(engine)
+        assert intact(engine) == large_bytes(path) // SIZE == 2
+    volume.unmount()
+    with pytest.raises(EngineError, match='is not mounted'):
+        opened(path)
 
 
 def test_promises_end(path: str, volume: Volume) -> None:
