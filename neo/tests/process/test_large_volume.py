@@ -55,7 +55,9 @@ def test_a_vote_holds_and_the_full_disk_is_named(path: str, disk: SmallDisk,
         wait_for(lambda: path + '-large has' in cluster.ctl('print', 'summary')[0], 'the warning')
         commit(client, p64(1), z64, b'small')
         volume.resize(2048 * MiB)
+        disk.relieve()
         disk.resize(100 * MiB)
+        disk.fill()
         with pytest.raises(NEOStorageError, match=path + ' has'):
             commit(client, p64(2), z64, DATA * 15)
 
@@ -63,7 +65,8 @@ def test_a_vote_holds_and_the_full_disk_is_named(path: str, disk: SmallDisk,
 @pytest.mark.release
 def test_a_storage_catches_up_once_its_volume_has_space(path: str, volume: Volume,
                                                         tmp_path: Path) -> None:
-    with Cluster(storages=2, replicas=1, databases=[path, str(tmp_path / 'other')]) as cluster:
+    databases = [path, str(tmp_path / 'other')]
+    with Cluster(storages=2, replicas=1, databases=databases, admin=True) as cluster:
         client, storage = cluster.client(), cluster.storages[0]
         done, error = fill(client)
         assert error is None
@@ -89,7 +92,7 @@ def test_a_storage_catches_up_once_its_volume_has_space(path: str, volume: Volum
 @pytest.mark.release
 def test_upgrade_and_downgrade(path: str, volume: Volume) -> None:
     releases = Releases(NEO_2_4)
-    with Cluster(databases=[path], spawn=releases) as cluster:
+    with Cluster(databases=[path], admin=True, spawn=releases) as cluster:
         upload(cluster)
         for is_upgraded, on_volume in (True, 2), (False, 2), (True, 4):
             cluster.storages[0].kill()
