@@ -1391,6 +1391,16 @@ class OrderPack:
         removed: Count              # revisions, each copy counted
 
 
+@request(code=575, route='client -> master', since=NEO_2_5, writes=True)
+class TakeTurn:
+    """Become or remain the only client that packs, at most until the connection ends."""
+    key: Count                      # identifies the pack across connections; 0 ends its turn
+    collected: Optional(Tid)        # that of the last pack when the turn began; None until then
+
+    class Answer:
+        pass
+
+
 @packet(code=86, route='master -> client')
 class PackAdvanced:
     """Periodic progress of the pack that the receiver requested."""

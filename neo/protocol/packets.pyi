@@ -806,6 +806,11 @@ class OrderPack(_Packet):
     class Answer(_Packet):
         removed: int
 
+class TakeTurn(_Packet):
+    key: int
+    collected: int | None
+    class Answer(_Packet): ...
+
 class PackAdvanced(_Packet):
     done: int
     removed: int

@@ -5,18 +5,21 @@ Invariant: every object reachable from the root exists, unless it was relinked a
 found it unreachable had finished.
 """
 from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import nullcontext
 from random import Random
 from typing import Any
 
 from ZODB.utils import p64
 
 from ..client.core.client import Client
+from ..client.core.holds import TurnRequest
 from ..client.exception import NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..client.internals import Internals
 from ..client.packing.collector import Collector
 from ..client.packing.deletions import ATTEMPTS
-from ..client.packing.pack import Packer
+from ..client.packing.pack import Packer, turn_to_pack
 from ..client.packing.reference_index import BlockRequest
+from ..master.serving.history.packing import FENCED
 from ..protocol.packets import StoreIndex
 from .access import SimulatedAccess
 from .application import Application, GaveUp, Work, unpack
@@ -144,7 +147,7 @@ class Collecting:
             counts['collections cut off'] += 1
         except NEOStorageError as error:
             counts['collections failed'] += 1
-            if 'is running' not in str(error):
+            if 'is running' not in str(error) and FENCED not in str(error):
                 self.calm.failed(None, began, error)
         if one in self._running:
             self._running.remove(one)
@@ -182,10 +185,12 @@ def collect(application: Application, trees: Trees, orders: list[int], upto: int
     tids up to which the pack claims to have missed nothing."""
     def run(wait: Wait) -> None:
         calls = Calls(application, wait, at_call)
-        last = calls.run(lambda core: core.sync())
-        tid = max(upto if 0 < upto < last else last, calls.core.table.packed)
-        with calls.hold(tid):
-            Orders(calls, orders)._collect_with(TreeCollector(calls, trees), tid, False)
+        # A client's second pack stands for one of NEO 2.4, which takes no turn.
+        with nullcontext() if calls.core.holds.turn.key else turn_to_pack(calls):
+            last = calls.run(lambda core: core.sync())
+            tid = max(upto if 0 < upto < last else last, calls.core.table.packed)
+            with calls.hold(tid):
+                Orders(calls, orders)._collect_with(TreeCollector(calls, trees), tid, False)
         calls.core.cache.forget_past()
     return in_turns(run)
 
@@ -260,6 +265,7 @@ class Orders(Packer):
         self._orders = orders
 
     def _order(self, tid: int, collected: int = 0, past: Any = None, garbage: bool = False) -> bool:
+        self._access.run(lambda core: core.attempt(TurnRequest()))
         if collected:
             self._orders.append(collected)
         ordered = self._access.run(
@@ -309,6 +315,7 @@ class Change:
     def end(self) -> tuple[int | None, list[int]]:
         attempts = 0
         while True:
+            self._calls.run(lambda core: core.attempt(TurnRequest()))
             work = Work(self._calls.application, 'collection')
             for oid, base, _, _, _, data, _ in self._records:
                 work.knows(oid, base)

@@ -28,7 +28,8 @@ from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, B
                                 ResumePolicies, Retire, RetireHolder, SetBlobStore, SetClusterState,
                                 SetDeletion, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
                                 SetReplicas, Store, TableChanged, TableTaken, TakeOids, TakeTtids,
-                                Truncate, Tweak, Unlock, UnmarkStaging, Vote, WhatBecameOf)
+                                TakeTurn, Truncate, Tweak, Unlock, UnmarkStaging, Vote,
+                                WhatBecameOf)
 from ..protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, Ballot, ClusterState,
                               Encoding, Metadata, NodeKind, Record)
 from ..protocol.versions import OLDEST, VERSIONS, preamble
@@ -497,7 +498,7 @@ class Liar:
             return None
         elif kind in (AdoptPolicies, MarkPlaceholders, RelaySite, ReportTakeover):
             return None
-        elif kind in (BeginRefresh, UnmarkStaging):
+        elif kind in (BeginRefresh, TakeTurn, UnmarkStaging):
             return None
         elif kind is SetDeletion:
             packet.grace = None

@@ -7,8 +7,8 @@ from weakref import ref
 
 from ...cluster.ids import tid_text
 from ...cluster.nodes.node import Peer, handles
-from ...protocol.packets import HoldHistory, OldestSnapshot
-from ...protocol.types import MAX_TID, HoldKind, NodeKind
+from ...protocol.packets import Error, HoldHistory, OldestSnapshot, TakeTurn
+from ...protocol.types import MAX_TID, ClusterState, HoldKind, NodeKind
 from .operation import Member, Operation
 from .primary_requests import PrimaryRequest, Requester
 
@@ -54,6 +54,7 @@ class Holds:
         self.free_garbage: Callable[[], None] = lambda: None
         self._searched = -inf
         self.standing: dict[int, HoldHistory] = {}      # by kind: repeated to each primary
+        self.turn = TakeTurn(0, None)                   # likewise, while this client packs
         self._snapshots: list[ref[Snapshot]] = []
         self._since: dict[tuple[int, Any], float] = {}  # when each first held a pack back
         self._expired: set[tuple[int, Any]] = set()
@@ -103,6 +104,13 @@ class Holds:
         """Report the standing holds to a new primary."""
         for packet in self.standing.values():
             client.ask(client.primary, packet, Unawaited())
+        if self.turn.key:
+            self.set_turn(client, self.turn)
+
+    def set_turn(self, client: Member, turn: TakeTurn) -> None:
+        self.turn = turn
+        if client.primary and client.primary.knows(turn):
+            client.ask(client.primary, turn, Unawaited())
 
 
 class Unawaited(Operation):
@@ -137,6 +145,28 @@ class HoldRequest(PrimaryRequest):
 
     def send(self, client: Requester) -> None:
         client.ask(client.primary, self.packet, self)
+
+
+class TurnRequest(PrimaryRequest):
+    """Waits for the client's turn to pack, or confirms that the client still has it."""
+
+    obstacle = 'waiting for the primary'
+
+    def send(self, client: Any) -> None:
+        if client.holds.turn.key and client.primary.knows(client.holds.turn):
+            client.ask(client.primary, client.holds.turn, self)
+        else:
+            self.succeed(client)
+
+    def refused(self, client: Requester, peer: Peer, error: Error) -> None:
+        self.obstacle = error.message
+        super().refused(client, peer, error)
+
+    def waits_for(self, client: Requester) -> str:
+        return client.missing() or self.obstacle
+
+    def counts(self, client: Requester) -> bool:
+        return client.phase != ClusterState.RUNNING
 
 
 @handles(OldestSnapshot, sender=NodeKind.MASTER)

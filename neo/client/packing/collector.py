@@ -11,7 +11,7 @@ deleted comes back if the cluster is told meanwhile that packs keep garbage.
 """
 import time
 from contextlib import suppress
-from itertools import islice
+from itertools import chain, islice
 from typing import NamedTuple
 
 from ZODB import serialize
@@ -20,11 +20,12 @@ from ZODB.utils import p64
 from ...cluster.formatting import progress_text
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
+from ..blobs.record import chunks_of
 from ..exception import BrokenData, NEOStorageError, NoObject, NoRevision
 from ..history.iteration import chunks
 from ..load.reads import stored
 from .blocks import COLLECTED
-from .deletions import Change, check, deletion, return_of
+from .deletions import CONTENDED, Change, check, deletion, return_of
 from .fingerprint import fingerprint
 from .index import Index, Misleading
 from .marks import Marks
@@ -358,8 +359,8 @@ class Collector:
         self.bring_back()
         return max(0, self._deleted)    # others had deleted more of what is back
 
-    def _change(self, records):
-        return Change(self._access, self.past, records)
+    def _change(self, records, *chunks):
+        return Change(self._access, self.past, records, *chunks)
 
     def _end(self, change):
         tid, oids = change.end()
@@ -378,11 +379,34 @@ class Collector:
         missed = False
         while oids := list(islice(self._marks.missed(), RETURNED_AT_ONCE)):
             missed = True
-            records = [record for record in map(self._return, oids) if record is not None]
-            if records:
-                self._deleted -= len(self._change(records).end()[1])
+            self._restore(oids)
             self._follow()
         return missed
+
+    def _restore(self, oids: list[int]) -> set[int]:
+        """Return the oids that it tried to write.  A blob returns only with all its chunks."""
+        records = {record.oid: record for record in map(self._return, oids) if record is not None}
+        blobs = {oid: [*chunks_of(it.data)] for oid, it in records.items() if it.encoding == BLOB}
+        serials = dict(self._restored_chunks(chain(*blobs.values())))
+        for oid, needed in blobs.items():
+            if not all(map(serials.get, needed)):
+                self._say('blob %#x was deleted, and cannot be restored: a chunk is missing' % oid)
+                del records[oid]
+        if records:
+            self._deleted -= len(self._change([*records.values()], *serials.items()).end()[1])
+        return set(records)
+
+    def _restored_chunks(self, needed):
+        """Restore these chunks, and yield `(oid, serial)` of those that then exist."""
+        while oids := list(islice(needed, RETURNED_AT_ONCE)):
+            restored = self._restore(oids)
+            for oid in oids:
+                with suppress(NoObject, NoRevision):
+                    last, = self._access.run(lambda core, i=oid: core.object_history(i, MAX_ID, 1))
+                    if last.size:
+                        yield oid, last.tid
+                    elif oid in restored:
+                        raise NEOStorageError(CONTENDED)
 
     def _return(self, oid):
         """The Record with which it comes back; None if it is there, or its data are there no

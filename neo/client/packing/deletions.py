@@ -5,6 +5,7 @@ from ...protocol.checksum import NO_DATA, record_checksum
 from ...protocol.types import Encoding, Record, StoredMetadata
 from ..commit.transactions import Transaction
 from ..core.client import Client
+from ..core.holds import TurnRequest
 from ..core.operation import Operation
 from ..core.primary_requests import REVERTED
 from ..exception import NEOStorageError, OutcomeUnknown, TransactionFailed
@@ -13,6 +14,7 @@ from ..session.access import Access, Session
 ATTEMPTS = 10           # per transaction, if storages or primaries are lost
 # ZODB's status for a packed transaction: it is not offered for undo.
 METADATA = 'p', b'', b'pack', b''
+CONTENDED = 'the pack has stopped: another one is deleting a blob that it needs. Run it again'
 
 
 def is_of_pack(metadata: StoredMetadata) -> bool:
@@ -46,7 +48,9 @@ class Change:
     """One open transaction, which holds its locks until `end` or `abort`.  It skips objects that
     others have written meanwhile.  `past` is the client's past in which the records were chosen."""
 
-    def __init__(self, access: Access, past: object, records: list[Record]) -> None:
+    def __init__(self, access: Access, past: object, records: list[Record],
+                 *chunks: tuple[int, int]) -> None:
+        self._chunks = chunks           # oids, with the serials that must still be current
         self._access = access
         self._past = past
         self._records = records
@@ -58,6 +62,9 @@ class Change:
         try:
             self._transaction = session.wait(self._beginning)
             check(session, self._past)       # the transaction is in this past, or it fails
+            session.run(session.core.attempt, TurnRequest())    # likewise in this turn
+            for oid, serial in self._chunks:
+                session.run(session.core.check, self._transaction, oid, serial)
             self._vote = session.call(_store, session.core, self._transaction, self._records)
         except BaseException:
             self.abort()
@@ -84,6 +91,8 @@ class Change:
     def _finish(self) -> tuple[int | None, list[int]]:
         while conflicts := self._session.wait(self._vote):
             self.abort()
+            if any(conflict.is_check for conflict in conflicts):
+                raise NEOStorageError(CONTENDED)
             others = {oid for oid, *_ in conflicts}
             self._records = [record for record in self._records if record.oid not in others]
             if not self._records:

@@ -4,14 +4,16 @@ import math
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 
 from ...cluster.durations import period_words
 from ...cluster.formatting import size_text
 from ...cluster.ids import tid_at, tid_text, time_of, utc
 from ...cluster.table.timelines import binding, is_removed
 from ...protocol.limits import CLOCK_TOLERANCE
+from ...protocol.packets import TakeTurn
 from ...runtime.system.locks import reentrant_lock
+from ..core.holds import TurnRequest
 from ..core.primary_requests import KeepGarbage
 from ..exception import BrokenData, NEOStorageError, RequestRefused
 from ..history.iteration import chunks
@@ -61,7 +63,7 @@ class Packer:
                 if self._latest.locked():
                     raise NEOStorageError('this storage is already being packed')
                 self._latest = mine
-            with self._access.hold(0):
+            with nullcontext() if dry_run else turn_to_pack(self._access), self._access.hold(0):
                 if warns and (loss := self.loss(seconds, 'pack with days=%s')):
                     self._log(logging.WARNING, loss)
                 return self._run(seconds, referencesf, gc, dry_run)
@@ -218,6 +220,7 @@ class Packer:
     def _order(self, tid, collected=0, past=None, garbage=False):
         """False: there is `garbage` in what was collected, and packs keep that by now."""
         if tid:
+            self._access.run(lambda core: core.attempt(TurnRequest()))
             removed = self._access.repeat(self._ordered, tid, collected, past, garbage)
             if removed is None:
                 return False
@@ -241,6 +244,20 @@ class Packer:
 
     def _say(self, message):
         self._log(logging.INFO, 'pack: ' + message)
+
+
+@contextmanager
+def turn_to_pack(access) -> Iterator[None]:
+    def set_turn(key: int, collected: int | None = None) -> None:
+        access.call(lambda core: core.holds.set_turn(core, TakeTurn(key, collected)))
+    try:
+        set_turn(access.core.rnd.randrange(1, 1 << 63))
+        access.run(lambda core: core.attempt(TurnRequest()))
+        set_turn(access.core.holds.turn.key, access.ready().core.table.last_pack.collected)
+        yield
+    finally:
+        with suppress(NEOStorageError):         # closed: the turn has ended with the connection
+            set_turn(0)
 
 
 @contextmanager

@@ -9,7 +9,7 @@ from ...client.exception import NoObject, NoRevision
 from ...client.internals import Internals
 from ...client.load.reads import stored
 from ...client.packing import candidates
-from ...client.packing.pack import Packer, temporary_files
+from ...client.packing.pack import Packer, temporary_files, turn_to_pack
 from ...client.packing.unattended import Chunks, Sparing, Unattended
 from ...client.packing.unreadable import ROOT, UNLINK, UnknownFormat
 from ...client.session.log import LOGGER
@@ -45,7 +45,8 @@ class Job(Packer):
         """Return the result, also of a failure."""
         try:
             self._access.ready()
-            with temporary_files(), self._access.hold(self._history.table().packed) as self._hold:
+            with (turn_to_pack(self._access), temporary_files(),
+                  self._access.hold(self._history.table().packed) as self._hold):
                 return self._carry_out(self._history.table().packed)
         except NoRoot:
             return nothing_removed(Outcome.IMPOSSIBLE, NO_ROOT)

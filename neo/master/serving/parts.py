@@ -3,7 +3,7 @@ from collections.abc import Callable
 
 from ...cluster.nodes.node import Peer
 from ...cluster.table.incomplete import is_partial
-from ...protocol.packets import AddStorages, Finish
+from ...protocol.packets import AddStorages, Finish, TakeTurn
 from ...protocol.types import ClusterState, NodeKind, TableKey
 from ..base import MasterBase
 from ..leading.election import settle_voters
@@ -141,7 +141,8 @@ class Serving:
             node, members, tables, transactions, master.notes, self.turns, self.findings,
             self.checking, master.amounts.fill_chunk)
         self.collecting = Collecting(node, members, tables, transactions, self.holds, master.notes,
-                                     master.amounts.collect, self.standby_waits, self.completeness)
+                                     master.amounts.collect, self.standby_waits, self.completeness,
+                                     self.packing)
         self.deletion = BlobDeletion(node, members, tables, transactions, self.clock, master.notes,
                                      master.amounts.collect)
         self.policies: list[PolicyPart] = [self.automatic_packs, self.rebuilding,
@@ -220,6 +221,7 @@ class Serving:
             self.rebuilding.review_soon()
         elif peer.kind == NodeKind.CLIENT:
             self.holds.lost(peer)
+            self.packing.take_turn(peer, TakeTurn(0, None))
             self.replication.taken()
             self.packing.advance()
 

@@ -24,6 +24,7 @@ from ..commit.tids import Transactions
 from .collection_schedule import PATIENT_FAILURES, ChunkSchedule, Schedule
 from .completeness import Completeness
 from .holds import Holds
+from .packing import Packing
 from .standby_waits import StandbyWaits
 
 COLLECT = 'collect'             # timer
@@ -66,8 +67,8 @@ class Collecting:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  holds: Holds, notes: Notes, limits: CollectLimits, standbys: StandbyWaits,
-                 completeness: Completeness) -> None:
-        self._standbys = standbys
+                 completeness: Completeness, packing: Packing) -> None:
+        self._standbys, self._packing = standbys, packing
         self._completeness = completeness
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._holds, self._limits = transactions, holds, limits
@@ -193,8 +194,9 @@ class Collecting:
             return standby + ' has not reported since the primary changed'
         if self._standbys.holds_for_drill() and not self._garbage.is_unfinished:
             return 'this cluster is in a drill'
-        if self._packers:
-            return '%s is packing' % next(iter(self._packers)).id
+        for peer in self._packing.collector, *self._packers:
+            if peer and peer.data.name != WORKER:
+                return '%s is packing' % peer.id
         return '' if table.packed else 'no history has expired yet'
 
     def _due(self) -> tuple[float, bool]:

@@ -9,7 +9,8 @@ from ....cluster.table.cluster_version import is_too_old
 from ....cluster.table.incomplete import ACCEPT, REASONS, incomplete_text, is_partial
 from ....cluster.table.timelines import binding, is_removed
 from ....protocol.packets import (CollectProgress, FindLast, HoldHistory, OrderPack, PackProgress,
-                                  PlanHistory, PruningWanted, ReleaseHold, SetPackGc, Truncate)
+                                  PlanHistory, PruningWanted, ReleaseHold, SetPackGc, TakeTurn,
+                                  Truncate)
 from ....protocol.types import ClusterState, ErrorCode, Incomplete, NodeKind
 from ...announcements import ordered
 from ...status import SERVING
@@ -54,6 +55,13 @@ def release_hold(master: MasterWithServing, peer: Peer, packet: ReleaseHold,
             % master.serving.registry.release(packet.holder))
     ordered(master, peer, '%s', text)
     master.answer(peer, request_id, ReleaseHold.Answer(text))
+
+
+@handles(TakeTurn, sender=NodeKind.CLIENT, phase=SERVING)
+def take_turn(master: MasterWithServing, peer: Peer, packet: TakeTurn, request_id: int) -> None:
+    master.serving.packing.take_turn(peer, packet)
+    master.serving.collecting.table_changed()
+    master.answer(peer, request_id, TakeTurn.Answer())
 
 
 @handles(OrderPack, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)

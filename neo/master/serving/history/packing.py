@@ -16,7 +16,7 @@ from ....cluster.table.collecting import WORKER
 from ....cluster.table.facts import packed_so_far
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol import limits
-from ....protocol.packets import OrderPack, PackAdvanced, PackProgress
+from ....protocol.packets import OrderPack, PackAdvanced, PackProgress, TakeTurn
 from ....protocol.types import MAX_ID, NO_PACK, ErrorCode, Pack, TableKey
 from ....protocol.types import Packing as Progress
 from ...announcements import ordered
@@ -31,6 +31,7 @@ from .standby_waits import StandbyWaits
 DONE = 1000                     # thousandths
 COLLECTS = 'packs remove unreferenced objects'
 KEEPS = 'packs remove old revisions only, and keep unreferenced objects'
+FENCED = 'the pack has stopped: another one took over while it was disconnected. Run it again'
 CLAIM = 10.0                    # seconds in which a waiting command is repeated
 STANDBY_POLL = .2
 PACK = 'pack'                   # timer
@@ -66,6 +67,8 @@ class Packing:
         self._upto: int | None = None   # the last tid given when all clients knew of the pack
         self.collected_upstream = self._noted_collection()
         self._collected = self.collected_upstream   # up to where nothing refers to collected data
+        self.collector: Peer | None = None          # the client whose turn it is to pack
+        self._turn_key = 0
         self._prunes = False            # an order waits for `pruned` to be raised
         self._undos: dict[Peer, TableKey] = {}      # by client: see TableTaken
         self._progress: dict[Peer, PackProgress] = {}
@@ -88,6 +91,30 @@ class Packing:
         return 0
 
     # -- the command ----------------------------------------------------------------------------
+    def take_turn(self, peer: Peer, packet: TakeTurn) -> None:
+        """A client loses its turn only with its connection, and thus with its transactions."""
+        if self.collector is peer and not packet.key:
+            self.collector = None
+        elif self.collector is not peer and packet.key:
+            self._check_turn(peer, packet)
+            if self.collector:
+                self._node.part(self.collector, '%s has taken its turn to pack' % peer.id)
+            self.collector, self._turn_key = peer, packet.key
+
+    def _check_turn(self, peer: Peer, packet: TakeTurn) -> None:
+        rival = self.collector if packet.key != self._turn_key else None
+        if rival and rival.data.name == WORKER and peer.data.name != WORKER:
+            rival = None                # an automatic collection can take hours
+        collected = self._tables.in_force.last_pack.collected
+        if packet.collected is not None:
+            if rival or packet.collected < max(collected, self._collected):
+                raise Refused(ErrorCode.REFUSED, FENCED)
+        elif rival:
+            raise Refused(ErrorCode.NOT_READY,
+                          'waiting for the pack of ' + self._members.describe(rival.id))
+        elif collected < self._collected or not (self._is_automatic or self.is_over()):
+            raise Refused(ErrorCode.NOT_READY, 'waiting for the storages to finish an earlier pack')
+
     def order(self, peer: Peer, request_id: int, packet: OrderPack) -> None:
         table = self._tables.newest
         if packet.tid > table.packed:
