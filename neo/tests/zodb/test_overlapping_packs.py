@@ -177,8 +177,9 @@ def test_a_blob_without_a_chunk_stays_deleted(cluster: Cluster, keeps_deletion: 
     with closing(Restorer(cluster)) as pack:
         tid = pack.remove(pack.chunks[1])
         pack._access.run(lambda core: core.order_pack(pack.tid if keeps_deletion else tid, tid))
-        pack.remove(u64(pack.blob))
+        last = pack.remove(u64(pack.blob))
         pack.bring_back()
+    assert pack.known == last
     assert not pack.application.has(pack.blob)
     assert 'a chunk is missing' in pack.said[-1]
 
