@@ -6,7 +6,9 @@ from .disk import Apart, Failing, RealDisk, counted
 
 @counted
 class CountedMysql(Apart, MysqlEngine):
-    pass
+
+    def defer_index(self, rewrites, run_size):
+        return False    # a thread would build it, outside virtual time
 
 
 class FailingMysql(Failing, CountedMysql):

@@ -86,7 +86,8 @@ class BulkLoad:
         run_size = self._node.amounts.bulk_run
         is_idle = (self._burst - self._burst_at_tick) * TRICKLE < run_size
         self._idle_ticks = self._idle_ticks + 1 if is_idle else 0
-        if self._idle_ticks >= IDLE_TICKS or self._is_read() or self._burst > MOST_RUNS * run_size:
+        is_too_long = self._burst > MOST_RUNS * run_size or self._node.engine.index_is_due
+        if self._idle_ticks >= IDLE_TICKS or self._is_read() or is_too_long:
             self.finish()
         else:
             self._next_tick()
@@ -109,7 +110,7 @@ class BulkLoad:
                        ' one' % error)
             return
         if has_more is None:
-            self._wait('the disk is full')
+            self._wait(node.engine.index_obstacle)
             return
         self._report('')
         if has_more:

@@ -137,7 +137,7 @@ def test_a_copy_that_was_cut_off(server):
 def test_a_newer_schema(server, database):
     MysqlEngine(database).close()
     name = parse(database).name
-    for version, said in ((schema.VERSION + 1, 'newer version of NEO'), (schema.VERSION, None)):
+    for version, said in ((schema.VERSION + 2, 'newer version of NEO'), (schema.VERSION, None)):
         server.execute("ALTER TABLE %s.config COMMENT='NEO storage, schema %d'" % (name, version))
         if said:
             with pytest.raises(EngineError, match=said):

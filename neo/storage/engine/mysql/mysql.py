@@ -11,8 +11,8 @@ from json import dumps
 
 import msgpack
 
-from ....protocol.limits import MiB
-from ....protocol.types import MAX_ID, Loaded
+from ....protocol.limits import BULK_RUN, SPACE_LOW, MiB
+from ....protocol.types import MAX_ID, Encoding, Loaded
 from ..guard import guard
 from ..interface import SMALL, EngineError
 from ..rows import parts
@@ -20,6 +20,7 @@ from ..sql import schema
 from ..sql.sql import SqlEngine
 from . import mysql_probe, mysql_snapshots, mysql_space
 from .mysql_dialect import COMMENT, MysqlDialect
+from .mysql_loading import LOADING, Job, count_missed, kill_job, sort_by_oid, sort_by_tid
 from .mysql_server import LOCK_TIMEOUT, PART, ROWS, Server, describe, parse
 from .mysql_settings import check_kind, check_settings
 from .recent import Recent
@@ -34,6 +35,11 @@ IS_CURRENT = ('SET SESSION completion_type ='
               ' IF(EXISTS(SELECT 1 FROM lock_journal WHERE number = %s), 0, 99)')
 WRONG_VALUE = 1231
 CHECK_INTERVAL = 0.1    # seconds: a restore or a failover takes longer, and most commits skip it
+RUN = 'bulk load'       # named value: the current run; 0 while objects are counted; then None
+# For a bulk load: the table's size would be unknown, its old copy never freed, or it is large.
+UNSUITABLE = ('SELECT NOT @@innodb_stats_auto_recalc OR NOT @@innodb_file_per_table'
+              ' OR (SELECT 1 FROM obj LIMIT 1 OFFSET 250000)')
+RETRY = 30              # seconds after a failed job
 REPLACED = ('%s lacks the last commit of this storage: it was restored while in use, or a proxy has'
             ' switched to a server that lags')
 
@@ -46,7 +52,9 @@ class MysqlEngine(SqlEngine):
         super().__init__()
         self._average, self._fitted = AVERAGE, 100
         self._recent = Recent()
-        self._check_at = 0.0
+        self._check_at = self._retry_at = 0.0
+        self._job = None
+        self._run_size = BULK_RUN
         address = parse(database)
         self._server = server = Server(address, wait, lambda: self.gets_on())
         self.path, self.Error = server.name, server.Error
@@ -63,8 +71,12 @@ class MysqlEngine(SqlEngine):
             if not is_there:
                 _create(server, engine)
             _check_rights(server)
-            self._sql = MysqlDialect(engine).statements()
+            self._start_job = lambda work: Job(work, address, (lock, holder))
+            self._use_run(_named(server, RUN))
             self._read_state()
+            self._indexes_blobs = not self._execute(self._sql.unmarked)
+            # MySQL's online ALTER can lose rows (docs/design/bulk-loading.md).
+            self._may_load = (server.kind, engine) == ('MariaDB', 'InnoDB') and not self.last_tid()
         except BaseException as error:
             self.close()
             if isinstance(error, (self.Error, OSError)):
@@ -96,16 +108,20 @@ class MysqlEngine(SqlEngine):
 
     # -- statements -------------------------------------------------------------------------
     def _execute(self, statement, values=()):
+        if self._run and statement is not self._sql.last_oid:
+            self.lookups += 'special <=>' in statement.text
         return self._server.execute(statement.text, statement.of(values))
 
     def _write(self, statement, values):
         self._server.write(statement.text, statement.of(values))
 
     def _write_many(self, statement, rows):
-        """As few statements as possible."""
+        """As few statements as possible.  Only `add_record`, which is slower, marks blobs."""
         if statement.joined:
             for start in range(0, len(rows), ROWS):
                 self._server.write(statement.joined, [dumps(rows[start:start + ROWS])])
+        elif statement is self._sql.add_inline and Encoding.BLOB in {row[2] for row in rows}:
+            self._insert_many(self._sql.add_record, [(*row, None, None) for row in rows])
         else:
             self._insert_many(statement, rows)
 
@@ -132,6 +148,8 @@ class MysqlEngine(SqlEngine):
     def _begin(self):
         self._space.make_room()         # files grow long before the commit
         self._server.write('BEGIN')
+        if self._run:   # a read lock that is upgraded later would deadlock with a waiting ALTER
+            self._server.write('DELETE FROM obj WHERE FALSE')
         self._check_current()
 
     def _check_current(self):
@@ -142,13 +160,57 @@ class MysqlEngine(SqlEngine):
             self._server.write(IS_CURRENT, (self._locks.number,))
 
     def _end(self):
+        if self._run and self.get(RUN) and self.rewrites >= self._run_end:
+            self.put(RUN, min(self._run + 1, 128))      # no more fit into the column `special`
         self._server.execute('COMMIT')
+        if self._values.get(RUN) != self._run:
+            if self._run is None:
+                self._job = self._start_job(sort_by_tid)
+            self._use_run(self.get(RUN))
 
     def _replaced(self, pending, keys):
         """With one question for many."""
         known = [key for key in keys if key[0] <= pending.top]
         return [row for part in parts(known) for row in self._execute(
             self._sql.pended_larges, (dumps(part), pending.number)).fetchall()]
+
+    # -- bulk loading (docs/design/bulk-loading.md) ---------------------------------------------
+    def _use_run(self, run):
+        self._run = run
+        self._run_end = self.rewrites + max(self._run_size, self.rewrites // 20)
+        self.index_deferred = run is not None
+        self._recounts = run == 0
+        self._sql = MysqlDialect(self._engine, run).statements()
+
+    def defer_index(self, rewrites, run_size):
+        may_load, self._may_load = self._may_load, False
+        if (not may_load or not mysql_space.can_sort(self._server, SPACE_LOW)
+                or self._server.execute(UNSUITABLE).fetchone()[0]):
+            return False
+        self._run_size = run_size
+        self.put(RUN, 1)
+        return True
+
+    def build_index(self, amount):
+        run = self._values.get(RUN)
+        if run is None or run != self._run:     # a commit is due
+            return run == 1
+        if time.monotonic() < self._retry_at:
+            return None
+        job = self._job = self._job or self._start_job(sort_by_oid if self._run else count_missed)
+        job.join(0.005)
+        if job.is_alive():
+            return True
+        self._job = None
+        if job.work is sort_by_tid:     # if it has failed, the load was only slower
+            return True
+        if job.error is not None:
+            self.index_obstacle = '%s: %s' % (self.path, job.error)
+            self._retry_at = time.monotonic() + RETRY
+            return None
+        self._objects += job.result or 0
+        self.put(RUN, 0 if self._run else None)
+        return False
 
     # -- large data -------------------------------------------------------------------------
     def _add_large(self, data):
@@ -256,6 +318,10 @@ class MysqlEngine(SqlEngine):
         self._check_current()
         self._server.execute('DO 0')
         self._space.maintain()
+        if self._run:
+            self.index_is_due = not mysql_space.can_sort(self._server, SPACE_LOW)
+            if self.free_space() == 0:
+                kill_job(self._server, self._source[1])
         return super().space()
 
     def affordable(self, amount: int) -> int:
@@ -341,6 +407,11 @@ def _tables(server):
                                ' WHERE table_schema = DATABASE()').fetchall())
 
 
+def _named(server, name):
+    found = server.execute('SELECT value FROM config WHERE name = %s', (name,)).fetchone()
+    return found and msgpack.unpackb(found[0])
+
+
 def _version_of(tables):
     """That of our schema, None if they are not ours."""
     comment = tables.get('config', '')
@@ -352,7 +423,7 @@ def _is_there(server):
     tables = _tables(server)
     version = _version_of(tables)
     if version is not None:
-        schema.check_version(server.name, version)
+        schema.check_version(server.name, schema.VERSION if version == LOADING else version)
         lacking = schema.TABLES.keys() - tables.keys()
         if lacking:
             raise EngineError('%s is incomplete: the table %s is missing'
@@ -414,16 +485,16 @@ def check(database, engine, wait):
             _check_rights_to_create(server)
             return None
         _check_rights(server)
-        found = server.execute("SELECT value FROM config WHERE name = 'cluster'").fetchone()
-        return found and msgpack.unpackb(found[0])
+        return _named(server, 'cluster')
     return _with_server(database, wait, look)
 
 
 def reset(database, dry_run=False):
     def drop(server):
-        _lock(server)
+        lock = _lock(server)
         exists = _version_of(_tables(server)) is not None or _is_there(server)
         if not dry_run:
+            kill_job(server, lock)
             _drop(server, [*schema.TABLES, *SPACE_TABLES])
         return exists
     return _with_server(database, 0, drop)

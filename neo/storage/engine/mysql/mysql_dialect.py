@@ -5,13 +5,14 @@ All columns with texts are binary: no character set of a server or of a database
 import re
 
 from ..sql import schema
-from ..sql.schema import AMONG, COLLECTED, POINTING, STATEMENTS
+from ..sql.schema import AMONG, BLOB, COLLECTED, POINTING, STATEMENTS
 from .mysql_server import PART
 
 COMMENT = 'NEO storage, schema '       # of our tables, followed by the version
 
 MARK = 'mark'           # kind of a column
-SPECIAL = 'CASE WHEN %s THEN 2 WHEN %s THEN 1 END' % (COLLECTED, POINTING)
+WITH_DATA = f'WHEN {BLOB} THEN 3 ELSE 0 END'    # up to NEO 2.4, both are NULL
+SPECIAL = f'CASE WHEN {COLLECTED} THEN 2 WHEN {POINTING} THEN 1 {WITH_DATA}'
 
 # The index of `obj` by which a statement is to go.  Servers would choose by what they believe to be
 # in the table, which is nothing where it is new, or the statistics are old.
@@ -24,11 +25,15 @@ INDEXES = {
 # In what is asked for each of many objects.  To find the last revision of one, MySQL would rather
 # go through all of another index, unless it has to keep to the order of both columns.
 BY_OID = 'obj FORCE INDEX (PRIMARY)'
+BY_MARK = 'obj FORCE INDEX (obj_special_oid_tid)'
 
 PLACEHOLDER = re.compile(r'\{(\d+)\}')
 # Servers use an index for two columns together only where these are compared one by one.
 PAIRS = re.compile(r'\((\w+), (\w+)\) ([<>])(=?) \((\{\d+\}), (\{\d+\})\)')
 ROW = re.compile(r'(.* VALUES) (.*)')
+LOOKUP = r'FROM obj (?:FORCE INDEX \(PRIMARY\) )?WHERE (?=\(data |\(?oid(?! = \S+ AND tid =))'
+EXTREME = re.compile(r'SELECT (MIN|MAX)\(\w+\)')
+FIRST_ROWS = re.compile(r'(?<!DISTINCT oid) FROM .*( ORDER BY [\w ,]+ LIMIT \S+)$')
 DELETION = re.compile(r'DELETE FROM (\w+) WHERE (\w+ = %s(?: AND \w+ = %s)*)')
 
 
@@ -39,10 +44,10 @@ class Statement:
 
     __slots__ = 'text', 'places', 'head', 'row', 'joined'
 
-    def __init__(self, text):
-        parts = text.replace('%', '%%').replace(' / ', ' DIV ').split('?')
-        text = ''.join(['%s{%d}' % (part, place) for place, part in enumerate(parts[:-1])])
-        text = PAIRS.sub(_one_by_one, text + parts[-1])
+    def __init__(self, text, run=None):
+        *parts, end = text.replace('%', '%%').replace(' / ', ' DIV ').split('?')
+        text = ''.join(['%s{%d}' % (part, place) for place, part in enumerate(parts)]) + end
+        text = PAIRS.sub(_one_by_one, _through_runs(text, run) if run else text)
         places = [int(place) for place in PLACEHOLDER.findall(text)]
         self.places = None if places == list(range(len(places))) else places
         self.text = PLACEHOLDER.sub('%s', text)
@@ -54,6 +59,29 @@ class Statement:
     def of(self, values):
         """These values, as `text` wants them."""
         return values if self.places is None else [values[place] for place in self.places]
+
+
+def _through_runs(text, run):
+    """Return the statement for a bulk load, which works with either primary key.  Ordinary rows get
+    the negated number of their run as `special`, whose index then finds them by oid."""
+    marks = ['NULL', *map(str, range(-run, 4))]
+    text = text.replace('3 ELSE 0', f'3 ELSE {-run}').replace('{4}, 0)', '{4}, %d)' % -run)
+    text = text.replace('obj.oid = pending_obj.oid', 'TRUE')    # objects are counted at the end
+    text = text.replace('FORCE INDEX (obj_tid_oid)', 'IGNORE INDEX (obj_special_oid_tid)')
+    if text.count('SELECT') == 1 and re.search(LOOKUP, text):
+        # Descend each run once, however many rows match.
+        one = re.sub(LOOKUP, f'FROM {BY_MARK} WHERE special <=> RUN AND ', text)
+        runs = ' UNION ALL '.join(['(%s)' % one.replace('RUN', mark) for mark in marks])
+        if found := EXTREME.match(text):
+            return f'WITH runs (found) AS ({runs}) SELECT {found[1]}(found) FROM runs'
+        if found := FIRST_ROWS.search(text):
+            return runs + found[1]
+    # A server makes no ranges from the oid of an outer query, so such a lookup needs a join.
+    runs = ' UNION ALL '.join(['SELECT %s AS run' % mark for mark in marks])
+    text = re.sub(LOOKUP + '(?=oid = o )',
+                  f'FROM ({runs}) AS runs STRAIGHT_JOIN {BY_MARK} ON special <=> run WHERE ', text)
+    ranges = ' OR '.join(['special <=> ' + mark for mark in marks])
+    return re.sub(LOOKUP, f'FROM {BY_MARK} WHERE ({ranges}) AND ', text)
 
 
 def _joined(table, condition):
@@ -86,7 +114,7 @@ class MysqlDialect(schema.Dialect):
         schema.OPTIONAL_ID: 'BIGINT', schema.OPTIONAL_DATA: 'LONGBLOB', MARK: 'TINYINT'}
 
     # Large data are in parts, since there is a limit to what is sent at once.  No index can have
-    # some rows only; but one on `special`, which most have not, does as well.
+    # some rows only; but one on `special` does as well.
     tables = schema.TABLES | dict(
         obj=schema.TABLES['obj']._replace(
             columns=schema.TABLES['obj'].columns | dict(special=MARK),
@@ -98,9 +126,15 @@ class MysqlDialect(schema.Dialect):
         # Columns that stand before it have their values already.
         add_record=STATEMENTS['add_record'].replace(') VALUES', ', special) VALUES').replace(
             '?)', '?, %s)' % SPECIAL),
+        add_inline=STATEMENTS['add_inline'].replace(') V', ', special) V').replace('?)', '?, 0)'),
+        indexed_blobs=' UNION '.join([
+            f'(SELECT DISTINCT oid FROM {BY_MARK} WHERE special = {mark}'
+            ' AND oid >= {0} AND oid < {1} ORDER BY oid LIMIT {2})' for mark in (1, 2, 3)
+        ]) + ' ORDER BY oid LIMIT {2}',
+        unmarked=f'SELECT 1 FROM {BY_MARK} WHERE special IS NULL LIMIT 1',
         move=STATEMENTS['move'].replace(') SELECT', ', special) SELECT').replace(
             ' FROM', ', %s FROM' % SPECIAL),
-        take_data=STATEMENTS['take_data'].replace(' WHERE', ', special = NULL WHERE'),
+        take_data=STATEMENTS['take_data'].replace(' WHERE', f', special = CASE {WITH_DATA} WHERE'),
         pended_larges="SELECT large FROM JSON_TABLE(?, '$[*]' COLUMNS (o BIGINT PATH '$[0]',"
                       " t BIGINT PATH '$[1]')) AS wanted STRAIGHT_JOIN pending_obj"
                       ' FORCE INDEX (PRIMARY) ON number = ? AND oid = o AND tid = t'
@@ -111,16 +145,14 @@ class MysqlDialect(schema.Dialect):
         # All parts but the last one are full: no other has to be read.
         large_size='SELECT part * %d + LENGTH(data) FROM large WHERE id = ?'
                    ' ORDER BY part DESC LIMIT 1' % PART,
-        pointing='SELECT oid, tid, encoding, checksum, data_tid, large FROM obj'
-                 ' FORCE INDEX (obj_special_oid_tid)'
+        pointing=f'SELECT oid, tid, encoding, checksum, data_tid, large FROM {BY_MARK}'
                  ' WHERE special IN (1, 2) AND oid = ? AND tid > ?',
         # Only a literal list makes a server read one range of the index for each object.
         keys_of=_by('PRIMARY', STATEMENTS['keys_of'].replace(AMONG, 'oid IN ?')),
         special_of=_by('PRIMARY', STATEMENTS['special_of'].replace(AMONG, 'oid IN ?')),
-        pointing_of='SELECT oid, tid, encoding, checksum, data_tid, large FROM obj'
-                    ' FORCE INDEX (obj_special_oid_tid)'
+        pointing_of=f'SELECT oid, tid, encoding, checksum, data_tid, large FROM {BY_MARK}'
                     ' WHERE special IN (1, 2) AND oid IN ? AND tid > ?',
-        collected_oids='SELECT oid FROM obj FORCE INDEX (obj_special_oid_tid)'
+        collected_oids=f'SELECT oid FROM {BY_MARK}'
                        ' WHERE special = 2 AND oid > ? ORDER BY special, oid LIMIT ?',
         recorded="SELECT t FROM JSON_TABLE(?, '$[*]' COLUMNS (t BIGINT PATH '$')) AS wanted"
                  ' WHERE (SELECT oid FROM obj FORCE INDEX (obj_tid_oid)'
@@ -151,11 +183,12 @@ class MysqlDialect(schema.Dialect):
                  ' STRAIGHT_JOIN obj FORCE INDEX (PRIMARY) ON oid = o AND tid = last',
     )
 
-    def __init__(self, engine):
+    def __init__(self, engine, run=None):
         self._engine = engine
+        self._run = run
 
     def adapt(self, statement):
-        return Statement(statement)
+        return Statement(statement, self._run)
 
     def create(self):
         """The table `config` comes last: with it, the database is complete."""

@@ -324,6 +324,23 @@ def _reported(server: Server) -> Disk | None:
     return found and ReportedDisk(server, found)
 
 
+def can_sort(server: Server, spare: int) -> bool:
+    """Return whether a copy of `obj` and two sort files are known to fit, beside `spare` bytes."""
+    host, data, temporary, size = server.execute(
+        "SELECT @@hostname, @@datadir, COALESCE(NULLIF(@@innodb_tmpdir, ''), @@tmpdir),"
+        ' data_length + index_length FROM information_schema.tables'
+        " WHERE table_schema = DATABASE() AND table_name = 'obj'").fetchone()
+    for directory in data, *temporary.split(':'):
+        if host == socket.gethostname() and os.path.isdir(directory):
+            found: Any = _local(directory)
+        else:
+            found = _reported(server) and server.execute(
+                DISK.replace('@@datadir', 'BINARY %s'), (directory + '/',)).fetchone()
+        if not found or found[0] < 3 * (size or 0) + FULL + spare:      # no size under an ALTER
+            return False
+    return True
+
+
 def _drop_substitutes(server: Server) -> None:
     """Drop tables that hold only space, if the server has given them another engine."""
     for table, wanted in (TABLE, 'MyISAM'), (mysql_probe.TABLE, mysql_probe.ENGINES[server.kind]):
