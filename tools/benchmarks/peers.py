@@ -487,11 +487,11 @@ class RelStorageMySQL(Peer):
     """`address` is the socket of the server."""
 
     name = 'RelStorage, MariaDB'
+    # For later ones it writes what only MySQL understands.
+    version_option = '--version=5.7.40-MariaDB'
 
     def start(self):
-        # For later ones it writes what only MySQL understands.
-        self.server = Server(os.path.join(self.dir, 'mariadb'),
-                             '--version=5.7.40-MariaDB').__enter__()
+        self.server = Server(os.path.join(self.dir, 'mariadb'), self.version_option).__enter__()
         self.server.execute('CREATE DATABASE bench')
         self.address = str(self.server.socket)
 

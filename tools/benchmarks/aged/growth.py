@@ -1,7 +1,8 @@
 """How time and memory grow with an aged database: `tools/bench --growth`.
 
-The pack is last, so that every step sees all records.  The disk holds at most two copies and the
-backup.  A run takes long, so it continues after a failure with the steps that are still possible.
+The pack is last, so that every step sees all records.  The disk holds at most the source, two copies
+and the backup.  A run takes long, so it continues after a failure with the steps that are still
+possible.
 """
 import json
 import shutil
@@ -14,13 +15,25 @@ from pathlib import Path
 
 from ..peers import ROOT, BenchError
 from . import database
+from .database import Contents
 from .meter import Meter
+from .relstorage_site import new_relstorage
 from .steps import Site, new_site, pack_file
 
+JOBS = 'import', 'backup', 'rebuild', 'check', 'restore', 'pack'
 SIZES = [2_000_000, 20_000_000]     # records
-SPACE = 3.2                         # bytes of disk per byte of data
-SPACE_WITH_MARIADB = 8
+SPACE = 4.3                         # bytes of disk per byte of data
+SPACE_WITH_MARIADB = 9
 WARNINGS = 10                       # shown for each step
+
+
+def with_prerequisites(wanted: list[str]) -> set[str]:
+    jobs = {'import', *wanted}
+    if jobs >= {'rebuild', 'pack'}:     # a pack is measured with one copy
+        jobs.add('restore')
+    if 'restore' in jobs:
+        jobs.add('backup')
+    return jobs
 
 
 class Run:
@@ -30,37 +43,60 @@ class Run:
     def __init__(self, records: int, options: Namespace) -> None:
         self.records, self._profiler = records, options.profiler
         self._options = options
+        self._jobs = with_prerequisites(options.workloads)
         self.title = '%g GB' % (records * database.SIZE / 1e9)
         self.meters: dict[str, Meter] = {}
         self.failed: list[str] = []
         self._output = sys.stderr if options.json else sys.stdout
 
     def run(self, folder: Path) -> None:
-        path, backup = folder / 'source' / 'Data.fs', folder / 'backup'
-        pool = self._options.buffer_pool if 'neo-mysql' in self._options.peers else None
-        path.parent.mkdir()
+        options = self._options
+        path = folder / 'Data.fs'
         contents = database.write(path, self.records)
         self._say('%s: %d records of %d objects' % (self.title, contents.records, contents.objects))
-        with new_site(ROOT, profiler=self._profiler, pool=pool) as site:
-            if not self._step(site, 'import', lambda: site.migrate(path),
-                              lambda: site.verify(contents)):
-                return
-            self._step(None, 'pack of FileStorage', lambda: pack_file(path))
-            shutil.rmtree(path.parent)
-            has_backup = self._step(site, 'backup', lambda: site.backup(backup))
-            if self._step(site, 'rebuild', site.rebuild):
-                self._step(site, 'check', site.check)
-        if not has_backup:
-            return
-        with new_site(ROOT, profiler=self._profiler, pool=pool) as site:
-            if self._step(site, 'restore', lambda: site.restore(backup),
-                          lambda: site.verify(contents)):
-                shutil.rmtree(backup)
-                self._step(site, 'pack', site.pack, lambda: site.verify_pack(contents))
+        self._run_neo(ROOT, '', path, contents)
+        if options.against:
+            self._run_neo(options.against, options.against.name, path, contents)
+        if 'relstorage-mysql' in options.peers:
+            self._run_relstorage(path, contents)
+        self._step(None, 'FileStorage', 'pack', lambda: pack_file(path))
 
-    def _step(self, site: Site | None, name: str, job: Callable[[], Meter],
+    def _run_neo(self, root: Path, peer: str, path: Path, contents: Contents) -> None:
+        pool = self._options.buffer_pool if 'neo-mysql' in self._options.peers else None
+        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
+            backup = Path(folder, 'backup')
+            with new_site(root, profiler=self._profiler, pool=pool) as site:
+                if not self._step(site, peer, 'import', lambda: site.migrate(path),
+                                  lambda: site.verify(contents)):
+                    return
+                has_backup = self._step(site, peer, 'backup', lambda: site.backup(backup))
+                if 'rebuild' not in self._jobs or self._step(site, peer, 'rebuild', site.rebuild):
+                    self._step(site, peer, 'check', site.check)
+                if 'restore' not in self._jobs:
+                    self._step(site, peer, 'pack', site.pack, lambda: site.verify_pack(contents))
+                    return
+            if not has_backup:
+                return
+            with new_site(root, profiler=self._profiler, pool=pool) as site:
+                if self._step(site, peer, 'restore', lambda: site.restore(backup),
+                              lambda: site.verify(contents)):
+                    shutil.rmtree(backup)
+                    self._step(site, peer, 'pack', site.pack, lambda: site.verify_pack(contents))
+
+    def _run_relstorage(self, path: Path, contents: Contents) -> None:
+        peer = 'RelStorage'
+        with new_relstorage(self._options.buffer_pool) as site:
+            if self._step(None, peer, 'import', lambda: site.migrate(path),
+                          lambda: site.verify(contents)):
+                self._step(None, peer, 'pack', site.pack, lambda: site.verify_pack(contents))
+
+    def _step(self, site: Site | None, peer: str, name: str, job: Callable[[], Meter],
               verify: Callable[[], None] | None = None) -> bool:
-        """Return whether the job has finished."""
+        """Return whether the job is wanted and has finished.  `peer` is empty for this checkout."""
+        if name not in self._jobs:
+            return False
+        if peer:
+            name += ' of ' + peer
         try:
             meter = self.meters[name] = job()
             self._say('%s, %s: %.1f s' % (self.title, name, meter.seconds), *meter.lines())
@@ -100,7 +136,8 @@ def table(runs: list[Run]) -> Iterator[str]:
 
 def growth(options: Namespace) -> None:
     runs = [Run(records, options) for records in options.growth or SIZES]
-    space = SPACE_WITH_MARIADB if 'neo-mysql' in options.peers else SPACE
+    has_mariadb = any(peer.endswith('-mysql') for peer in options.peers)
+    space = SPACE_WITH_MARIADB if has_mariadb else SPACE
     needed = space * database.SIZE * max(run.records for run in runs)
     if shutil.disk_usage(tempfile.gettempdir()).free < needed:
         raise BenchError('%s needs %.0f GB of free space. Set TMPDIR to a larger disk' % (

@@ -4,14 +4,16 @@ from pathlib import Path
 from ..peers import Server
 
 LOG_PER_POOL = 3 / 4    # as with MariaDB's defaults
+FREE_PER_MIB = 12       # pages that InnoDB keeps free, likewise
 
 
 class SmallServer(Server):
     """A server with a buffer pool of `pool` MiB."""
 
-    def __init__(self, directory: Path, pool: int) -> None:
+    def __init__(self, directory: Path, pool: int, *options: str) -> None:
         super().__init__(directory, '--innodb-buffer-pool-size=%dM' % pool,
-                         '--innodb-log-file-size=%dM' % (pool * LOG_PER_POOL))
+                         '--innodb-log-file-size=%dM' % (pool * LOG_PER_POOL),
+                         '--innodb-lru-scan-depth=%d' % (min(pool, 128) * FREE_PER_MIB), *options)
         self.name = directory.name
 
     def is_purging(self) -> bool:

@@ -135,7 +135,10 @@ class Site:
         self._neoctl('check')
         ended = self._wait(meter, lambda: re.search(
             'the check of .* has finished: (.*)\n', master.log()[start:]))
-        expect('the result of the check', ended[1], 'all copies are equal')
+        if len(self._cluster.storages) > 1:
+            expect('the result of the check', ended[1], 'all copies are equal')
+        else:
+            expect('the result of the check', ended[1].partition(';')[0], 'nothing wrong was found')
         return meter
 
     def verify(self, contents: Contents) -> None:
