@@ -131,6 +131,18 @@ def test_growth_on_mariadb():
     assert found['rebuild']['mariadb2']['cpu'] > 0
 
 
+@only_in_test_long
+def test_growth_of_some_jobs_beside_peers():
+    need_program('mariadbd')
+    root = BENCH.parents[1]
+    found = json.loads(bench('check', 'pack', '--growth', '2000', '--against', str(root),
+                             '--peers', 'relstorage-mysql', '--json'))['2000']
+    jobs = ['import', 'check', 'pack']
+    assert list(found) == [*jobs, *['%s of %s' % (job, root.name) for job in jobs],
+                           'import of RelStorage', 'pack of RelStorage', 'pack of FileStorage']
+    assert found['pack of RelStorage']['mariadb1']['cpu'] > 0
+
+
 def test_the_scaling_table():
     """This test starts the tool as its users do."""
     has_links = shutil.which('cc') and can_link()

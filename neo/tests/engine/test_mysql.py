@@ -423,6 +423,21 @@ def test_what_calls_cost(server, database):
     engine.close()
 
 
+@pytest.mark.parametrize('changed, steps', [(range(600), 4000), ((0, 599), 1300)])
+def test_a_pack_deletes_by_a_scan_only_where_most_rows_go(database, changed, steps):
+    first, second = MAX_ID - 3, MAX_ID - 2      # equal as floating-point numbers
+    with closing(MysqlEngine(database)) as engine:
+        for tid, oids in (first, range(600)), (second, changed):
+            add(engine, tid, tid, [metadata()], [record(oid, b'data') for oid in oids])
+        engine.commit()
+        engine._server.execute('FLUSH STATUS')
+        engine.pack((0, 0), Pack(second, second, 0), Placement(1), (0,), 2000)
+        assert status(engine, 'Handler_read_key') < 30
+        assert rows_read(engine) < steps
+        assert engine.revisions((0, 0), MAX_ID, 2000) == [
+            (oid, second if oid in changed else first) for oid in range(600)]
+
+
 def rows_read(engine):
     return status(engine, 'Handler_read%%')
 

@@ -29,6 +29,8 @@ LOGGER = logging.getLogger(__name__)
 ENGINES = 'InnoDB', 'RocksDB'
 SPACE_TABLES = mysql_space.TABLE, mysql_probe.TABLE     # they have nothing but space
 AVERAGE = 1024          # bytes of a record, before any was read
+DENSE = 0.5             # to delete this share of a range, a scan is faster than lookups
+LISTED_KEYS = 499       # in one statement: MariaDB turns 1000 numbers into a slow subquery
 # Fails with WRONG_VALUE if the last entry of the journal is gone, and else changes nothing.  Unlike
 # a query, it needs no round trip of its own, and keeps the statements behind it from running.
 IS_CURRENT = ('SET SESSION completion_type ='
@@ -330,12 +332,21 @@ class MysqlEngine(SqlEngine):
     def _as_set(self, oids):
         return tuple(oids)
 
-    def _remove_packed(self, gone, special, amount):
+    def _remove_packed(self, gone, special, *args):
         """Keep the other recent objects: with `keep-history`, packs are frequent."""
         for oid, _ in gone:
             if special.touches_current(oid):
                 self._recent.forget(oid)
-        return super()._remove_packed(gone, special, amount)
+        return super()._remove_packed(gone, special, *args)
+
+    def _drop_packed(self, keys, density):
+        if density < DENSE:
+            self._drop_records(keys)
+            return
+        self._chains.removed(keys)
+        for start in range(0, len(keys), LISTED_KEYS):
+            part = keys[start:start + LISTED_KEYS]
+            self._write(self._sql.drop_in_range, (*part[0], *part[-1], part))
 
     def _unused(self):
         return 0

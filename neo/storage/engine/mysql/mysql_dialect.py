@@ -159,6 +159,9 @@ class MysqlDialect(schema.Dialect):
                  f' WHERE tid = t AND {schema.OID_WANTED} LIMIT 1) IS NOT NULL',
         collected='SELECT COUNT(DISTINCT oid) FROM obj WHERE special = 2 AND oid < %d'
                   % schema.CHUNKS,
+        # Without the additions, a server would look up each listed key instead of scanning.
+        drop_in_range=f'DELETE obj FROM {BY_OID} WHERE (oid, tid) >= (?, ?)'
+                      ' AND (oid, tid) <= (?, ?) AND (oid + 0, tid + 0) IN ?',
         transaction_sizes='SELECT LENGTH(user) + LENGTH(description) + LENGTH(extension)'
                           ' + LENGTH(oids) FROM trans WHERE tid >= ? AND tid <= ?'
                           f" AND {schema.TID_WANTED} ORDER BY tid LIMIT ?",

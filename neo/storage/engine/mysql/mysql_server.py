@@ -343,4 +343,6 @@ def _literal(value):
         return "_utf8mb4 x'%s'" % value.encode().hex()
     if type(value) is tuple:            # of integers, for IN
         return '(%s)' % ', '.join(['%d' % it for it in value])
+    if type(value) is list:             # of pairs of integers, likewise
+        return '(%s)' % ', '.join(['(%d, %d)' % pair for pair in value])
     return '%d' % value

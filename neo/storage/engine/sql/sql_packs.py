@@ -25,7 +25,7 @@ class SqlPacks(Engine):
     def _pack(self, after, pack, placement, rows, amount):
         left, look, looked_at, removed, oids, tids = amount, amount, 0, 0, [], set()
         # Looking for the last few would cost as many statements as for all before.
-        while after is not None and left > amount // 4 and looked_at < LOOKED_AT * amount:
+        while after is not None and left > amount // 2 and looked_at < LOOKED_AT * amount:
             looked_at += look
             (after, count, deleted, emptied), left = self._pack_some(
                 after, pack, placement, rows, look, left)
@@ -43,7 +43,7 @@ class SqlPacks(Engine):
         gone, special = self._gone(pack, placement, rows, found, beyond)
         if not gone:
             return Packed(next, 0, ()), limit
-        removed, left = self._remove_packed(gone, special, limit)
+        removed, left = self._remove_packed(gone, special, limit, len(gone) / len(found))
         if len(removed) < len(gone):
             next = removed[-1] if removed else after
         return self._packed(next, removed, special), left
@@ -168,8 +168,9 @@ class SqlPacks(Engine):
             key = self._next(*key)
         return key
 
-    def _remove_packed(self, gone, special, amount):
-        """As many of these as cost about `amount`.  Returns them, and what is left of that."""
+    def _remove_packed(self, gone, special, amount, density=0):
+        """As many of these as cost about `amount`.  Returns them, and what is left of that.
+        `density` is their share of a range of keys, if a scan has found them."""
         removed = []
         for key in gone:
             if amount <= 0:
@@ -186,9 +187,12 @@ class SqlPacks(Engine):
         for key, data_tid in special.left_by(removed):
             self._take_data(*key, data_tid, larges)
         self._drop_large([(large,) for large in larges])
-        self._drop_records(removed)
+        self._drop_packed(removed, density)
         self._space.removed(len(removed))
         return removed, amount
+
+    def _drop_packed(self, keys, density):
+        self._drop_records(keys)
 
     def _has_room_for_undos(self, removed, special):
         """Return whether the undos that point to these revisions can get their data.  The first
