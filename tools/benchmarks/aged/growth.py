@@ -1,8 +1,8 @@
 """How time and memory grow with an aged database: `tools/bench --growth`.
 
-The pack is last, so that every step sees all records.  The disk holds at most the source, two copies
-and the backup.  A run takes long, so it continues after a failure with the steps that are still
-possible.
+The pack is last, so that every step sees all records.  The disk holds at most the source, two
+copies and the backup.  A run takes long, so it continues after a failure with the steps that are
+still possible.
 """
 import json
 import shutil
