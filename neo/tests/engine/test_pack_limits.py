@@ -34,6 +34,18 @@ def test_an_undo_takes_over_the_data(engine: Any, size: int, large_rows: int) ->
     assert engine._space.turn == (0 if large_rows else 2 * size) + 2 * KiB
 
 
+@pytest.mark.parametrize('revisions, last, removed', [
+    ([], None, 0),
+    ([2, 2, 2], (2, 21), 2),            # half of the amount is enough
+    ([1, 1, 1, 1, 9], (5, 53), 4),      # it looks further, and finds more than it may remove
+])
+def test_where_a_slice_ends(engine: Any, revisions: list[int], last: Any, removed: int) -> None:
+    for oid, count in enumerate(revisions, 1):
+        write(engine, oid, *[(10 * oid + number, b'data') for number in range(count)])
+    packed = engine.pack((0, 0), Pack(100, 100, 0), UNPARTITIONED, (0,), 4)
+    assert (packed.next, packed.removed) == (last, removed)
+
+
 def test_pruning_needs_space_for_the_log(engine: Any) -> None:
     engine.commit()
     engine.prune(list(range(1, 101)))
