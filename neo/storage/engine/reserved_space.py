@@ -48,7 +48,7 @@ class Reserve:
 
     def close(self) -> None:
         os.close(self._descriptor)
-        with suppress(FileNotFoundError):
+        with suppress(OSError):         # a failing disk may be read-only by now
             os.unlink(self.path)
 
     def release_all(self) -> None:

@@ -1,8 +1,9 @@
 """Large values on a file system of their own, behind a mount point or a symbolic link."""
 import os
 import shutil
+import subprocess
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -175,7 +176,7 @@ def test_the_volume_of_another_storage(path: str, volume: Volume, values: int) -
     shutil.rmtree(other + '-large')
     os.symlink(path + '-large', other + '-large')
     for call in opened, reset:
-        with pytest.raises(EngineError, match='belongs to another database'):
+        with pytest.raises(EngineError, match='belongs? to another database'):
             call(other)
     os.unlink(other)
     with pytest.raises(EngineError, match='exists without its database'):
@@ -217,3 +218,104 @@ def test_a_read_only_volume_is_refused(path: str, volume: Volume) -> None:
     volume.protect()
     with pytest.raises(EngineError, match='no permission to write .*-large'):
         opened(path)
+
+
+def test_a_read_only_volume_is_ignored_until_it_was_used(path: str, tmp_path: Path) -> None:
+    """NEO 2.4 ran beside such a volume."""
+    with opened(path) as engine:
+        assert not intact(engine)
+    with closing(Volume(tmp_path / 'cheap', 40 * MiB, path)) as volume:
+        volume.protect()
+        with opened(path) as engine:
+            write(engine, 1, 0, 1)
+            assert intact(engine) == 2 and engine.space().volume is None
+    with closing(Volume(tmp_path / 'cheap', 40 * MiB, path)) as volume:
+        with opened(path) as engine:
+            assert engine.space().volume
+        volume.protect()
+        with pytest.raises(EngineError, match='no permission to write .*-large'):
+            opened(path)
+
+
+@pytest.mark.parametrize('kind', ['missing', 'new', 'old copy', 'no stamp', 'empty stamp'])
+def test_reset_spares_a_volume_of_unknown_origin(path: str, volume: Volume, kind: str) -> None:
+    other, stamp = path + '.other', Path(path + '-large/stamp')
+    if kind != 'missing':
+        with opened(other) as engine:
+            write(engine, 1, *range('stamp' in kind))
+        shutil.rmtree(other + '-large', ignore_errors=True)
+    with opened(path) as engine:
+        write(engine, 1, 0)
+    if kind == 'old copy':
+        shutil.copy(path, other)
+    with opened(path) as engine:
+        write(engine, 2, 1)
+    if kind == 'no stamp':
+        stamp.unlink()
+    elif kind == 'empty stamp':
+        stamp.write_bytes(b'')
+    os.symlink(path + '-large', other + '-large')
+    with pytest.raises(EngineError, match='nothing was deleted.* empty that directory'):
+        reset(other)
+    assert large_bytes(path) == 2 * SIZE
+    shutil.rmtree(path + '-large/0000')
+    stamp.unlink(missing_ok=True)
+    assert reset(other) == (kind != 'missing')
+
+
+def test_reset_after_a_kill(path: str, volume: Volume) -> None:
+    """The stamp is ahead of the file, whose last commits are in the log."""
+    with opened(path) as engine:
+        write(engine, 1, 0)
+        left = {file: file.read_bytes() for file in (Path(path), Path(path + '-wal'))}
+    for file, data in left.items():
+        file.write_bytes(data)
+    assert reset(path) and not os.listdir(path + '-large')
+
+
+def test_the_reserve_of_a_killed_storage_makes_room_for_the_stamp(path: str,
+                                                                  volume: Volume) -> None:
+    """An empty stamp needs a new block, as any stamp does with copy-on-write."""
+    with opened(path) as engine:
+        write(engine, 1, 0)
+    os.truncate(path + '-large/stamp', 0)
+    Path(path + '-large/space-reserve').write_bytes(bytes(MiB))
+    volume.fill()
+    with opened(path, MiB) as engine:
+        assert intact(engine) == 1
+
+
+def test_the_database_is_closed_if_its_volume_turns_read_only(path: str, volume: Volume) -> None:
+    with ExitStack() as stack, opened(path) as engine:
+        write(engine, 1, 0)
+        stack.enter_context(closing(SmallDisk(path + '-large', MiB))).protect()
+    with opened(path) as engine:
+        assert intact(engine) == 1
+
+
+def test_a_bind_mount_of_the_same_disk(path: str, disk: SmallDisk) -> None:
+    """It shares the reserve, and is required even if its mount point vanishes with it."""
+    source, point = disk.folder + '/files', path + '-large'
+    os.mkdir(source)
+    os.mkdir(point)
+    subprocess.run(['mount', '--bind', source, point], check=True)
+    with opened(path) as engine:
+        assert engine.space().volume is None
+    subprocess.run(['umount', point], check=True)
+    os.rmdir(point)
+    with pytest.raises(EngineError, match='-large is missing'):
+        opened(path)
+
+
+def test_a_volume_that_is_mounted_later_waits_for_a_restart(path: str, tmp_path: Path) -> None:
+    with opened(path) as engine, closing(Volume(tmp_path / 'cheap', 40 * MiB, path)):
+        write(engine, 1, 0, 1)
+        assert intact(engine) == 2 and not large_bytes(path)
+
+
+def test_the_reserve_shrinks_after_a_large_promise(path: str, volume: Volume) -> None:
+    volume.resize(200 * MiB)
+    with opened(path, MiB) as engine:
+        assert not engine.promise(1, 150 * MiB, 150, False, [record(1, bytes(MiB))] * 150)
+        write(engine, 2, 0)
+        assert volume.free() > 150 * MiB

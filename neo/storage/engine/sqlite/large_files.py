@@ -160,9 +160,9 @@ class LargeDirectory:
         return bool(self.numbers()) or self.is_volume() and os.path.exists(self.stamp_path)
 
     def check_mounted(self, is_expected: bool) -> None:
-        """Refuse a dangling link and, if a volume `is_expected`, an empty directory."""
+        """Refuse a dangling link and, if a volume `is_expected`, an empty or read-only directory."""
         if self.is_volume():
-            if not os.access(self.path, os.W_OK):
+            if is_expected and not os.access(self.path, os.W_OK):
                 raise EngineError('no permission to write %s' % self.path)
         elif os.path.islink(self.path) or (
                 is_expected and os.path.isdir(self.path) and not os.listdir(self.path)):
@@ -175,7 +175,7 @@ class LargeDirectory:
     def matching_stamp(self, expected: Stamp | None, size: int, claimed: int = 0) -> Stamp | None:
         """Return the stamp, or None if there is no intact one.  Raise EngineError unless it suits a
         database with `size` bytes here.  `expected` is None if that never had any."""
-        self.check_mounted(is_expected=False)
+        self.check_mounted(is_expected=bool(claimed))
         try:
             with open(self.stamp_path, 'rb') as file:
                 found = _unpacked(file.read(STAMP_SIZE))

@@ -144,7 +144,7 @@ class SqliteEngine(SqlEngine):
 
     def _remember_volume(self) -> None:
         """Make later starts refuse a missing volume, even one that has no values yet."""
-        is_volume = self._extents.files.is_volume()
+        is_volume = self._extents.uses_volume
         if is_volume != bool(self._values.get(CLAIMED)):
             self._change()
             self.put(CLAIMED, self._extents.claim(self.commit) if is_volume else 0)
@@ -586,9 +586,9 @@ def reset(database, dry_run=False):
         if has_file and ids_of(path)[0] != APPLICATION_ID:
             raise EngineError('%s is not a NEO database, and was not deleted' % path)
         large.check_mounted(is_expected=not has_file or bool(_peek(path, CLAIMED)))
-        state = has_file and _peek(path, STATE)
-        if isinstance(state, list) and large.is_volume() and os.path.exists(large.stamp_path):
-            large.matching_stamp(Stamp(state[0], sys.maxsize), 0)   # refuses another storage's
+        if large.is_volume() and large.is_taken() and not (has_file and _owns(path, large)):
+            raise EngineError('nothing was deleted, because %s may belong to another database. If'
+                              ' no storage needs its files, empty that directory' % large.path)
         exists = bool(has_file or large.is_taken() or os.path.exists(path + '-wal'))
         if dry_run:
             return exists
@@ -601,6 +601,15 @@ def reset(database, dry_run=False):
         return exists
     except (sqlite3.Error, OSError) as error:
         raise explain(path, error) from error
+
+
+def _owns(path: str, large: LargeDirectory) -> bool:
+    """Return whether the stamp is this database's.  A log may have any later generation."""
+    with suppress(EngineError, TypeError, ValueError):      # the state may be missing or corrupt
+        identity, generation, *_ = _peek(path, STATE)
+        latest = sys.maxsize if os.path.exists(path + '-wal') else generation
+        return large.matching_stamp(Stamp(identity, latest), 0) is not None
+    return False
 
 
 def _delete(path):

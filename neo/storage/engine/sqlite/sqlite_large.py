@@ -78,7 +78,7 @@ class LargeValues:
 
     def __init__(self, tables: Tables, synchronous: str) -> None:
         self._tables, self._synchronous = tables, synchronous
-        self.has_dropped = False
+        self.has_dropped = self.uses_volume = False
         self.files = LargeFiles(tables.path, syncs=synchronous != 'OFF')
         self._stamp = Stamp(secrets.token_hex(16), 0)       # as of the last commit
         self.size = 0                       # bytes
@@ -116,17 +116,18 @@ class LargeValues:
         expected = self._stamp if self._has_extents else None
         if files.matching_stamp(expected, self.size, claimed) is None and self.size:
             self._warn_once('its stamp is empty or corrupt, and is written again')
+        self.uses_volume = files.is_volume() and os.access(files.path, os.W_OK)
         try:
             with suppress(FileNotFoundError):
-                files.open_stamp(os.O_CREAT if files.is_volume() else 0)
+                files.open_stamp(os.O_CREAT if self.uses_volume else 0)
         except PermissionError:
             raise EngineError('no permission to write %s' % files.stamp_path) from None
+        if self.uses_volume and files.is_on_another_disk():
+            files.reserve = Reserve(files.path + '/space', lambda: 0, self._tables.space.kept)
+            self._tables.space.volume = files.reserve
         if self._has_extents or os.path.exists(files.stamp_path):
             self._recover()
             self._tables.space.take_back()
-        if files.is_volume() and files.is_on_another_disk():
-            files.reserve = Reserve(files.path + '/space', lambda: 0, self._tables.space.kept)
-            self._tables.space.volume = files.reserve
 
     def claim(self, commit: Callable[[], None]) -> int:
         """Stamp the directory with a generation that no earlier copy of it has, and return that."""
