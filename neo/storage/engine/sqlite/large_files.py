@@ -204,14 +204,14 @@ class LargeDirectory:
         return found
 
     def delete(self) -> None:
-        """Remove the directory, except for what others have put there."""
+        """Remove the directory, except for what others have put there, such as a subvolume."""
         with suppress(FileNotFoundError), open(self.stamp_path, 'r+b') as stamp:
             lock_log(stamp.fileno(), fcntl.LOCK_EX)
         for path in [*map(self.path_of, self.numbers()), self.path + '/space-reserve',
                      self.stamp_path]:
             with suppress(FileNotFoundError):
                 os.unlink(path)
-        for group in [*self._groups(), '']:
+        for group in self._groups() if self.is_volume() else [*self._groups(), '']:
             with suppress(OSError):
                 os.rmdir(os.path.join(self.path, group))
 
