@@ -1,8 +1,10 @@
 """Large values on a file system of their own, behind a mount point or a symbolic link."""
+import ctypes
 import os
 import shutil
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
@@ -12,9 +14,11 @@ import pytest
 from neo.protocol.limits import KiB, MiB
 from neo.protocol.types import MAX_ID, Pack
 from neo.storage.engine.interface import EngineError
+from neo.storage.engine.sqlite.large_files import LargeDirectory
 from neo.storage.engine.sqlite.sqlite import check_complete, reset
 
 from ..database_files import large_bytes
+from ..forkserver import CLONE_NEWNS, MS_PRIVATE, MS_REC
 from ..full_disk import SmallDisk, Volume
 from .rewriting import ORDER, prepare
 from .samples import add, pack_all, record
@@ -319,3 +323,34 @@ def test_the_reserve_shrinks_after_a_large_promise(path: str, volume: Volume) ->
         assert not engine.promise(1, 150 * MiB, 150, False, [record(1, bytes(MiB))] * 150)
         write(engine, 2, 0)
         assert volume.free() > 150 * MiB
+
+
+def test_a_link_within_the_disk_is_stamped_once(tmp_path: Path) -> None:
+    (tmp_path / 'files').mkdir()
+    (tmp_path / 'data-large').symlink_to('files')
+    stamps = set()
+    for _ in range(2):
+        with opened(str(tmp_path / 'data')):
+            stamps.add((tmp_path / 'files/stamp').read_bytes())
+    assert len(stamps) == 1
+
+
+def test_a_stamp_in_a_plain_directory_does_not_block_a_new_database(tmp_path: Path) -> None:
+    (tmp_path / 'data-large').mkdir()
+    (tmp_path / 'data-large/stamp').touch()
+    with opened(str(tmp_path / 'data')):
+        assert not (tmp_path / 'data-large').exists()
+
+
+@pytest.mark.parametrize('volume', ['mount'], indirect=True)
+def test_a_volume_is_recognized_by_its_device_alone(path: str, volume: Volume) -> None:
+    """Without /proc, a mount looks like a btrfs subvolume."""
+    def look() -> bool:
+        libc = ctypes.CDLL(None)
+        if libc.unshare(CLONE_NEWNS) or libc.mount(None, b'/', None, MS_REC | MS_PRIVATE, None):
+            pytest.skip('a thread cannot have its own mounts here')
+        assert not libc.mount(b'none', b'/proc', b'tmpfs', 0, None)
+        return LargeDirectory(path).is_volume()
+
+    with ThreadPoolExecutor(1) as thread:
+        assert thread.submit(look).result()

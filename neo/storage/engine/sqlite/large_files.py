@@ -160,7 +160,7 @@ class LargeDirectory:
         return bool(self.numbers()) or self.is_volume() and os.path.exists(self.stamp_path)
 
     def check_mounted(self, is_expected: bool) -> None:
-        """Refuse a dangling link and, if a volume `is_expected`, an empty or read-only directory."""
+        """Refuse a dangling link and, if a volume `is_expected`, an empty or read-only folder."""
         if self.is_volume():
             if is_expected and not os.access(self.path, os.W_OK):
                 raise EngineError('no permission to write %s' % self.path)
