@@ -3,9 +3,6 @@
 The *base* of a partition is the last pack that was completely applied to it, provided that only
 ordinary commits have changed it since.  The next pack then visits the objects WRITTEN since the
 base, and those that were COLLECTED.  Without a base, it must SCAN.
-
-A scan that finds much to remove may pause for a pass in tid order.  `after` is then the position of
-that pass, or empty if there must be none; NEO 2.2 ignores it.
 """
 from collections.abc import Collection
 
@@ -44,10 +41,6 @@ class PackBases:
     def advance(self, stage: int, after: tuple[int, ...]) -> None:
         self.stage, self.after = stage, after
         self._state.put(pack_stage=(stage, after, self._since))
-
-    def may_pass(self, pack: Pack) -> bool:
-        """Return whether the scan's pass in tid order is still to come, or is unfinished."""
-        return () < tuple(self.after) < (pack.tid, MAX_ID)
 
     def may_collect(self, pack: Pack) -> bool:
         """Return whether collected deletions count for this pack that did not for the base."""

@@ -9,7 +9,6 @@ earlier pack left it needs no scan of all keys (pack_bases.py).
 """
 import logging
 from collections.abc import Callable, Collection
-from contextlib import suppress
 
 from ..cluster.formatting import size_text
 from ..cluster.ids import tid_text
@@ -32,7 +31,7 @@ from .replication.watermarks import Cells
 
 PACK = 'pack'                   # background work
 START = 0, 0                    # (oid, tid): before all revisions
-PASS_WEIGHT = 0.9               # of a rewrite or the pass in tid order, in the progress of a scan
+REWRITE_WEIGHT = 0.9            # in the progress of a pack
 # Revisions.  A stage with quick slices raises the amount far beyond what the next one can do.
 LARGEST_SLICE = 5000
 MOST_SCATTERED = 1000
@@ -207,9 +206,6 @@ class PackSlices:
         if self._bases.stage != SCAN:
             self._pack_changes(min(amount, MOST_SCATTERED))
             return
-        if self._bases.may_pass(self.pack) and node.engine.prefers_tid_order(self._removed):
-            self._pack_superseded(amount)
-            return
         try:
             packed = node.engine.pack(
                 self._after, self.pack, node.placement, self._active,
@@ -240,32 +236,11 @@ class PackSlices:
         if self._node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
             self._report(0)
 
-    def _pack_superseded(self, amount: int) -> None:
-        node, bases = self._node, self._bases
-        try:
-            next = self._count(node.engine.pack_superseded(
-                bases.after, self.pack, node.placement, self._active, amount))
-        except BrokenData as error:
-            self._conditions.broken(error)
-            next = None                 # the scan can skip corrupt data
-        bases.advance(SCAN, next or (self.pack.tid, MAX_ID))
-        self._save()
-        self._report_scan()
-
     def _report_scan(self) -> None:
-        """The shares of the oids and of the time are the best estimates there are."""
+        """The share of the oids is the best estimate there is."""
         node = self._node
-        if node.now - self._reported_at < limits.PROGRESS_INTERVAL:
-            return
-        scanned = min(999, 1000 * self._after[0] // max(1, node.engine.last_oid() + 1))
-        self._report(scanned + int((999 - scanned) * PASS_WEIGHT * self._share_passed()))
-
-    def _share_passed(self) -> float:
-        tid, _ = self._bases.after or START
-        with suppress(BrokenData):
-            for first in self._node.engine.metadata_tids(0, tid, 1) if tid else ():
-                return float(min(1, (tid - first) / max(1, self.pack.tid - first)))
-        return 0
+        if node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
+            self._report(min(999, 1000 * self._after[0] // max(1, node.engine.last_oid() + 1)))
 
     def _pack_changes(self, amount: int) -> None:
         node, bases = self._node, self._bases
@@ -334,5 +309,5 @@ class PackSlices:
 
     def _report(self, thousandths: int) -> None:
         self._reported_at = self._node.now
-        thousandths += int((1000 - thousandths) * PASS_WEIGHT * self._rewrites.share)
+        thousandths += int((1000 - thousandths) * REWRITE_WEIGHT * self._rewrites.share)
         self._node.send(self._node.master, PackProgress(self.pack, thousandths, self._removed))

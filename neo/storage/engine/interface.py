@@ -349,15 +349,6 @@ class Engine(ABC):
         """Continue the Rewrite with about `amount` rows.  BrokenData: it was abandoned."""
         raise NotImplementedError
 
-    def prefers_tid_order(self, removed):
-        """Return whether a scan that has removed so many should make way for `pack_superseded`."""
-        return False
-
-    def pack_superseded(self, after, pack, placement, rows, amount):
-        """Remove some of the revisions that `pack` would, after `after`, a (tid, oid), and the
-        oldest of each object first.  Returns and raises like `pack`, which must do the rest."""
-        return Packed(None, 0, ())
-
     @abstractmethod
     def pack_written(self, after, pack, placement, rows, amount):
         """Do the same for the objects written after `after`, a (tid, oid), and up to `pack.tid`.
@@ -540,4 +531,4 @@ class Engine(ABC):
 # The methods that use the engine's own connection to the database.
 METHODS = frozenset(name for name in Engine.__abstractmethods__ if callable(getattr(Engine, name))
                     ) - {'snapshot_reads', 'hidden_from'}
-METHODS |= {'defer_index', 'build_index', 'pack_superseded', 'rewrite'}
+METHODS |= {'defer_index', 'build_index', 'rewrite'}

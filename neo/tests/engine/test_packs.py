@@ -1,12 +1,10 @@
 """What a pack removes, and what it leaves."""
 import random
-from contextlib import closing
 
 import pytest
 
 from neo.cluster.placement import Placement
 from neo.protocol.types import MAX_ID, Encoding, Pack
-from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
@@ -208,47 +206,6 @@ def test_packing_what_has_changed_equals_a_full_scan(databases, seed):
         assert partial.measure()[0] == full.measure()[0]
         assert [partial.load(oid, MAX_ID) for oid in range(9)] == [
             full.load(oid, MAX_ID) for oid in range(9)]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize('seed', range(20))
-def test_a_pass_in_tid_order_changes_nothing_in_the_result(tmp_path, seed):
-    rnd, part = random.Random(seed), (Placement(3), (0, 2))
-    with closing(SqliteEngine(str(tmp_path / 'data.sqlite'))) as engine:
-        model, dropped = MemoryEngine(), rnd.randrange(50, 200)
-        for tid in range(1, 120):
-            oid = rnd.randrange(12)
-            unusual = [None, COLLECTED, *tids(model, oid)[-3:]] if oid < 5 else []
-            data = rnd.choice([b'%d' % tid, b'a', LARGE, HUGE, *unusual])
-            for one in engine, model:
-                write(one, oid, (tid, data))
-                if tid == dropped:
-                    one.truncate(tid, tid)
-        pack = Pack(rnd.randrange(60, 120), 120, rnd.randrange(120))
-        after, total = (rnd.choice([0, 5]), MAX_ID), 0
-        while after is not None:
-            after, removed, *_ = engine.pack_superseded(after, pack, *part, rnd.choice([1, 5, 99]))
-            total += removed
-            for oid in range(12):       # a gap would make a load return an older revision
-                left = tids(engine, oid)
-                assert left == tids(model, oid)[-len(left):]
-        assert total and total + pack_all(engine, pack, *part) == pack_all(model, pack, *part)
-        assert all_records(engine)[0] == all_records(model)[0]
-        assert engine.measure()[0] == model.measure()[0]
-        assert not engine._execute('SELECT id FROM large WHERE id > 0'
-                                   ' EXCEPT SELECT large FROM obj').fetchall()
-
-
-@pytest.mark.parametrize('tid, data, is_truncated', [
-    (40, b'b', True), (60, COLLECTED, True), (71, COLLECTED, False), (60, None, False)])
-def test_the_pass_keeps_the_revision_at_the_pack(tmp_path, tid, data, is_truncated):
-    with closing(SqliteEngine(str(tmp_path / 'data.sqlite'))) as engine:
-        write(engine, 0, (10, b'a'), (20, b'a'))
-        write(engine, 1, (30, b'a'), (tid, data))
-        if is_truncated:
-            engine.truncate(tid, tid)
-        engine.pack_superseded((0, 0), Pack(50, 90, 70), Placement(1), (0,), 1000)
-        assert tids(engine, 0) == [20] and 30 in tids(engine, 1)
 
 
 @pytest.mark.long

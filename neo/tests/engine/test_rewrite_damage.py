@@ -55,7 +55,7 @@ def test_a_record_that_the_last_page_has_lost_is_reported(path: Path, reuses_row
             engine.rewrite(1)
 
 
-@pytest.mark.parametrize('way', ['rewrite', 'scan', 'changes', 'tid order'])
+@pytest.mark.parametrize('way', ['rewrite', 'scan', 'changes'])
 def test_a_corrupt_index_does_not_collect_another_object(path: Path, way: str) -> None:
     for index in 'obj_special', 'obj_pointing':
         replace_bytes(path, index, [GARBAGE, 60], [LIVE, 60])
@@ -64,10 +64,8 @@ def test_a_corrupt_index_does_not_collect_another_object(path: Path, way: str) -
             prepare(engine)
         elif way == 'scan':
             pack_all(engine, PACK)
-        elif way == 'changes':
-            pack_changes(engine, NO_PACK, PACK)
         else:
-            engine.pack_superseded((0, 0), PACK, UNPARTITIONED, (0,), 100)
+            pack_changes(engine, NO_PACK, PACK)
         engine.commit()
         assert tids(engine, LIVE)[-2:] == [30, 80]
 

@@ -1,4 +1,4 @@
-"""A first pack of a long history on SQLite: by rewriting the file, or else in tid order."""
+"""A first pack of a long history on SQLite: by rewriting the file, or else in place."""
 import os
 from collections.abc import Iterator
 from contextlib import closing
@@ -28,14 +28,15 @@ def rewrites() -> bool:
 
 @pytest.fixture
 def script(tmp_path: Any, rewrites: bool) -> Iterator[Script]:
-    """The pack has just begun a new file, or removed the first revision of the last object."""
+    """The pack has just begun a new file, or removed revisions of the first object."""
     script = beginning(engine=SqliteEngine(str(tmp_path / 'data.sqlite')),
                        amounts=AMOUNTS._replace(rewrite_least=1 << (20 if rewrites else 40)))
     records = [samples.record(oid) for oid in OIDS]
     for tid in TIDS:
         samples.add(script.engine, tid, tid, [samples.metadata()], records)
     put_in_force(script, packed(1, 2, PACK))
-    while revisions(script, OIDS[-1]) == len(TIDS) and not is_rewriting(script):
+    script.step(events.Slice(1000))
+    while rewrites and script.node.background and not is_rewriting(script):
         script.step(events.Slice(1000))
     assert is_rewriting(script) == rewrites
     yield script
@@ -62,12 +63,9 @@ def restart(script: Any) -> None:
     script.recover(script.m, 2, cells=packed(2, 3, PACK))
 
 
-def test_the_oldest_transactions_go_first_even_after_a_restart(script: Script) -> None:
-    left = revisions(script, OIDS[-1])
+def test_a_pack_in_place_continues_after_a_restart(script: Script) -> None:
     stop(script)
     restart(script)
-    script.step(events.Slice(1000))
-    assert 50 < revisions(script, OIDS[-1]) <= revisions(script, OIDS[-50]) + 1 < left
     while script.node.background:
         script.wait(PROGRESS_INTERVAL)
         script.step(events.Slice(1000))
@@ -128,19 +126,6 @@ def test_the_log_ends_with_the_obstacle_although_a_retry_has_found_little(tmp_pa
             script.wait(LAZY_COMMIT)
             script.step(events.Slice(100))
         assert 'removed in place, because the file has other hard links' in script.logged[-1]
-
-
-def test_a_storage_without_objects_reports_its_progress(
-        tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr('neo.storage.engine.sqlite.sqlite_packs.MANY', 0)
-    script: Any = Script(engine=SqliteEngine(str(tmp_path / 'data.sqlite')))
-    with closing(script.engine):
-        script.m = script.join()
-        script.recover(script.m, cells=packed(1, 1, PACK))
-        script.wait(PROGRESS_INTERVAL)
-        script.slices()
-        first, *_, last = told(script)
-        assert first.done < 1000 and last == PackProgress(PACK, 1000, 0)
 
 
 def test_a_slice_stays_short_after_many_quick_ones(tmp_path: Any) -> None:

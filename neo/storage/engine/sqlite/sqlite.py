@@ -18,17 +18,13 @@ import msgpack
 from ....protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from ..columns import cut, cut_sums
 from ..guard import guard
-from ..interface import (FEWEST_ROWS, LARGE_COMMIT, MERGED, BrokenData, EngineError, Packed,
-                         Unreadable)
+from ..interface import FEWEST_ROWS, LARGE_COMMIT, MERGED, BrokenData, EngineError, Unreadable
 from ..reserved_space import MARGIN, WORST_ROW
 from ..sql import schema
 from ..sql.sql import SqlEngine
-from ..sql.sql_packs import Special
-from ..sql.sql_reads import oids_in
 from ..sql.sql_writes import ROW_OF_DATA
 from . import sqlite_load_schema as load
 from . import sqlite_loading as loading
-from . import sqlite_packs
 from .large_files import LargeDirectory, Stamp
 from .rewriting.rewrite import SqliteRewrite
 from .sqlite_compaction import Compaction
@@ -473,33 +469,6 @@ class SqliteEngine(SqlEngine):
         if not self.index_deferred:     # its keys would keep the old rowids
             self._compaction.removed(packed.removed)
         return packed
-
-    def prefers_tid_order(self, removed: int) -> bool:
-        if self.index_deferred:         # each lookup would scan the table
-            return False
-        return removed >= max(sqlite_packs.MANY, self._objects // sqlite_packs.OBJECTS_PER_REMOVAL)
-
-    def pack_superseded(self, *args):
-        return self._carefully(self._pack_superseded, *args)
-
-    def _pack_superseded(self, after, pack, placement, rows, amount):
-        upto, collected = pack.tid, pack.collected
-        if (hidden := self.hidden_from()) is not None:
-            upto, collected = min(upto, hidden - 1), min(collected, hidden - 1)
-        limit = min(amount, sqlite_packs.LARGEST_SLICE)
-        positions = self._execute(self._sql.written, (*after, upto, limit)).fetchall()
-        if not positions:
-            return Packed(None, 0, ())
-        last = positions[-1]
-        gone = self._execute(sqlite_packs.SUPERSEDED, (
-            *after, *last, upto, collected, *oids_in(placement, rows))).fetchall()
-        among = self._as_set([oid for oid, _ in gone]), last[0]
-        special = Special(self._execute(self._sql.special_of, among).fetchall(), pack)
-        removed, _ = self._remove_packed(gone, special, amount)
-        if len(removed) < len(gone):
-            oid, tid = removed[-1]
-            last = tid, oid
-        return self._packed(last, removed, special)
 
     def begin_rewrite(self, order):
         if self.index_deferred or self._run_size or self._rewrite is not None:

@@ -5,15 +5,16 @@ from itertools import accumulate, islice, product
 from random import Random
 
 from .....protocol.limits import MiB
+from .....protocol.types import Encoding
 from ... import rows
 from ...interface import BrokenData, Rewrite, RewriteOrder
 from ...sql.lock_journal import LockJournal
+from ...sql.schema import OID_WANTED, POINTING
 from ...sql.sql_reads import oids_in
 from .. import sqlite_load_schema as load
 from ..large_files import FIRST_KEY
 from ..sqlite_database import Database
 from ..sqlite_loading import Loader
-from ..sqlite_packs import REMOVABLE
 from ..sqlite_tables import Tables
 from .new_file import NewFile, Obstacle
 from .records import COPY_COST, DISTURBED, FindGone, Records
@@ -32,9 +33,16 @@ UNEXPECTED = None, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_TOOBIG      # these roll
 
 ROWIDS = 'SELECT IFNULL((SELECT MIN(rowid) FROM obj), 1), IFNULL((SELECT MAX(rowid) FROM obj), 0)'
 _OLDEST_LARGE = '(SELECT IFNULL(large, 0) FROM obj WHERE oid = found.oid ORDER BY tid LIMIT 1)'
+_POINTING = f'SELECT 1 FROM obj INDEXED BY obj_pointing WHERE oid = found.oid AND {POINTING}'
+# The revision `found` is superseded up to the tid ?2, or collected up to ?3.  Objects with any
+# other deletion, or with an undo, are left to the scan.
+REMOVABLE = f"""CASE WHEN EXISTS ({_POINTING}) THEN NOT EXISTS ({_POINTING} AND NOT (
+        tid > found.tid AND tid <= ?3 AND encoding IS {Encoding.COLLECTED:d}))
+    ELSE EXISTS (SELECT 1 FROM obj WHERE oid = found.oid AND tid > found.tid AND tid <= ?2)
+    END AND {OID_WANTED}"""
 # A row takes about 90 bytes besides its data.  From a value in a file on, all revisions stay.
 SAMPLE = f"""SELECT COUNT(*), TOTAL(CASE
-        WHEN tid <= ?5 AND {REMOVABLE} AND MAX(IFNULL(large, 0), {_OLDEST_LARGE}) < {FIRST_KEY} THEN
+        WHEN tid <= ?2 AND {REMOVABLE} AND MAX(IFNULL(large, 0), {_OLDEST_LARGE}) < {FIRST_KEY} THEN
         90 + COALESCE(LENGTH(data), (SELECT LENGTH(data) FROM large WHERE id = found.large), 0) END)
     FROM obj AS found WHERE rowid IN (SELECT value FROM JSON_EACH(?1))"""
 SCHEMA = "SELECT type, name, sql FROM sqlite_master WHERE name NOT LIKE 'sqlite%' ORDER BY rowid"
@@ -109,8 +117,7 @@ class SqliteRewrite(Rewrite):
         count = removable = 0
         while some := list(islice(sample, 1 + self._amount // 4)):
             found, size = self._old.execute(SAMPLE, (
-                str(some), None, None, None, pack.tid, pack.collected,
-                *oids_in(placement, partitions))).fetchone()
+                str(some), pack.tid, pack.collected, *oids_in(placement, partitions))).fetchone()
             count += scale * found
             removable += scale * size
             yield 0
