@@ -1841,10 +1841,12 @@ class ListCurrent:
     before: Tid
     rows: Rows
     background: Bool                # as in `ListRecords`
+    packs: New(Bool, False, since=NEO_2_5)      # a pack up to `before` - 1 is likely to follow
 
     class Answer:
         serials: IndexData          # offsets of the oids in the block, and tids: records/columns.py
         next: Optional(Oid)
+        is_rewriting: New(Bool, False, since=NEO_2_5)   # for that pack: prefer the readers
 
 
 @request(code=301, route='client -> storage')

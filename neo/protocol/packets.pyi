@@ -1059,9 +1059,11 @@ class ListCurrent(_Packet):
     before: int
     rows: tuple[int, ...]
     background: bool
+    packs: bool = ...
     class Answer(_Packet):
         serials: bytes
         next: int | None
+        is_rewriting: bool = ...
 
 class LoadObjects(_Packet):
     oids: tuple[int, ...]

@@ -17,6 +17,7 @@ from .conditions import Conditions
 from .engine.interface import FEWEST_ROWS, LARGE_COMMIT, BrokenData
 from .full_disk import SPACE, Space
 from .masters import Masters, remembered
+from .pack_rewrites import EARLY
 from .pack_slices import PACK, PackSlices
 from .pruning import PRUNE, Pruner
 from .queries import Queried
@@ -105,7 +106,8 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
             BLIND: self.blind.timer, UNCLAIMED: self.reservations.expire, BULK: self.bulk.timer,
             SILENCE: self.silence.check, digests.COMPARED: self.compared.timer}
         self._slices = {PREPARE: self.preparing.slice, LEFTOVERS: self.cleanup.slice,
-                        PACK: self.packing.slice, PRUNE: self.pruner.slice, BULK: self.bulk.slice}
+                        PACK: self.packing.slice, PRUNE: self.pruner.slice, BULK: self.bulk.slice,
+                        EARLY: self.packing.rewrites.early_slice}
 
     def _release(self, client, ttids):
         serve_clients.end_transactions(self, client, ttids)
@@ -278,6 +280,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
     def _watch_space(self):
         self.space.refresh()
         self.packing.retry()
+        self.packing.rewrites.resume_early()
         if self.engine.has_dropped:
             self.want_slices(RELEASE)
 

@@ -24,7 +24,7 @@ from .conditions import Conditions
 from .engine.interface import LARGE_COMMIT, BrokenData, Packed
 from .full_disk import Space
 from .pack_bases import COLLECTED, SCAN, WRITTEN, PackBases
-from .pack_rewrites import Rewrites
+from .pack_rewrites import LARGEST_SLICE, Rewrites
 from .replication.damage import Damage, Place
 from .replication.tombstones import Tombstones
 from .replication.watermarks import Cells
@@ -32,8 +32,6 @@ from .replication.watermarks import Cells
 PACK = 'pack'                   # background work
 START = 0, 0                    # (oid, tid): before all revisions
 REWRITE_WEIGHT = 0.9            # in the progress of a pack
-# Revisions.  A stage with quick slices raises the amount far beyond what the next one can do.
-LARGEST_SLICE = 5000
 MOST_SCATTERED = 1000
 
 
@@ -48,7 +46,7 @@ class PackSlices:
         self._node, self._transactions, self._damage = node, transactions, damage
         self._conditions, self._cells, self._space = conditions, cells, space
         self._tombstones, self._on_packed, self._on_emptied = tombstones, on_packed, on_emptied
-        self._rewrites = Rewrites(node, conditions)
+        self.rewrites = Rewrites(node, conditions)
         self._reported: Pack | None = None      # to the primary, as finished
         self._reported_at = 0.0                 # the progress
         self._careful: int | None = None        # size of the next slice, after corrupt data
@@ -82,7 +80,7 @@ class PackSlices:
             self.pack, self._done = table.last_pack, frozenset()
             self._active, self._after, self._removed = (), START, 0
             self._node.state.put(passed=())
-            self._rewrites.reset()
+            self.rewrites.reset()
         if self.pack != NO_PACK:
             self._node.state.put(marked=tuple(table.key))
         self._bases.keep(self._packable().union(self._cells.behind))
@@ -109,7 +107,7 @@ class PackSlices:
 
     def _reset(self, partitions: Collection[int]) -> None:
         if not set(partitions).isdisjoint(self._active):
-            self._rewrites.reset()
+            self.rewrites.reset()
         self._bases.forget(partitions)
         self._done = self._done.difference(partitions)
         self._active = tuple([partition for partition in self._active
@@ -137,7 +135,7 @@ class PackSlices:
             return
         self._make_room()
         if not self._active:
-            self._rewrites.reset()
+            self.rewrites.reset()
             self._active, self._after = self._bases.begin(self._packable() - self._done), START
         if self._active:
             node.want_slices(PACK)
@@ -151,7 +149,8 @@ class PackSlices:
     def stop(self) -> None:
         self._reported = None
         self._node.no_slices(PACK)
-        self._rewrites.reset()
+        self.rewrites.reset()
+        self.rewrites.end_early()
 
     # -- doing it -------------------------------------------------------------------------------
     def repaired(self, place: Place | None = None) -> None:
@@ -200,7 +199,7 @@ class PackSlices:
         if not self.pack.tid:           # adopted from the source of a copy: nothing is removed
             self._finish()
             return
-        if self._rewrites.is_due(self.pack, self._active, self._removed):
+        if self.rewrites.is_due(self.pack, self._active, self._removed):
             self._rewrite(amount)
             return
         if self._bases.stage != SCAN:
@@ -221,10 +220,11 @@ class PackSlices:
         else:
             self._after = next[0], next[1]
             self._save()
-            self._report_scan()
+            if node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
+                self._report(min(999, 1000 * next[0] // max(1, node.engine.last_oid() + 1)))
 
     def _rewrite(self, amount: int) -> None:
-        rewrite = self._rewrites.slice(amount)
+        rewrite = self.rewrites.slice(amount)
         if rewrite.removed is not None:
             self._removed += rewrite.removed
             self._bases.advance(SCAN, ())       # for the revisions that a rewrite leaves
@@ -235,12 +235,6 @@ class PackSlices:
         self._save()
         if self._node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
             self._report(0)
-
-    def _report_scan(self) -> None:
-        """The share of the oids is the best estimate there is."""
-        node = self._node
-        if node.now - self._reported_at >= limits.PROGRESS_INTERVAL:
-            self._report(min(999, 1000 * self._after[0] // max(1, node.engine.last_oid() + 1)))
 
     def _pack_changes(self, amount: int) -> None:
         node, bases = self._node, self._bases
@@ -290,7 +284,7 @@ class PackSlices:
         is_routine = self._bases.stage != SCAN and (
             POLICIES[KEEP_HISTORY].active(node.table.policies) is not None)
         node.engine.trims_log = not is_routine
-        way = self._rewrites.way or 'in place'
+        way = self.rewrites.way or 'in place'
         node.log('packed %d partitions up to %s: %d revisions were removed %s', len(self._active),
                  tid_text(packed_so_far(self.pack)), self._removed, way,
                  level=logging.DEBUG if is_routine else logging.INFO)
@@ -309,5 +303,5 @@ class PackSlices:
 
     def _report(self, thousandths: int) -> None:
         self._reported_at = self._node.now
-        thousandths += int((1000 - thousandths) * REWRITE_WEIGHT * self._rewrites.share)
+        thousandths += int((1000 - thousandths) * REWRITE_WEIGHT * self.rewrites.share)
         self._node.send(self._node.master, PackProgress(self.pack, thousandths, self._removed))

@@ -7,6 +7,7 @@ from .commit.transactions import Transactions
 from .conditions import Conditions
 from .engine.interface import BrokenData
 from .full_disk import Space
+from .pack_slices import PackSlices
 from .replication.peers.throttle import Throttle
 
 
@@ -14,6 +15,7 @@ class Queried(StorageBase):
     transactions: Transactions
     conditions: Conditions
     space: Space
+    packing: PackSlices
     scans: Throttle
 
     def query(self, method: Callable[..., Any], *args: Any) -> Any:

@@ -12,6 +12,7 @@ from typing import Any
 
 from ..cluster.balancing.nearly_full import low_space
 from ..cluster.nodes.node import Peer, handles, refused
+from ..cluster.nodes.roles import may_send
 from ..cluster.records import columns
 from ..protocol.limits import INDEX_SPAN, INDEX_TRIMMED, INDEX_VARIANTS
 from ..protocol.packets import ListCurrent, LoadIndex, LoadObjects, StoreIndex, TrimIndex
@@ -45,7 +46,10 @@ def list_current(node: Queried, peer: Peer, packet: ListCurrent, request_id: int
     except (OverflowError, TypeError):
         raise node.conditions.broken(BrokenData(
             'the keys of the objects from %#x on are corrupt' % packet.start)) from None
-    node.answer(peer, request_id, ListCurrent.Answer(serials, following))
+    if packet.packs and may_send(peer.role, StoreIndex) and not node.packing.lacks(node.readable):
+        node.packing.rewrites.expect(peer, node.packing.pack._replace(tid=packet.before - 1))
+    is_rewriting = node.packing.rewrites.early is not None
+    node.answer(peer, request_id, ListCurrent.Answer(serials, following, is_rewriting))
 
 
 @handles(LoadObjects, sender=CLIENT, phase=RUNNING)

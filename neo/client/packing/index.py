@@ -14,14 +14,14 @@ from random import Random
 from typing import Any, NamedTuple
 
 from ...protocol.limits import INDEX_KEPT, INDEX_LOADED, INDEX_SPAN
-from ...protocol.packets import LoadIndex, StoreIndex, TrimIndex
+from ...protocol.packets import ListCurrent, LoadIndex, StoreIndex, TrimIndex
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
 from ..exception import BrokenData
 from ..history.iteration import Asked, chunks
 from ..history.scans import Regroup, by_storage
 from .blocks import COLLECTED, DELETED, LIVE, Block, Entry, unsealed
 from .fingerprint import STANDARD
-from .reference_index import BlockRequest, ObjectsLoad, SerialsChunk
+from .reference_index import READ_AT_ONCE, BlockRequest, ObjectsLoad, ReaderLoad, SerialsChunk
 from .unreadable import ROOT
 
 SAMPLES = 8                     # entries of a block that are verified, unless ZODB reads them
@@ -93,11 +93,14 @@ class Index:
     def _list(self, base: int) -> tuple[dict[int, int], int]:
         """Return the current tid of each slot, and the first oid of a later block."""
         def ask(storage: str | None, group: tuple[int, ...], start: int) -> None:
-            asked.append((storage, Asked(self._access, lambda core, *_: core.attempt(SerialsChunk(
-                group, start, self._before, self._background, storage)), group, start)))
+            packet = ListCurrent(start, self._before, group, self._background, packs)
+            asked.append((storage, Asked(self._access, lambda core, *_: core.attempt(
+                SerialsChunk(packet, storage)), group, start)))
+        packs = self._updates and not self._background and self.loaded >= STREAM
         asked: deque[tuple[str | None, Asked]] = deque()
         serials: dict[int, int] = {}
         following = CHUNKS
+        self._is_rewriting = False      # any of the storages
         for storage, group in (every_copy(self._history) if self._background else
                                zip(repeat(None), self._history.groups())):
             ask(storage, group, base)
@@ -108,7 +111,8 @@ class Index:
                 for group in answer.groups:
                     ask(storage, group, one.position)
                 continue
-            (slots, tids), start = answer
+            (slots, tids), start, is_rewriting = answer
+            self._is_rewriting |= is_rewriting
             serials.update(zip(slots, map(max, tids, map(serials.get, slots, repeat(0)))
                                if self._background else tids))
             if start is not None and start < base + INDEX_SPAN:
@@ -127,7 +131,10 @@ class Index:
         expected.update(serials)
         self._verify(base, indexed, expected)
         changes: dict[int, Entry | None] = dict.fromkeys(expected)
-        self._load_around_damage(base, changes, sorted(expected), expected)
+        if self._is_rewriting:
+            self._load(base, changes, sorted(base + slot for slot in expected), by_readers=True)
+        missing = sorted(slot for slot, entry in changes.items() if entry is None)
+        self._load_around_damage(base, changes, missing, expected)
         doubtful = [base + slot for slot, entry in changes.items()
                     if (entry.tid if entry else 0) < expected[slot]]
         for storage in self._history.table().readers() if doubtful else ():
@@ -176,10 +183,10 @@ class Index:
                 entries[slot] = Entry(tids[slot], LIVE)
 
     def _load(self, base: int, entries: dict[int, Entry | None], oids: list[int],
-              storage: str | None) -> None:
+              storage: str | None = None, by_readers: bool = False) -> None:
         """Load these sorted oids, from any copy or from those on `storage`, and put their entries
         into `entries` unless it has newer ones."""
-        streams = [self._stream(oids[first:first + STREAM], storage)
+        streams = [self._stream(oids[first:first + STREAM], storage, by_readers)
                    for first in range(0, len(oids), STREAM)]
         for records in chain.from_iterable(zip_longest(*streams, fillvalue=[])):
             self.loaded += len(records)
@@ -191,7 +198,8 @@ class Index:
                     entries[oid - base] = described.get(oid) or Entry(
                         tid, COLLECTED if encoding == Encoding.COLLECTED else DELETED)
 
-    def _stream(self, oids: list[int], storage: str | None) -> Iterator[list[StoredRecord]]:
+    def _stream(self, oids: list[int], storage: str | None,
+                by_readers: bool) -> Iterator[list[StoredRecord]]:
         table = self._history.table()
         partitions = table.placement.of_oids(oids)
         needed = set(partitions)
@@ -201,6 +209,8 @@ class Index:
         def fetch(core: Any, group: tuple[int, ...], start: int) -> Any:
             first, wanted = bisect_left(oids, start), set(group).__contains__
             some = compress(oids[first:], map(wanted, partitions[first:]))
+            if by_readers:
+                return core.attempt(ReaderLoad([*islice(some, READ_AT_ONCE + 1)], self._before))
             return core.attempt(ObjectsLoad(group, [*islice(some, INDEX_LOADED + 1)], self._before,
                                             self._background, storage))
         groups = [tuple(partition for partition in group if partition in needed)

@@ -3,13 +3,15 @@ from array import array
 from typing import Any
 
 from ...cluster.records import columns
+from ...protocol.checksum import matches
 from ...protocol.limits import INDEX_LOADED, INDEX_SPAN
-from ...protocol.packets import ListCurrent, ListObjects, LoadObjects
+from ...protocol.packets import ListCurrent, ListObjects, LoadObjects, ReadSnapshot
 from ...protocol.types import CHUNKS
 from ..history.scans import ObjectsChunk, RowsRead
-from ..load.failover import Fetcher
+from ..load.failover import Fetcher, Read
 
 LISTING = 16 * INDEX_SPAN       # bytes that the serials of a block cannot exceed
+READ_AT_ONCE = 512              # so many small records fit into a reader's answer
 
 
 class BlobsChunk(ObjectsChunk):
@@ -27,13 +29,12 @@ class BlobsChunk(ObjectsChunk):
 
 
 class SerialsChunk(RowsRead):
-    """Result: `((offsets of the oids in their block, tids), next oid or None)`, or Regroup."""
+    """Result: `((offsets in the block, tids), next oid or None, is_rewriting)`, or Regroup."""
 
     __slots__ = '_serials',
 
-    def __init__(self, partitions: tuple[int, ...], start: int, before: int,
-                 background: bool, storage: str | None) -> None:
-        super().__init__(ListCurrent(start, before, partitions, background), partitions, storage)
+    def __init__(self, packet: ListCurrent, storage: str | None) -> None:
+        super().__init__(packet, packet.rows, storage)
         self._serials: list[array[int]] = []
 
     def makes_sense(self, answer: Any) -> bool:
@@ -45,7 +46,7 @@ class SerialsChunk(RowsRead):
             answer.next is None or answer.next > self.packet.start)
 
     def take(self, client: Fetcher, answer: Any) -> None:
-        self.succeed(client, (self._serials, answer.next))
+        self.succeed(client, (self._serials, answer.next, answer.is_rewriting))
 
 
 class ObjectsLoad(RowsRead):
@@ -70,6 +71,31 @@ class ObjectsLoad(RowsRead):
     def take(self, client: Fetcher, answer: Any) -> None:
         left = self._oids[answer.covered:]
         self.succeed(client, (answer.records, left[0] if left else None))
+
+
+class ReaderLoad(Read):
+    """Like ObjectsLoad, but asks one reader, once.  Any record may be missing."""
+
+    def __init__(self, oids: list[int], before: int) -> None:
+        super().__init__(ReadSnapshot(before, None, tuple(oids[:READ_AT_ONCE]), None), oids[0])
+        self._next = min(oids[READ_AT_ONCE:], default=None)
+
+    def resume(self, client: Any) -> None:
+        if client.phase == self.phase:
+            self.peer = client.links.for_reading(client.table, self.partition(client))
+        if self.peer is None or not client.prefetches.readers.ask_later(
+                self.peer, self.packet, lambda answer: self.take(client, answer)):
+            self.succeed(client, ([], None))
+
+    def look(self, client: Any) -> None:
+        client.prefetches.readers.check(self.peer)
+
+    def take(self, client: Fetcher, answer: Any) -> None:
+        asked = set(self.packet.others)
+        intact = [(oid, tid, encoding, checksum, data, None)
+                  for oid, tid, encoding, checksum, data in (answer.records if answer else ())
+                  if oid in asked and tid < self.packet.before and matches(data, checksum)]
+        self.succeed(client, (intact, self._next))
 
 
 class BlockRequest(RowsRead):

@@ -85,7 +85,8 @@ class Rewrite(ABC):
 
     TOO_LITTLE = 'there is little to remove'
     share = 0.0         # of the work that is done
-    is_ready = False    # the next commit tries to swap the files
+    is_ready = False    # the next commit tries to swap the files …
+    is_early = False    # … unless the pack has only been announced
     removed: int | None = None      # revisions, once it has
     first_left = 0      # the objects below this oid are then completely packed
     obstacle = ''       # why it was abandoned

@@ -253,7 +253,7 @@ class SqliteEngine(SqlEngine):
             self._carefully(self._rewrite.drop_triggers)
             self._rewrite = None
         super().commit()
-        if self._rewrite is not None and self._rewrite.is_ready:
+        if self._rewrite is not None and self._rewrite.is_ready and not self._rewrite.is_early:
             self._swap()
 
     def _end(self):
