@@ -65,6 +65,7 @@ class Rewrites:
         self._node.no_slices(EARLY)
         if self.early is not None:
             self.early.abandon('the announced pack has not begun')
+            self._node.durable()        # only a commit lets the engine begin another one
             self.early = None
 
     def _early_fits(self, pack: Pack, partitions: tuple[int, ...]) -> bool:

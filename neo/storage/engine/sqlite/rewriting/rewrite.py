@@ -131,7 +131,6 @@ class SqliteRewrite(Rewrite):
             raise Obstacle('SQLite %s cannot defer an index' % sqlite3.sqlite_version)
         for first, in self._old.execute('SELECT first FROM hidden').fetchall():
             self._changed('hidden', first)
-        self._resume()
         self._schema = self._old.execute(SCHEMA).fetchall()
         self._new.create([sql.decode() for _, _, sql in self._schema], expected)
         self._limit = self._file.size() + OUTGROWN

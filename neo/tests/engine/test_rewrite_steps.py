@@ -1,0 +1,135 @@
+"""The decisions of a rewrite, each on a few rows."""
+import os
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from neo.cluster.placement import Placement
+from neo.protocol.types import MAX_ID
+from neo.storage.engine.interface import BrokenData, Rewrite
+from neo.storage.engine.sqlite.rewriting import rewrite as limits
+from neo.storage.engine.sqlite.rewriting.records import DISTURBED
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+
+from .rewriting import ORDER as PLAIN
+from .rewriting import prepare
+from .test_packs import COLLECTED, HUGE, LARGE, tids, write
+
+ORDER = PLAIN._replace(pack=PLAIN.pack._replace(tid=50, collected=70))
+
+
+@pytest.fixture
+def engine(tmp_path: Path) -> Iterator[Any]:
+    with closing(SqliteEngine('file:%s/data?synchronous=OFF' % tmp_path, 0)) as engine:
+        write(engine, 1, (10, LARGE), (20, b'b'), (30, LARGE))
+        engine.commit()
+        yield engine
+
+
+def finish(engine: Any, rewrite: Any, amount: int = 1000) -> Any:
+    while rewrite.removed is None and not rewrite.obstacle:
+        engine.rewrite(amount)
+        engine.commit()
+    return rewrite
+
+
+@pytest.mark.parametrize('amount', [1, 1000])
+def test_what_stays_for_the_scan(engine: Any, amount: int) -> None:
+    write(engine, 2, (11, b'a'), (21, None), (31, b'c'), (41, b'd'))
+    write(engine, 3, (12, b'a'), (22, b'b'), (32, b'c'), (42, b'd'), (82, 22))
+    write(engine, 4, (13, b'a'), (63, COLLECTED))
+    engine.may_use_files = True
+    write(engine, 5, (14, b'a'), (24, HUGE), (34, b'c'), (44, b'd'))
+    write(engine, 6, (15, b'a'), (25, b'b'), (85, b'c'), (86, 85))
+    rewrite = finish(engine, engine.begin_rewrite(ORDER), amount)
+    assert [tids(engine, oid)[0] for oid in range(1, 7)] == [30, 21, 22, 63, 24, 25]
+    assert (rewrite.removed, rewrite.first_left) == (7, 2)
+    assert engine._execute('SELECT COUNT(*) FROM large WHERE id > 0').fetchone() == (1,)
+    assert engine.load(1, MAX_ID)[4] == LARGE
+    rewrite.abandon('too late')
+    assert not rewrite.obstacle
+
+
+def test_other_partitions_are_copied_whole(engine: Any) -> None:
+    write(engine, 2, (11, b'a'), (21, b'b'))
+    rewrite = prepare(engine, ORDER._replace(placement=Placement(2)))
+    write(engine, 1, (40, b'replicated'))
+    assert finish(engine, rewrite).removed == 1 and tids(engine, 1) == [10, 20, 30, 40]
+
+
+@pytest.mark.parametrize('tid, obstacle', [(70, DISTURBED), (71, '')])
+@pytest.mark.parametrize('event', ['write', 'truncation', 'earlier truncation'])
+def test_only_changes_up_to_the_pack_disturb(engine: Any, event: str, tid: int,
+                                             obstacle: str) -> None:
+    write(engine, 2, (tid, b'a'))
+    if event == 'earlier truncation':
+        engine.truncate(tid, tid)
+    rewrite = prepare(engine, ORDER)
+    if event == 'write':
+        write(engine, 3, (tid, b'a'))
+    elif event == 'truncation':
+        engine.truncate(tid, tid)
+    assert finish(engine, rewrite).obstacle == obstacle
+    rewrite.abandon('another reason')
+    assert rewrite.obstacle == obstacle
+
+
+def test_a_replaced_value_is_copied_again(engine: Any) -> None:
+    engine.put('name', 1)
+    engine.commit()
+    rewrite = prepare(engine, ORDER)
+    engine.put('name', 2)
+    assert finish(engine, rewrite).removed
+    engine.close()
+    with closing(SqliteEngine(engine.path, 0)) as engine:
+        assert engine.get('name') == 2
+
+
+def test_a_new_table_is_an_obstacle(engine: Any) -> None:
+    rewrite = prepare(engine, ORDER)
+    engine._execute('CREATE TABLE notes (text)')
+    assert 'table was added' in finish(engine, rewrite).obstacle
+
+
+def test_a_new_file_that_outgrows_the_old_one_is_abandoned(
+        engine: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, 'OUTGROWN', -os.path.getsize(engine.path))
+    assert 'commits arrive faster' in prepare(engine, ORDER).obstacle
+
+
+@pytest.mark.parametrize('least, obstacle', [(1, ''), (1 << 20, Rewrite.TOO_LITTLE)])
+def test_the_estimate(engine: Any, least: int, obstacle: str) -> None:
+    write(engine, 2, *[(tid, bytes(4000)) for tid in range(31, 50)])
+    assert prepare(engine, ORDER._replace(least=least)).obstacle == obstacle
+
+
+@pytest.mark.parametrize('amount', [1, 1000])
+@pytest.mark.parametrize('damage', ["oid = 'x'", 'oid = 1.5, data = NULL', 'tid = 20.5, data = NULL'])
+def test_a_key_that_is_no_integer_is_reported(engine: Any, damage: str, amount: int) -> None:
+    engine._write('UPDATE obj SET %s WHERE tid = 20' % damage, ())
+    rewrite = engine.begin_rewrite(ORDER)
+    with pytest.raises(BrokenData):
+        finish(engine, rewrite, amount)
+    assert 'corrupt' in rewrite.obstacle
+
+
+@pytest.mark.parametrize('key', ['4, 2, 90.5', '5, 2, 90'])
+def test_a_corrupt_later_key_is_reported(engine: Any, key: str) -> None:
+    rewrite = prepare(engine, ORDER)
+    engine._write("INSERT INTO obj (rowid, oid, tid, encoding, checksum) VALUES (%s, 0, x'')" % key,
+                  ())
+    with pytest.raises(BrokenData):
+        finish(engine, rewrite)
+
+
+def test_a_table_that_has_lost_its_last_rows_is_reported(engine: Any) -> None:
+    rewrite = engine.begin_rewrite(ORDER)
+    while not rewrite.share:
+        engine.rewrite(1000)
+    rewrite.drop_triggers()
+    engine._write('DELETE FROM obj', ())
+    with pytest.raises(BrokenData):
+        finish(engine, rewrite)

@@ -1,0 +1,126 @@
+"""A storage rewrites its file while the collector reads, and swaps it only for that very pack."""
+import os
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from neo.cluster.nodes.roles import READER
+from neo.protocol.limits import AMOUNTS, LAZY_COMMIT, SPACE_INTERVAL
+from neo.protocol.packets import ListCurrent
+from neo.protocol.types import MAX_ID, Pack
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+
+from ..engine.test_packs import COLLECTED, tids, write
+from .script import ROWS, TTID, record
+from .test_moved_rows import beginning
+from .test_packing import packed, put_in_force
+
+TID = 107
+PACK = Pack(TID, 120, 0)
+HISTORY = list(range(100, 110))
+BEGINS = 'the pack rewrites the database file, because there is much to remove'
+
+
+@pytest.fixture
+def script(tmp_path: Path) -> Iterator[Any]:
+    with closing(SqliteEngine('file:%s/data?synchronous=OFF' % tmp_path, 0)) as engine:
+        script = beginning(engine=engine, amounts=AMOUNTS._replace(rewrite_least=0))
+        work(script)
+        yield script
+
+
+def work(script: Any) -> None:
+    script.slices()
+    script.wait(LAZY_COMMIT)
+
+
+def announce(script: Any, tid: int = TID, packs: bool = True) -> bool:
+    answer = script.a.ask(ListCurrent(0, tid + 1, ROWS, False, packs))
+    work(script)
+    return bool(answer.is_rewriting)
+
+
+def has_new_file(script: Any) -> bool:
+    return os.path.exists(script.engine.path + '-rewrite')
+
+
+def run(script: Any, table: Any) -> bool:
+    """Pack, and return whether the file of the early rewrite has become the database."""
+    early = os.open(script.engine.path + '-rewrite', os.O_PATH)
+    put_in_force(script, table)
+    work(script)
+    is_used = os.path.samestat(os.fstat(early), os.stat(script.engine.path))
+    os.close(early)
+    assert not has_new_file(script)
+    return is_used
+
+
+@pytest.mark.parametrize('collected', [0, TID])
+def test_nothing_is_removed_until_the_pack_begins(script: Any, collected: int) -> None:
+    assert announce(script) and announce(script, TID - 1)
+    script.commit(script.a, script.m, TTID + 110, 110, record(0, 109))
+    script.wait(SPACE_INTERVAL)
+    work(script)
+    assert tids(script.engine, 0) == [*HISTORY, 110] and not script.engine.changed
+    assert run(script, packed(1, 2, PACK._replace(collected=collected)))
+    assert tids(script.engine, 0) == [107, 108, 109, 110]
+    assert script.logged.count(BEGINS) == 1
+
+
+@pytest.mark.parametrize('tid', [TID - 1, TID + 1])
+def test_another_pack_does_not_use_the_file(script: Any, tid: int) -> None:
+    announce(script)
+    assert not run(script, packed(1, 2, PACK._replace(tid=tid)))
+    assert tids(script.engine, 0)[0] == tid
+
+
+def test_a_pack_of_other_partitions_does_not_use_the_file(script: Any) -> None:
+    announce(script)
+    script.node.packing.rewrites.is_due(PACK, ROWS[1:], 0)
+    assert not has_new_file(script)
+
+
+def test_an_object_that_was_collected_meanwhile_is_removed(script: Any) -> None:
+    announce(script)
+    write(script.engine, 1, (110, COLLECTED))
+    assert not run(script, packed(1, 2, PACK._replace(collected=110)))
+    assert tids(script.engine, 1) == [110]
+
+
+def test_an_undo_meanwhile_keeps_its_data(script: Any) -> None:
+    announce(script)
+    write(script.engine, 1, (110, 102))
+    assert not run(script, packed(1, 2, PACK))
+    assert script.engine.load(1, MAX_ID)[4] == b'102'
+
+
+@pytest.mark.parametrize('event', ['client leaves', 'primary leaves', 'timeout', 'full disk'])
+def test_the_file_is_deleted(script: Any, event: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    if event == 'timeout':
+        monkeypatch.setattr('neo.storage.pack_rewrites.NOTICE_TIMEOUT', 1)
+    assert announce(script) and has_new_file(script)
+    if event == 'client leaves':
+        script.a.leave()
+    elif event == 'primary leaves':
+        script.m.leave()
+    elif event == 'full disk':
+        script.engine.promise(1, 1 << 60, 1)
+    script.wait(SPACE_INTERVAL)
+    work(script)
+    assert not has_new_file(script) and tids(script.engine, 0) == HISTORY
+    if 'leaves' not in event:
+        assert not announce(script) and announce(script, TID + 1)
+
+
+def test_only_a_client_that_packs_begins_a_rewrite(script: Any) -> None:
+    assert not announce(script, packs=False)
+    script.node.clients['C1'].peer.role = READER
+    assert not announce(script)
+
+
+def test_a_running_pack_goes_first(script: Any) -> None:
+    put_in_force(script, packed(1, 2, PACK))
+    assert not announce(script, TID + 1)
