@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from ...client.load.request import Request
+from ...client.packing.reference_index import READ_AT_ONCE, ReaderLoad
 from ...protocol.packets import Invalidate, Load, LoadSome, ReadSnapshot
 from ...protocol.types import CHUNKS
 from .conversation import Conversation
@@ -118,3 +119,14 @@ def test_without_readers_the_storage_gets_the_guesses_and_may_omit_them() -> Non
     tells(t.storage, loaded(2), oids=(2, 3))
     t.storage.loads(5, oid=1)
     assert t.load(2).done and not t.storage.heard
+
+
+def test_a_collector_takes_only_intact_records_that_it_has_asked_for() -> None:
+    t = Prefetching()
+    load = t.do('attempt', ReaderLoad(list(range(READ_AT_ONCE + 1)), 11))
+    t.answers(answer(found(1), found(2)._replace(data=b'rotten'), found(3)._replace(tid=11),
+                     found(READ_AT_ONCE)))
+    assert load.result == ([(*found(1), None)], READ_AT_ONCE)
+    load = t.do('attempt', ReaderLoad([1], 11))
+    t.answers(None)
+    assert load.result == ([], None)

@@ -165,9 +165,10 @@ def test_a_reader_hangs_in_a_read(engine: Any, monkeypatch: pytest.MonkeyPatch,
     with reader(engine) as process:
         if exits:
             engine.stop_readers = process.kill
-        prepare(engine)
+        rewrite = prepare(engine)
         process.ask('hang')
         commit_next(engine)
+    assert exits or 'cannot be emptied' in rewrite.obstacle
     assert is_rewritten(engine) == exits
 
 

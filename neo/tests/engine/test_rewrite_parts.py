@@ -179,3 +179,11 @@ def test_rowids_out_of_order_are_noticed(old: Any, copy: TableCopy, tmp_path: Pa
     old.execute('PRAGMA shrink_memory')
     with pytest.raises(BrokenData):
         copy.step(6)
+
+
+def test_a_row_may_appear_between_two_listings(old: Any, new: NewFile, copy: TableCopy) -> None:
+    copy.step(1)
+    old.execute('INSERT INTO t (rowid) VALUES (15)')
+    copy.changed(15)
+    finish(copy, 1)
+    assert new.fetch(ALL) == old.execute(ALL).fetchall()

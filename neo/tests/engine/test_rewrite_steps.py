@@ -1,5 +1,7 @@
 """The decisions of a rewrite, each on a few rows."""
 import os
+import sqlite3
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -9,16 +11,17 @@ import pytest
 
 from neo.cluster.placement import Placement
 from neo.protocol.types import MAX_ID
-from neo.storage.engine.interface import BrokenData, Rewrite
+from neo.storage.engine.interface import BrokenData, EngineError, Rewrite
 from neo.storage.engine.sqlite.rewriting import rewrite as limits
 from neo.storage.engine.sqlite.rewriting.records import DISTURBED
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite_load_schema import is_supported
 
-from .rewriting import ORDER as PLAIN
 from .rewriting import prepare
+from .samples import add, record
 from .test_packs import COLLECTED, HUGE, LARGE, tids, write
-
-ORDER = PLAIN._replace(pack=PLAIN.pack._replace(tid=50, collected=70))
+from .test_rewrite import ORDER, opened
+from .test_rewrite_damage import replace_bytes
 
 
 @pytest.fixture
@@ -107,9 +110,10 @@ def test_the_estimate(engine: Any, least: int, obstacle: str) -> None:
 
 
 @pytest.mark.parametrize('amount', [1, 1000])
-@pytest.mark.parametrize('damage', ["oid = 'x'", 'oid = 1.5, data = NULL', 'tid = 20.5, data = NULL'])
+@pytest.mark.parametrize('damage', ["oid = 'x'", 'oid = 1.5, data = NULL',
+                                    'tid = tid + 0.5, data = NULL'])
 def test_a_key_that_is_no_integer_is_reported(engine: Any, damage: str, amount: int) -> None:
-    engine._write('UPDATE obj SET %s WHERE tid = 20' % damage, ())
+    engine._write('UPDATE obj SET %s WHERE tid >= 20' % damage, ())
     rewrite = engine.begin_rewrite(ORDER)
     with pytest.raises(BrokenData):
         finish(engine, rewrite, amount)
@@ -133,3 +137,85 @@ def test_a_table_that_has_lost_its_last_rows_is_reported(engine: Any) -> None:
     engine._write('DELETE FROM obj', ())
     with pytest.raises(BrokenData):
         finish(engine, rewrite)
+
+
+def assert_reported(path: Path, data: bytes, old: list[int], new: list[int], amount: int) -> None:
+    assert bytes(old) in data
+    path.write_bytes(data.replace(bytes(old), bytes(new)))
+    with closing(opened(path)) as engine, pytest.raises(BrokenData):
+        finish(engine, engine.begin_rewrite(ORDER), amount)
+
+
+@pytest.mark.parametrize('rowid', [6, 7, 8])
+def test_a_repeated_key_causes_no_endless_loop(engine: Any, tmp_path: Path, rowid: int) -> None:
+    write(engine, 2, *[(30 + number, b'a') for number in range(4, 14)])
+    engine.commit()
+    engine.close()
+    data = Path(engine.path).read_bytes()
+    tid = 30 + rowid
+    assert_reported(tmp_path / 'index', data, [1, 2, tid, rowid], [1, 2, tid - 2, rowid], 2)
+    assert_reported(tmp_path / 'table', data, [rowid, 8, 1, 1], [rowid - 1, 8, 1, 1], 1)
+
+
+def test_a_corrupt_oid_in_the_index_of_deletions_is_reported(engine: Any) -> None:
+    write(engine, 2, (40, None))
+    engine._write('UPDATE obj SET oid = ? WHERE oid = 2', (1 << 62,))
+    engine.commit()
+    engine.close()
+    replace_bytes(Path(engine.path), 'obj_special', [4, 6, 1, 1], [4, 7, 1, 1])     # to a float
+    with closing(opened(engine.path)) as engine, pytest.raises(BrokenData):
+        prepare(engine, ORDER)
+
+
+def test_a_failure_of_the_old_connection_is_no_mere_obstacle(engine: Any) -> None:
+    prepare(engine, ORDER)
+    engine._connection.set_progress_handler(lambda: True, 1)
+    with pytest.raises(EngineError):
+        engine.rewrite(1000)
+    engine._connection.set_progress_handler(None, 1)
+
+
+def test_keys_are_sorted_while_the_rows_are_copied(engine: Any) -> None:
+    add(engine, 40, 40, records=[record(oid) for oid in range(20)])
+    rewrite = engine.begin_rewrite(ORDER)
+    while not (rewrite.share and rewrite._records.copied):
+        engine.rewrite(1000)
+    assert rewrite._loader.state().mark
+
+
+def test_a_backlog_that_postpones_the_swap_is_synced(
+        engine: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, 'MOST_EXTRA', 0)
+    prepare(engine, ORDER)
+    size = os.path.getsize(engine.path + '-rewrite')
+    add(engine, 90, 90, records=[record(oid, bytes(200)) for oid in range(limits.MOST_BACKLOG)])
+    engine.commit()
+    assert os.path.getsize(engine.path + '-rewrite') > size
+
+
+@pytest.mark.parametrize('mode', ['WAL', 'DELETE'])
+def test_both_journals_are_ready_before_the_swap(engine: Any, mode: str) -> None:
+    engine.close()
+    with closing(SqliteEngine('file:%s?journal_mode=%s' % (engine.path, mode), 0)) as engine:
+        for tid in 80, 81, 82:
+            write(engine, 2, (tid, b'a'))
+            engine.commit()
+        number = engine._locks.number
+        statements: list[str] = []
+        prepare(engine, ORDER)._new._connection.set_trace_callback(statements.append)
+        engine.commit()
+        assert ('PRAGMA journal_mode = WAL' in statements) == (mode == 'WAL')
+        assert engine._locks.number > number + limits.JOURNAL_GAP
+
+
+def test_an_sqlite_that_fails_the_trial_load_packs_in_place(engine: Any) -> None:
+    def refuse(frame: Any, event: str, function: Any) -> None:
+        if function is sqlite3.connect:
+            raise sqlite3.OperationalError      # this also ends the profiling
+    is_supported.cache_clear()
+    sys.setprofile(refuse)
+    try:
+        assert 'cannot defer an index' in prepare(engine, ORDER).obstacle
+    finally:
+        sys.setprofile(None)
+        is_supported.cache_clear()

@@ -1,15 +1,19 @@
 """Real storages rewrite their files, while a client commits and their readers serve."""
 import os
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
+from ZODB.serialize import referencesf
 from ZODB.utils import p64, u64, z64
 
+from ...client.exception import NEOStorageError
+from ...protocol.limits import INDEX_SPAN
 from ...protocol.packets import ReadSnapshot
 from ...runtime.threads.blocking import BlockingConnection
 from ..buckets import use_bucket
@@ -100,3 +104,42 @@ def test_both_sites_rewrite_and_keep_their_blobs_in_a_bucket(tmp_path: Path) -> 
                 for number in range(100):
                     assert root[number]['text'] == data
                     assert len(fresh.history(root[number]._p_oid, 2)) == 1
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('readers', ['running', 'frozen', 'none'])
+def test_storages_rewrite_while_the_collector_reads(readers: str) -> None:
+    count = INDEX_SPAN + 1500
+
+    def state(oid: int) -> bytes:
+        """The objects form a chain, which omits the last one."""
+        reference = b'C\x08%bQ' % p64(oid + 1) if oid < count - 2 else b'N'
+        padding = os.urandom(8000 if oid % 100 == 99 else 1000)     # readers omit large records
+        return b'\x80\x03N.\x80\x03%b.%b' % (reference, padding)
+
+    with site_with('--readers', '0' if readers == 'none' else '1', storages=3, replicas=1,
+                   admin=True, mysql=()) as site:
+        cluster, client, tid = site.cluster, site.client, z64
+        for _ in range(5):
+            tid = commit(client, *[(p64(oid), tid, state(oid)) for oid in range(count)])
+        intact = state(count - 3)
+        tid = commit(client, (p64(count - 3), tid, b'no pickle'))
+        with pytest.raises(NEOStorageError, match='%#x' % (count - 3)):
+            client.pack(time.time(), referencesf)
+        for storage in cluster.storages:
+            cluster.wait_log(storage, 'the pack rewrites')
+        tid = commit(client, (p64(count - 3), tid, intact))
+        assert len(client.history(p64(count - 3), 10)) == 7
+        with ExitStack() as stack:
+            for pid in site.readers(1) if readers == 'frozen' else ():
+                os.kill(pid, signal.SIGSTOP)
+                stack.callback(resume, pid)
+            client.pack(time.time(), lambda data: referencesf(data))    # which has no index yet
+        for storage in cluster.storages:
+            cluster.wait_log(storage, REWRITTEN)
+        assert len(client) == count - 1 and len(client.history(p64(count - 3), 10)) == 1
+
+
+def resume(pid: int) -> None:
+    with suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGCONT)

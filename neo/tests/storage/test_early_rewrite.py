@@ -8,10 +8,13 @@ from typing import Any
 import pytest
 
 from neo.cluster.nodes.roles import READER
-from neo.protocol.limits import AMOUNTS, LAZY_COMMIT, SPACE_INTERVAL
+from neo.protocol.limits import AMOUNTS, LAZY_COMMIT, SPACE_INTERVAL, SPACE_LOW_MOST
 from neo.protocol.packets import ListCurrent
 from neo.protocol.types import MAX_ID, Pack
+from neo.storage.base import CLEAN
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.storage.pack_rewrites import Rewrites
+from neo.storage.replication.cleanup import LEFTOVERS
 
 from ..engine.test_packs import COLLECTED, tids, write
 from .script import ROWS, TTID, record
@@ -77,9 +80,12 @@ def test_another_pack_does_not_use_the_file(script: Any, tid: int) -> None:
     assert tids(script.engine, 0)[0] == tid
 
 
-def test_a_pack_of_other_partitions_does_not_use_the_file(script: Any) -> None:
+@pytest.mark.parametrize('partitions, run', [(ROWS[1:], 1), (ROWS, 2)])
+def test_a_pack_of_other_objects_does_not_use_the_file(script: Any, partitions: tuple[int, ...],
+                                                       run: int) -> None:
     announce(script)
-    script.node.packing.rewrites.is_due(PACK, ROWS[1:], 0)
+    script.node.placement = script.node.placement._replace(run=run)
+    script.node.packing.rewrites.is_due(PACK, partitions, 0)
     assert not has_new_file(script)
 
 
@@ -124,3 +130,37 @@ def test_only_a_client_that_packs_begins_a_rewrite(script: Any) -> None:
 def test_a_running_pack_goes_first(script: Any) -> None:
     put_in_force(script, packed(1, 2, PACK))
     assert not announce(script, TID + 1)
+
+
+@pytest.mark.parametrize('other', [CLEAN, LEFTOVERS])
+def test_other_removals_go_first(script: Any, other: str) -> None:
+    rewrites = script.node.packing.rewrites
+    script.node.want_slices(other)
+    assert not rewrites.is_due(PACK, ROWS, 0)
+    script.node.no_slices(other)
+    assert rewrites.is_due(PACK, ROWS, 0)
+
+
+def test_a_large_disk_keeps_more_space_free(script: Any) -> None:
+    script.node.space.seen = script.node.space.seen._replace(size=1 << 50)
+    announce(script)
+    assert script.node.packing.rewrites._order.spare == SPACE_LOW_MOST
+
+
+def test_a_corrupt_file_is_reported(script: Any) -> None:
+    script.engine._write('UPDATE obj SET tid = 100.5, data = NULL WHERE tid = 100', ())
+    announce(script)
+    assert not has_new_file(script) and 'does not match the records' in str(script.logged)
+
+
+def test_an_obstacle_is_logged_again_only_after_progress(script: Any) -> None:
+    rewrites = Rewrites(script.node, script.node.conditions)
+    for removed, slices, lines in (0, 1, 1), (10, 1, 1), (100, 3, 2):
+        assert rewrites.is_due(PACK, ROWS, removed)
+        for _ in range(slices):
+            rewrite = rewrites.slice(1000)
+        rewrite.abandon('of a test')
+        rewrites.slice(1000)
+        script.turn()
+        script.engine.commit()
+        assert script.logged.count('the pack continues in place, because of a test') == lines
