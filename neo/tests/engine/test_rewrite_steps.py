@@ -112,8 +112,10 @@ def test_the_estimate(engine: Any, least: int, obstacle: str) -> None:
 @pytest.mark.parametrize('amount', [1, 1000])
 @pytest.mark.parametrize('damage', ["oid = 'x'", 'oid = 1.5, data = NULL',
                                     'tid = tid + 0.5, data = NULL'])
-def test_a_key_that_is_no_integer_is_reported(engine: Any, damage: str, amount: int) -> None:
-    engine._write('UPDATE obj SET %s WHERE tid >= 20' % damage, ())
+@pytest.mark.parametrize('rows', ['tid = 20', 'tid >= 20'])
+def test_a_key_of_another_type_is_reported(engine: Any, damage: str, amount: int,
+                                           rows: str) -> None:
+    engine._write('UPDATE obj SET %s WHERE %s' % (damage, rows), ())
     rewrite = engine.begin_rewrite(ORDER)
     with pytest.raises(BrokenData):
         finish(engine, rewrite, amount)

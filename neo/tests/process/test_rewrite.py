@@ -110,26 +110,32 @@ def test_both_sites_rewrite_and_keep_their_blobs_in_a_bucket(tmp_path: Path) -> 
 @pytest.mark.parametrize('readers', ['running', 'frozen', 'none'])
 def test_storages_rewrite_while_the_collector_reads(readers: str) -> None:
     count = INDEX_SPAN + 1500
+    last = count - 2                    # of the reachable objects
 
     def state(oid: int) -> bytes:
-        """The objects form a chain, which omits the last one."""
-        reference = b'C\x08%bQ' % p64(oid + 1) if oid < count - 2 else b'N'
+        """The objects form a chain."""
+        reference = b'C\x08%bQ' % p64(oid + 1) if oid < last else b'N'
         padding = os.urandom(8000 if oid % 100 == 99 else 1000)     # readers omit large records
         return b'\x80\x03N.\x80\x03%b.%b' % (reference, padding)
 
     with site_with('--readers', '0' if readers == 'none' else '1', storages=3, replicas=1,
                    admin=True, mysql=()) as site:
-        cluster, client, tid = site.cluster, site.client, z64
+        cluster, client = site.cluster, site.client
+        tids = {record.oid: record.tid for records in client.iterator() for record in records}
         for _ in range(5):
-            tid = commit(client, *[(p64(oid), tid, state(oid)) for oid in range(count)])
-        intact = state(count - 3)
-        tid = commit(client, (p64(count - 3), tid, b'no pickle'))
-        with pytest.raises(NEOStorageError, match='%#x' % (count - 3)):
-            client.pack(time.time(), referencesf)
-        for storage in cluster.storages:
-            cluster.wait_log(storage, 'the pack rewrites')
-        tid = commit(client, (p64(count - 3), tid, intact))
-        assert len(client.history(p64(count - 3), 10)) == 7
+            oids = [p64(oid) for oid in range(count)]
+            tid = commit(client, *[(oid, tids.get(oid, z64), state(u64(oid))) for oid in oids])
+            tids = dict.fromkeys(oids, tid)
+        tid = commit(client, (p64(last), tid, b'no pickle'))
+        with closing(cluster.client()) as other:
+            with pytest.raises(NEOStorageError, match=hex(last)):
+                other.pack(time.time(), referencesf)
+            for storage in cluster.storages:
+                cluster.wait_log(storage, 'the pack rewrites')
+        wait_for(lambda: not any(os.path.exists('%s-rewrite' % it) for it in cluster.databases),
+                 'the new files are deleted')
+        tid = commit(client, (p64(last), tid, state(last)))
+        assert len(client.history(p64(last), 10)) == 7
         with ExitStack() as stack:
             for pid in site.readers(1) if readers == 'frozen' else ():
                 os.kill(pid, signal.SIGSTOP)
@@ -137,7 +143,7 @@ def test_storages_rewrite_while_the_collector_reads(readers: str) -> None:
             client.pack(time.time(), lambda data: referencesf(data))    # which has no index yet
         for storage in cluster.storages:
             cluster.wait_log(storage, REWRITTEN)
-        assert len(client) == count - 1 and len(client.history(p64(count - 3), 10)) == 1
+        assert len(client) == count - 1 and len(client.history(p64(last), 10)) == 1
 
 
 def resume(pid: int) -> None:
