@@ -112,6 +112,7 @@ def test_the_file_is_deleted(script: Any, event: str, monkeypatch: pytest.Monkey
         script.a.leave()
     elif event == 'primary leaves':
         script.m.leave()
+        assert not has_new_file(script)
     elif event == 'full disk':
         script.engine.promise(1, 1 << 60, 1)
     script.wait(SPACE_INTERVAL)
