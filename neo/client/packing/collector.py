@@ -349,8 +349,8 @@ class Collector:
                     deletion(oid, tid)
                     for oid, tid, _ in islice(unreached, self.deleted_at_once)]):
                 former, change = change, self._change(records)
-                if former is not None:
-                    self._end(former)
+                if former is not None and self._end(former, change):
+                    unreached, change = self._marks.unreached(), None
             if change is not None and continues():
                 self._end(change)
         finally:
@@ -362,23 +362,26 @@ class Collector:
     def _change(self, records, *chunks):
         return Change(self._access, self.past, records, *chunks)
 
-    def _end(self, change):
+    def _end(self, change, following=None):
+        """Commit.  Return whether anything had to be restored, which aborts the `following` one."""
         tid, oids = change.end()
         if tid is not None:
             self._marks.collect(oids)
             self._deleted += len(oids)
             self._take_in(tid)          # without what was just deleted
             self.known = tid
-            self._bring_back()
         self._progress('%d objects were deleted', self._deleted, self.total)
+        return tid is not None and self._bring_back(following)
 
-    def _bring_back(self):
+    def _bring_back(self, following=None):
         """What is missed by now; whether that was anything."""
         self._may_delete()              # if not, more is missed
         self._follow()
         missed = False
         while oids := list(islice(self._marks.missed(), RETURNED_AT_ONCE)):
             missed = True
+            if following is not None:
+                following.abort()       # it may lock and delete the chunks of a blob that returns
             self._restore(oids)
             self._follow()
         return missed

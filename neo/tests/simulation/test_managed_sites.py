@@ -61,7 +61,7 @@ def call(site: Site, function: Callable[[Any], Any], at_call: AtCall = lambda wa
 
 
 def test_a_collection_fails_if_its_site_becomes_read_only(sites: ManagedSites) -> None:
-    site, pause, order = sites.a, Breakpoint(2), Collect(1, True, False, 0, False)
+    site, pause, order = sites.a, Breakpoint(3), Collect(1, True, False, 0, False)
     assert sites.run_for(10, lambda: site.client.table.packed)
     job = call(site, lambda calls: InventoryJob(calls, site.sim.collectors, order).carry_out(),
                pause.reach)

@@ -12,6 +12,7 @@ from ZODB.blob import Blob
 from ZODB.serialize import referencesf
 from ZODB.utils import u64
 
+from neo.client.core.holds import TurnRequest
 from neo.client.core.primary_requests import Question
 from neo.client.exception import NEOStorageError
 from neo.client.packing.collector import Collector
@@ -135,6 +136,19 @@ def test_an_overtaken_pack_neither_orders_nor_commits(cluster: Cluster, step: st
     assert states == [state()]
 
 
+def test_only_a_later_collection_keeps_a_pack_from_resuming(cluster: Cluster) -> None:
+    application, access = with_garbage(cluster), cluster.client()._access
+    application.pack()
+    with turn_to_pack(access):
+        access.run(lambda core: core.attempt(Question(TakeTurn(0, None))))
+        access.run(lambda core: core.attempt(TurnRequest()))
+        access.run(lambda core: core.attempt(Question(TakeTurn(0, None))))
+        application.add('more', 1)
+        application.pack()
+        with pytest.raises(NEOStorageError, match='another one took over'):
+            access.run(lambda core: core.attempt(TurnRequest()))
+
+
 class Restorer(Collector):
     """Has scanned a time at which `blob` was linked.  `remove` acts as a pack without a turn."""
 
@@ -207,3 +221,32 @@ def test_a_chunk_is_deleted_again(cluster: Cluster, kind: type[Restorer]) -> Non
         with pytest.raises(NEOStorageError, match='is deleting a blob'):
             pack.bring_back()
     assert not pack.application.has(pack.blob)
+
+
+@pytest.mark.parametrize('batch', [1, 2])
+def test_a_blob_returns_while_the_next_batch_locks_its_chunks(cluster: Cluster, batch: int) -> None:
+    application = Application(cluster)
+    storage = application.storage
+    blob = application.root['blob'] = Blob(b'linked again')
+    application.manager.commit()
+    application.root['other'] = Blob(b'garbage') if batch > 1 else None
+    application.manager.commit()
+    application.remove('blob')
+    application.remove('other')
+
+    class Relinked(Collector):
+        deleted_at_once = batch
+
+        def _change(self, records: Any, *chunks: Any) -> Any:
+            if 'blob' not in application.root:
+                application.root['blob'] = blob
+                application.manager.commit()
+            return super()._change(records, *chunks)
+    with closing(Relinked(storage._access, storage._history, referencesf, str)) as pack:
+        pack.find(u64(storage.lastTransaction()))
+        chunk = pack.garbage().oids[batch]
+        assert pack.delete() == 2 * (batch - 1)
+    assert len(storage._access.run(lambda core: core.object_history(chunk, MAX_ID, 9))) == 1
+    reader = cluster.client()
+    with reader.openCommittedBlobFile(blob._p_oid, reader.load(blob._p_oid)[1]) as file:
+        assert file.read() == b'linked again'
