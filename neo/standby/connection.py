@@ -10,7 +10,7 @@ from ..client.core.client import Client
 from ..client.core.primary_requests import Adopt, Question, ReadFacts
 from ..client.exception import RequestRefused, TransactionFailed
 from ..client.history.iteration import Pages, merged
-from ..client.history.scans import Chunk, SerialsChunk, TransactionsChunk, by_storage
+from ..client.history.scans import Chunk, ObjectsChunk, TransactionsChunk, by_storage
 from ..client.load.failover import Fetcher
 from ..cluster.ids import standby_key
 from ..cluster.nodes.node import Peer
@@ -220,7 +220,7 @@ class Site:
     def serials(self, table: PartitionTable, before: int) -> Iterator[LastRevision]:
         """Return each object's last revision below `before`, by oid, once for each copy."""
         def page(storage: str | None, partitions: tuple[int, ...], start: int) -> Chunk:
-            return SerialsChunk(ListSerials(start, before, partitions), storage)
+            return ObjectsChunk(ListSerials(start, before, partitions), storage)
         scans = []
         for storage, own in by_storage(table.readable, range(table.partitions)).items():
             fetch = Pages(partial(page, storage), MAX_ID, attrgetter('oid'))

@@ -146,6 +146,7 @@ class RecordsChunk(Chunk):
 
 
 class ObjectsChunk(Chunk):
+    """A page of ListObjects or ListSerials."""
 
     __slots__ = ()
 
@@ -153,26 +154,13 @@ class ObjectsChunk(Chunk):
         return self.packet.start, self.packet.before
 
     def makes_sense(self, answer: Any) -> bool:
-        return self._is_page(answer.records, answer.next)
-
-    def _is_page(self, records: Sequence[Any], next: int | None) -> bool:
+        records, next = answer.values()
         start, before = self.ids()
         oids = [record.oid for record in records]
         is_ordered = _within(oids, start, MAX_ID) and _ascending(oids)
         if not (is_ordered and all([record.tid < before for record in records])):
             return False
         return next is None or next > (oids[-1] if oids else start)
-
-
-class SerialsChunk(ObjectsChunk):
-
-    __slots__ = ()
-
-    def makes_sense(self, answer: Any) -> bool:
-        return self._is_page(answer.serials, answer.next)
-
-    def take(self, client: Fetcher, answer: Any) -> None:
-        self.succeed(client, (answer.serials, answer.next))
 
 
 def _place(tid: int, after_oid: int | None) -> tuple[int, int]:

@@ -13,7 +13,7 @@ from neo.backup.saving.appending import Copying
 from neo.backup.source.source import Source
 from neo.backup.store.entries import TRANSACTION
 from neo.client.commit.undo import id_of
-from neo.client.history.scans import SerialsChunk
+from neo.client.history.scans import ObjectsChunk
 from neo.copying.cluster import NEOSide
 from neo.copying.filestorage import NewFileSide
 from neo.copying.migration import Interrupted, Migration
@@ -314,7 +314,7 @@ def test_a_mysql_storage_prunes_and_lists_serials(tmp_path: Path) -> None:
         found, start = [], 0
         while start is not None:
             some, start = site.storage._access.run(
-                lambda core, packet: core.attempt(SerialsChunk(packet)),
+                lambda core, packet: core.attempt(ObjectsChunk(packet)),
             ListSerials(start, second + 1, partitions))
             found += some
         *objects, chunk = map(tuple, found)
