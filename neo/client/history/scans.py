@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from ...cluster.nodes.node import Peer
 from ...protocol.packets import FindEarlier, PrepareUndo
-from ...protocol.types import MAX_ID
+from ...protocol.types import MAX_ID, RecordPosition
 from ..exception import SiteChanged
 from ..load.failover import Fetcher, Read
 
@@ -139,7 +139,8 @@ class RecordsChunk(Chunk):
         places = list(map(PLACE, answer.records))
         if not (_within(places, (packet.start,), (packet.stop,)) and _ascending(places)):
             return False
-        return answer.next is None or _place(*answer.next) > _place(packet.start, packet.after_oid)
+        position = RecordPosition(packet.start, packet.after_oid)
+        return answer.next is None or answer.next.place > position.place
 
     def take(self, client: Fetcher, answer: Any) -> None:
         self.succeed(client, (answer.records, answer.next))
@@ -161,10 +162,6 @@ class ObjectsChunk(Chunk):
         if not (is_ordered and all([record.tid < before for record in records])):
             return False
         return next is None or next > (oids[-1] if oids else start)
-
-
-def _place(tid: int, after_oid: int | None) -> tuple[int, int]:
-    return tid, -1 if after_oid is None else after_oid
 
 
 def _within(places: Sequence[Any], start: Any, stop: Any) -> bool:
