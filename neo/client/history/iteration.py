@@ -157,18 +157,14 @@ class Revisions:
 
 
 class Objects:
-    """How to fetch each object as it was `before` a tid; a position is an oid.  By default each
-    chunk is as of when it is asked for: a pack may have removed what was current before."""
+    """How to fetch the current revision of each object; a position is an oid.  Each chunk is as of
+    when it is asked for: a pack may have removed what was current before."""
 
     stop = MAX_ID
     order = itemgetter(0)               # oid
 
-    def __init__(self, before=None, background=False):
-        self._before, self._background = before, background
-
     def __call__(self, core, rows, position):
-        before = core.last_tid + 1 if self._before is None else self._before
-        return core.list_objects(rows, position, before, self._background)
+        return core.list_objects(rows, position, core.last_tid + 1)
 
 
 class Records:
