@@ -35,7 +35,8 @@ from .commit.commits import Callback, Commits
 from .commit.undo import Undo, tid_of
 from .commit.undo_log import undo_log
 from .core.client import Client
-from .core.sites.choice import Sites
+from .core.primary_requests import ConnectionCheck, PromotionCheck
+from .core.sites.choice import Sites, WhenWritable
 from .core.sites.state import OTHER_SITE
 from .encoding import compression
 from .encoding.ids import oid_to_write, serial_to_write
@@ -263,7 +264,7 @@ class Storage(ZodbBase):
         server.  With `test`, the primary must answer a request.  That, or the first connection of
         a process, is awaited for 2 s at most."""
         try:
-            return self._access.run(lambda core: core.check_connection(test))
+            return self.internals.run(ConnectionCheck, test)
         except NEOStorageError:         # closed, or refused by the cluster
             return False
 
@@ -426,9 +427,9 @@ class Storage(ZodbBase):
         table = core.table
         if core.sites is not None:
             if not core.may_write and (waits or core.sites.is_falling_back(core)):
-                self._access.run(lambda core: core.when_writable())
+                self.internals.run(WhenWritable)
         elif table is not None and table.follows:
-            self._access.run(lambda core: core.check_promotion())
+            self.internals.run(PromotionCheck)
             table = self._history.table()
             if table.follows:
                 raise ReadOnlyError('%s. %s' % (read_only_text(table), OTHER_SITE))

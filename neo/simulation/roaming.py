@@ -14,7 +14,7 @@ from ZODB.POSException import ConflictError, POSError, ReadOnlyError
 
 from ..client.commit.procedure import Commit
 from ..client.core.client import Client
-from ..client.core.sites.choice import Sites
+from ..client.core.sites.choice import Sites, WhenWritable
 from ..client.encoding.compression import uncompressed
 from ..client.exception import ClientReplaced, NEOStorageError, OutcomeUnknown, TransactionFailed
 from ..cluster.table.sites import SiteRole, role_of
@@ -79,7 +79,7 @@ class Roamer(Inventory):
     def prepare(self) -> Thread:
         """Read the last state, and return `(past, records)` of a transaction that changes it."""
         client = self.client
-        yield client.when_writable()
+        yield client.attempt(WhenWritable())
         yield client.sync()
         past, last = self.past, client.heard
         root, content = yield from self._content(last + 1)

@@ -27,9 +27,7 @@ from .holds import HoldRequest
 from .metrics_and_slow_log import BackupReport
 from .node import ClientNode
 from .operation import DONE, Operation, failed, succeeded
-from .primary_requests import (ConnectionCheck, HeldInvalidations, PackRequest, PromotionCheck,
-                               Synchronization, WhenReady)
-from .sites.choice import WhenWritable
+from .primary_requests import HeldInvalidations, PackRequest, Synchronization, WhenReady
 
 
 class Client(ClientNode):
@@ -38,10 +36,6 @@ class Client(ClientNode):
     def when_ready(self):
         return self.attempt(WhenReady())
 
-    def check_connection(self, test):
-        """Result: whether the primary serves this client."""
-        return self.attempt(ConnectionCheck(test))
-
     def sync(self):
         """Result: the last tid anybody has heard of; invalidations up to it have come."""
         return self.attempt(Synchronization())
@@ -49,14 +43,6 @@ class Client(ClientNode):
     def hear_of(self, tid):
         """Try briefly to receive the invalidations up to `tid` that the primary holds back."""
         return DONE if tid <= self.heard else self.attempt(HeldInvalidations())
-
-    def check_promotion(self):
-        """Bring a standby's table up to date, unless its primary is unreachable."""
-        return self.attempt(PromotionCheck())
-
-    def when_writable(self):
-        """Wait for a listed site that accepts writes.  Errors: ReadOnlyError."""
-        return self.attempt(WhenWritable())
 
     def load_elsewhere(self, load, oid, before):
         """As `load_before`, which has given `load` with broken data."""
@@ -111,10 +97,6 @@ class Client(ClientNode):
     def transaction_info(self, tid):
         """Result: a StoredMetadata, or None."""
         return self.attempt(loads.TransactionInfo(tid))
-
-    def transactions_info(self, tids):
-        """Operations that ask for many at once."""
-        return [self.transaction_info(tid) for tid in tids]
 
     def groups(self, rows=None):
         """Rows (None: all) grouped by a storage that can read them now: `[rows]`."""

@@ -173,7 +173,7 @@ class History:
 def _page(session, oid, before, limit):
     """`[(tid, size, metadata)]`; that of all transactions is asked for at once."""
     revisions = session.run(session.core.object_history, oid, before, limit)
-    asked = session.call(session.core.transactions_info, [tid for tid, _ in revisions])
+    asked = session.call(lambda: [session.core.transaction_info(tid) for tid, _ in revisions])
     return [(tid, size, session.wait(info))
             for (tid, size), info in zip(revisions, asked)]
 

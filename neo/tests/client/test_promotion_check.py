@@ -1,5 +1,5 @@
 """How long a write on a standby waits to learn whether it was promoted."""
-from ...client.core.primary_requests import PROMOTION
+from ...client.core.primary_requests import PROMOTION, PromotionCheck
 from ...protocol.packets import Sync
 from .conversation import Conversation
 
@@ -8,7 +8,7 @@ def test_waits_for_a_primary_that_comes_back() -> None:
     c = Conversation()
     c.up()
     c.master.breaks()
-    check = c.do('check_promotion')
+    check = c.do('attempt', PromotionCheck())
     c.wait(1)
     c.welcome()
     c.gives_ids()
@@ -21,8 +21,8 @@ def test_does_not_wait_for_an_unreachable_primary() -> None:
     c = Conversation()
     c.up()
     c.master.breaks()
-    check = c.do('check_promotion')
+    check = c.do('attempt', PromotionCheck())
     for _ in range(int(PROMOTION) + 2):
         c.wait(1)
     assert check.done and check.error is None
-    assert c.do('check_promotion').done
+    assert c.do('attempt', PromotionCheck()).done

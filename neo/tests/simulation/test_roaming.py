@@ -8,6 +8,7 @@ import pytest
 from ZODB.POSException import ReadOnlyError
 
 from neo.client.core.primary_requests import KeepGarbage
+from neo.client.core.sites.choice import WhenWritable
 from neo.client.exception import (ClusterRefused, ClusterUnavailable, OutcomeUnknown, SiteChanged,
                                   TransactionFailed)
 from neo.client.history.scans import TransactionsChunk
@@ -133,7 +134,7 @@ def test_a_new_process_reads_from_a_site_whose_switchover_is_stuck(sites: TwoSit
     stop(sites.b)
     roamer = start(sites, fallback=True)
     assert call(sites, roamer, 'sync') == sites.a.tids[-1]
-    assert type(call(sites, roamer, 'when_writable')) is ClusterUnavailable
+    assert type(call(sites, roamer, 'attempt', WhenWritable())) is ClusterUnavailable
 
 
 def test_a_takeover_that_loses_transactions(sites: TwoSites) -> None:
@@ -229,7 +230,7 @@ def test_read_only_fallback(sites: TwoSites) -> None:
     for reader in roamer, start(sites, 'R3', fallback=True):
         assert call(sites, reader, 'sync') == shared
         assert end(sites, reader.do(reader.verify())) is None
-        assert type(call(sites, reader, 'when_writable')) is ReadOnlyError
+        assert type(call(sites, reader, 'attempt', WhenWritable())) is ReadOnlyError
     assert roamer.client.last_tid == shared and roamer.client.outcomes.era == 1
     assert type(call(sites, strict, 'sync')) is ClusterUnavailable
     sites.a.sim.restart()
