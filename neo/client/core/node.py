@@ -55,7 +55,7 @@ from .operation import Operation
 from .sites import choice
 from .sites.state import OTHER_SITE, SiteState
 from .sites.watch import Watch
-from .wait_timeout import LATE, RETRY, Operations
+from .wait_timeout import RETRY, Operations
 
 RUNNING = ClusterState.RUNNING
 NO_PRIMARY = ('. If the masters are running, check their addresses, and the firewalls and routes'
@@ -197,7 +197,7 @@ class ClientNode(Node):
         elif self._seeks_at(peer.address):
             peer.kind = NodeKind.MASTER
             if len(self.seek.masters) > 1:
-                self.set_timer(primary.KEPT, self.now + limits.KEPT_WAITING)
+                self.set_timer(primary.KEPT, self.now + limits.KEPT_WAITING, primary.kept_waiting)
             self.greet(peer, primary.Greeting())
         else:
             self.links.connected(self, peer)
@@ -247,17 +247,11 @@ class ClientNode(Node):
             self.links.unreachable.withdraw(self, peer.data.id)
 
     def timer(self, name):
-        if name == LATE:
-            self.operations.check(self)
-        elif name == RETRY:
+        if name == RETRY:
             self.operations.retry(self)
             self.running()
         elif name == discovery.TIMER:
             self.seek.connect(self)
-        elif name == choice.TIMER:
-            self.sites.poll(self)
-        elif name == primary.KEPT:
-            primary.kept_waiting(self)
         elif name == catching_up.TIMER:
             if self.catching_up is not None:    # else that has ended in the same turn
                 self.catching_up.give_up(

@@ -72,7 +72,7 @@ class Operations:
 
     def _check_soon(self, client: Waiter) -> None:
         self._checking = True
-        client.set_timer(LATE, client.now + LOOK)
+        client.set_timer(LATE, client.now + LOOK, self.check)
 
     def check(self, client: Waiter) -> None:
         """Handle the LATE timer: expire overdue operations, and log those that still wait."""

@@ -73,8 +73,8 @@ class Sites:
         if since is None and client.primary is None:
             since = client.lost_at
         hurries = since is not None and client.now - since < limits.SITE_HURRY
-        client.set_timer(TIMER, self._looked + (
-            limits.SITE_POLL_HURRIED if hurries else limits.SITE_POLL))
+        interval = limits.SITE_POLL_HURRIED if hurries else limits.SITE_POLL
+        client.set_timer(TIMER, self._looked + interval, self.poll)
 
     def connecting_to(self, address: Address) -> Watch | None:
         return next((watch for watch in self.watches if watch.is_connecting(address)), None)
@@ -271,7 +271,7 @@ class Sites:
             return False
         if self._leaving_since is None:
             self._leaving_since = client.now
-        client.set_timer(TIMER, self._looked + limits.SITE_POLL_HURRIED)
+        client.set_timer(TIMER, self._looked + limits.SITE_POLL_HURRIED, self.poll)
         return client.now - self._leaving_since < limits.SITE_LINGER
 
     def is_falling_back(self, client: Mover) -> bool:
