@@ -29,9 +29,6 @@ class Voter(Routed, Protocol):
     abandoned: bool
     promise: 'Promise | None'
 
-    @property
-    def importing(self) -> object | None: ...
-
 
 class Promise:
     """Passed on from a transaction to its BeginAgain, and from that to the next transaction."""

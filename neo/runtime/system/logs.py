@@ -37,12 +37,8 @@ class _Formatter(Formatter):
             printable(self._log.name), record.levelname, printable(record.message))
 
 
-class _Json(Formatter):
+class _Json(_Formatter):
     """An object a line, for programs that collect logs."""
-
-    def __init__(self, log):
-        super().__init__()
-        self._log = log
 
     def format(self, record):
         at = datetime.fromtimestamp(record.created, timezone.utc)

@@ -114,9 +114,6 @@ class Watch(Context):
         if peer is self.primary:
             self.primary = None
 
-    def lost(self, client: Watcher, peer: Peer) -> None:
-        pass
-
     def answers(self, client: Watcher) -> bool:
         """Return whether the site has described itself lately."""
         return client.now - self.answered_at < limits.SITE_SILENCE
