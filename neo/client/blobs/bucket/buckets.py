@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple
 
-from ....cluster.table.blob_settings import is_forgotten, location_of, undo_advice
+from ....cluster.table.blob_settings import bucket_of, is_forgotten, location_of, undo_advice
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.types import Bucket, ClientKind
 from ...exception import BucketForgotten, BucketRefused, BucketUnavailable
@@ -72,8 +72,7 @@ class Buckets:
                 and self.client(reference.bucket).size(reference.key) is not None)
 
     def _find(self, id: bytes) -> Bucket | None:
-        buckets = self._access.ready().core.table.policies.blobs.buckets
-        return next((bucket for bucket in buckets if bucket.id == id), None)
+        return bucket_of(self._access.ready().core.table.policies.blobs, id)
 
     def client_of(self, bucket: Bucket) -> BucketClient:
         clients = self._own()
