@@ -39,9 +39,9 @@ def must_wait(node, peer, packet, request_id):
     return False
 
 
-def horizon_must_wait(node, peer, packet, request_id):
-    """Park a read while a lock could conceal a revision below its horizon; return whether so."""
-    ttid = node.transactions.locked_below(packet.horizon)
+def horizon_must_wait(node, peer, packet, horizon, request_id):
+    """Park a read while a lock could conceal a revision below `horizon`; return whether so."""
+    ttid = node.transactions.locked_below(horizon)
     if ttid is not None:
         park(node, peer, packet, request_id, ttid)
     return ttid is not None
@@ -49,7 +49,7 @@ def horizon_must_wait(node, peer, packet, request_id):
 
 @handles(Load, sender=CLIENT, phase=RUNNING)
 def load(node, peer, packet, request_id):
-    if packet.horizon and horizon_must_wait(node, peer, packet, request_id):
+    if packet.horizon and horizon_must_wait(node, peer, packet, packet.horizon, request_id):
         return
     if not must_wait(node, peer, packet, request_id):
         node.answer(peer, request_id, revision(node, packet))
@@ -77,7 +77,7 @@ def revision(node, packet):
 
 @handles(LoadSome, sender=CLIENT, phase=RUNNING)
 def load_some(node, peer, packet, request_id):
-    if packet.horizon and horizon_must_wait(node, peer, packet, request_id):
+    if packet.horizon and horizon_must_wait(node, peer, packet, packet.horizon, request_id):
         return
     oids, records, size, looked_at = packet.oids, [], 0, 0
     while looked_at < len(oids) and size < node.amounts.chunk:
@@ -106,11 +106,7 @@ def range_must_wait(node, peer, packet, stop, request_id):
     for row in packet.rows:
         if row not in node.readable:
             raise not_readable(node, row)
-    ttid = node.transactions.locked_below(stop)
-    if ttid is None:
-        return False
-    park(node, peer, packet, request_id, ttid)
-    return True
+    return horizon_must_wait(node, peer, packet, stop, request_id)
 
 
 def chunk_for(node, peer):

@@ -4,8 +4,7 @@ from ..cluster.records import digests
 from ..protocol.packets import DigestHistory, FindExisting
 from ..protocol.types import ClusterState, NodeKind, RecordPosition
 from .queries import Queried
-from .reads import not_readable, range_must_wait
-from .serve_clients import park
+from .reads import horizon_must_wait, not_readable, range_must_wait
 
 
 @handles(DigestHistory, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
@@ -26,9 +25,7 @@ def digest_history(node: Queried, peer: Peer, packet: DigestHistory, request_id:
 def find_existing(node: Queried, peer: Peer, packet: FindExisting, request_id: int) -> None:
     if missing := set(node.placement.of_oids(packet.oids)) - node.readable:
         raise not_readable(node, min(missing))
-    ttid = node.transactions.locked_below(packet.before)
-    if ttid is not None:
-        park(node, peer, packet, request_id, ttid)
+    if horizon_must_wait(node, peer, packet, packet.before, request_id):
         return
     outlines = node.query(node.engine.outlines, [(oid, packet.before) for oid in packet.oids])
     node.answer(peer, request_id, FindExisting.Answer(tuple([
