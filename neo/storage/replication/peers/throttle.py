@@ -3,7 +3,7 @@ active, each chunk is followed by a pause."""
 from collections import deque
 from typing import Any
 
-from ....cluster.nodes.node import Peer, Refused
+from ....cluster.nodes.node import Peer
 from ....protocol.limits import FILL_BUSY, FILL_SHARE
 from ...base import StorageBase
 
@@ -49,13 +49,8 @@ class Throttle:
         elif self._waiting:
             peer, packet, request_id = self._waiting.popleft()
             self._next = peer, request_id
-            try:
-                if peer.connection in node.peers:
-                    node.handlers[packet.code, peer.kind, node.phase](
-                        node, peer, packet, request_id)
-            except Refused as refusal:
-                node.refuse(peer, request_id, refusal.error, str(refusal))
-            finally:
-                self._next = None
+            handler = node.handlers[packet.code, peer.kind, node.phase]
+            node.handle_late(handler, [(peer, packet, request_id)])
+            self._next = None
         if self._waiting and self._began is None:
             node.set_timer(self._timer, max(self._until, node.now), self._resume)
