@@ -40,6 +40,11 @@ class Conditions:
             self._node.log('resolved: %s', name)
         self.tell()
 
+    def update(self, name: str, text: str, is_news: bool = True) -> None:
+        """As `change`, unless `name` already has this text."""
+        if text != self._texts.get(name, ''):
+            self.change(name, text, is_news)
+
     def change_disk(self, text, full=False):
         self._disk = DiskShortage(full, text[:MAX_MESSAGE]) if text else None
         self.change('disk', text)
@@ -72,8 +77,7 @@ class Conditions:
         text = '' if not paths else (
             '%s (%d, such as %s). Put them back, or repair them from other copies: `neoctl check :`'
             % (LOST_FILES, len(paths), paths[0]))
-        if text != self._texts.get(FILES, ''):
-            self.change(FILES, text, FILES not in self._texts)
+        self.update(FILES, text, FILES not in self._texts)
 
     def damaged_index(self, tid, oid):
         """Report a record that one of the indexes lacks.  No repair in place is possible."""

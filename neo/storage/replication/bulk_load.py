@@ -32,7 +32,6 @@ class BulkLoad:
         self._served, self._on_built = served, on_built
         self._is_loading = node.engine.index_deferred   # or will be after this turn
         self.is_building = False
-        self._problem = ''
         self._is_ticking = False
         self._burst = 0                 # rewrites of bulk writers
         self._burst_at_tick = self._reads_at_tick = self._idle_ticks = 0
@@ -112,7 +111,7 @@ class BulkLoad:
         if has_more is None:
             self._wait(node.engine.index_obstacle)
             return
-        self._report('')
+        self._conditions.update(NO_INDEX, '')
         if has_more:
             node.lazily()
         elif node.engine.index_deferred:
@@ -123,15 +122,10 @@ class BulkLoad:
             node.log('bulk load: the oid index is complete')
             self._on_built()
 
-    def _report(self, problem: str) -> None:
-        if problem != self._problem:
-            self._problem = problem
-            self._conditions.change(NO_INDEX, problem)
-
     def _wait(self, reason: str) -> None:
         node = self._node
-        self._report('the oid index cannot be built, so reads are slow and replication waits: %s'
-                     % reason)
+        problem = 'the oid index cannot be built, so reads are slow and replication waits: %s'
+        self._conditions.update(NO_INDEX, problem % reason)
         node.lazily()
         node.no_slices(BULK)
         node.set_timer(BULK, node.now + limits.SPACE_INTERVAL)

@@ -43,7 +43,6 @@ class Stall:
     def __init__(self, node: StorageBase, conditions: Conditions, sources: Sources) -> None:
         self._node, self._conditions, self._sources = node, conditions, sources
         self._since: float | None = None        # there has been no source
-        self._text = ''
 
     def no_source(self, partitions: Collection[int]) -> None:
         if self._since is None:
@@ -60,6 +59,4 @@ class Stall:
         self.report('')
 
     def report(self, text: str) -> None:
-        if text != self._text:
-            self._text = text
-            self._conditions.change(NOT_COPIED, text)
+        self._conditions.update(NOT_COPIED, text)
