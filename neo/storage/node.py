@@ -175,9 +175,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self.id, self.session = peer.data.id, peer.data.session
         self.masters.promised(self)
 
-    def give_up(self, reason):
-        self.exit(1, reason)
-
     def lost(self, peer, reason):
         if peer.kind == NodeKind.MASTER:
             if peer is self.master:

@@ -59,7 +59,7 @@ def _refused(node, peer, reason):
         node.close(peer)
         peer.data.lost(node, reason)
     else:
-        node.give_up(reason)
+        node.exit(1, reason)
 
 
 # -- recovery -------------------------------------------------------------------------------
