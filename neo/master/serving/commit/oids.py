@@ -24,15 +24,6 @@ class Oids:
         self.waiting: list[tuple[Peer, int, int]] = []      # with request ids and counts, in order
 
     # -- plain state --------------------------------------------------------------------------
-    def needs(self, count: int) -> int | None:
-        """Return the mark to make durable before `count` oids can be given, or None.  A new mark is
-        requested when half of the last is used up, so that clients do not wait for it."""
-        wanted = min(MAX_OID, self.next + count + self._reserved // 2)
-        if wanted <= max(self.mark, self.asked) or not self.are_left(count):
-            return None
-        self.asked = min(MAX_OID, self.next + count + self._reserved)
-        return self.asked
-
     def are_left(self, count: int) -> bool:
         # The mark above them is an oid too.
         return self.next + count <= MAX_OID
@@ -69,10 +60,12 @@ class Oids:
         self._give()
 
     def reserve(self, count: int = 0) -> None:
-        """Make a mark above the next `count` oids durable on all storages."""
-        mark = self.needs(count)
-        if mark is not None:
-            self._write(mark)
+        """Make a mark above the next `count` oids durable on all storages.  A new mark is requested
+        when half of the last is used up, so that clients do not wait for it."""
+        wanted = min(MAX_OID, self.next + count + self._reserved // 2)
+        if wanted > max(self.mark, self.asked) and self.are_left(count):
+            self.asked = min(MAX_OID, self.next + count + self._reserved)
+            self._write(self.asked)
 
     def skip(self, next_oid: int, then: Callable[[], None]) -> None:
         """Give out no oid below `next_oid`, and call `then` when that is durable."""
