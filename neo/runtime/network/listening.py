@@ -1,6 +1,7 @@
 """Listening sockets: one for each address of a host, all on the same port."""
 import errno
 import socket
+from contextlib import suppress
 from typing import Any
 
 from ...cluster.addresses import readable
@@ -22,15 +23,11 @@ def listen(host: str, port: int) -> tuple[list[socket.socket], int]:
     free port.  Raise ListenError on failure."""
     try:
         candidates = resolve((host, port), socket.AI_PASSIVE)
-        more = 0 if port else 2
-        while True:
-            try:
+        # A port that is free on one address may be in use on the next.
+        for _ in range(0 if port else 2):
+            with suppress(OSError):
                 return _bind_all(candidates, port)
-            except OSError:
-                # A port that is free on one address may be in use on the next.
-                if not more:
-                    raise
-                more -= 1
+        return _bind_all(candidates, port)
     except (OSError, OverflowError, UnicodeError) as error:
         raise ListenError('cannot listen on %s: %s' % (
             readable((host, port)), getattr(error, 'strerror', None) or error),
