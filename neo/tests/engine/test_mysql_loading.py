@@ -13,6 +13,7 @@ from neo.protocol.types import MAX_ID, Encoding, Pack
 from neo.protocol.versions import NEO_2_4
 from neo.storage.engine.mysql import mysql
 from neo.storage.engine.mysql.mysql import MysqlEngine
+from neo.storage.engine.mysql.mysql_loading import sort_by_tid
 from neo.storage.engine.mysql.mysql_space import FULL
 
 from ..daemons import wait_for
@@ -87,7 +88,7 @@ class Load:
     def with_2_4(self, code: str) -> str:
         self.close()
         opening = ('from neo.storage.engine.mysql.mysql import MysqlEngine\n'
-                   'from neo.tests.engine.samples import add, record\n'
+                   'from neo.tests.engine.samples import add, pack_all, record\n'
                    'engine = MysqlEngine(%r)\n' % self.database)
         done = subprocess.run(
             [sys.executable, '-c', opening + code],
@@ -125,6 +126,50 @@ def test_no_read_scans_the_table(load: Load) -> None:
         assert not end_mysql_load(load.engine)
         assert reads.one(7, 99)
     load.ends_well()
+
+
+def test_a_load_does_not_read_the_whole_history_of_an_object(load: Load) -> None:
+    begin_mysql_load(load.engine, OBJECTS)
+    add(load.engine, 1, 2000, records=[record(7, tid=tid) for tid in range(1, 2001)])
+    assert load.engine.load(7, 1000)[:2] == (999, 1000)
+    assert load.rows_read('load', 7, 1000) < 100
+
+
+def test_blobs_undos_and_deletions_are_found_during_and_after_a_load(load: Load) -> None:
+    def check() -> None:
+        assert load.engine.possible_blobs(0, UNPARTITIONED, (0,), 9) == ([1, 2, 3, 4, 5], None)
+        assert [load.engine.current(oid) for oid in range(7)] == [6, 7, 7, 7, 7, 8, 6]
+    load.begin()
+    add(load.engine, 7, 7, records=[
+        record(1, encoding=int(Encoding.BLOB)), record(2, None, data_tid=5), record(3, None),
+        record(4, None, encoding=int(Encoding.COLLECTED))])
+    load.engine.pend(8, [record(5, b'large' * 1000, encoding=int(Encoding.BLOB))])
+    add(load.engine, 8, 8)
+    check()
+    assert not end_mysql_load(load.engine)
+    load.reopen()
+    check()
+
+
+def test_the_job_of_a_closed_engine_changes_nothing(load: Load) -> None:
+    closed = load.engine
+    load.reopen()
+    job = closed._start_job(sort_by_tid)
+    job.join()
+    assert 'does not hold its lock' in str(job.error)
+
+
+@pytest.mark.long
+def test_storages_of_one_server_do_not_count_on_the_same_room(load: Load) -> None:
+    waiting = "SELECT id FROM information_schema.processlist WHERE state = 'User lock'"
+    with closing(Load(load.server)) as other:
+        load.begin()
+        other.begin()
+        with load.dump():
+            load.start_alter()
+            wait_for(lambda: other.engine.build_index(1) and load.server.execute(waiting),
+                     'the second job to wait')
+        other.ends_well()
 
 
 def test_a_transaction_that_reads_first_survives_the_alter(load: Load) -> None:
@@ -216,9 +261,31 @@ def test_the_alter_needs_room(tmp_path: Any) -> None:
         with load.dump():
             load.start_alter()
             small.leave(FULL // 2)
-            load.engine.space()
-        assert end_mysql_load(load.engine)
+            assert end_mysql_load(load.engine) == 'the disk is full'
+            load.engine._job.join()
+            assert 'Lock wait timeout' not in str(load.engine._job.error)
         small.leave(SPACE_LOW)
+        assert end_mysql_load(load.engine)
+        load.ends_well()
+
+
+@pytest.mark.release
+def test_a_large_load_ends_while_the_alter_still_fits(tmp_path: Any) -> None:
+    """InnoDB updates the size of a table only when a tenth of its rows have changed."""
+    with SmallServer(tmp_path) as small, closing(Load(small.server)) as load:
+        small.leave(100_000 * MiB)
+        load.begin()
+        small.server.execute('ALTER TABLE %s.obj STATS_AUTO_RECALC=0' % load.name)
+        pages = 1_400_000
+        while not load.engine.index_is_due:
+            assert pages < 3_000_000
+            pages += pages // 10
+            small.server.execute(
+                'UPDATE mysql.innodb_table_stats SET clustered_index_size = %d' % pages)
+            small.server.stop()     # it caches the statistics
+            small.server.start()
+            load.reopen()
+            load.engine.space()
         load.ends_well()
 
 
@@ -243,6 +310,17 @@ def test_neo_2_4_refuses_only_a_half_loaded_table(load: Load) -> None:
     assert not load.with_2_4('add(engine, 9, 9, records=[record(7, encoding=%d)])\nengine.commit()'
                              % Encoding.BLOB)
     assert load.engine.possible_blobs(0, UNPARTITIONED, (0,), 5) == ([7], None)
+
+
+@pytest.mark.release
+def test_a_blob_is_found_after_neo_2_4_has_packed_its_undo(load: Load) -> None:
+    add(load.engine, 7, 7, records=[record(5, encoding=int(Encoding.BLOB))])
+    add(load.engine, 8, 8, records=[record(5, None, data_tid=7)])
+    load.engine.commit()
+    assert not load.with_2_4('from neo.protocol.types import Pack\n'
+                             'pack_all(engine, Pack(8, 8, 0))\nengine.commit()')
+    assert load.engine.revisions((0, 0), MAX_ID, 5) == [(5, 8)]
+    assert load.engine.possible_blobs(0, UNPARTITIONED, (0,), 5) == ([5], None)
 
 
 def test_blobs_are_found_without_a_scan_also_after_a_packed_undo(load: Load) -> None:

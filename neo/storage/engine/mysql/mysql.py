@@ -11,7 +11,7 @@ from json import dumps
 
 import msgpack
 
-from ....protocol.limits import BULK_RUN, SPACE_LOW, MiB
+from ....protocol.limits import BULK_RUN, MiB
 from ....protocol.types import MAX_ID, Encoding, Loaded
 from ..guard import guard
 from ..interface import SMALL, EngineError
@@ -186,7 +186,7 @@ class MysqlEngine(SqlEngine):
 
     def defer_index(self, rewrites, run_size):
         may_load, self._may_load = self._may_load, False
-        if (not may_load or not mysql_space.can_sort(self._server, SPACE_LOW)
+        if (not may_load or not mysql_space.can_sort(self._server, is_growing=True)
                 or self._server.execute(UNSUITABLE).fetchone()[0]):
             return False
         self._run_size = run_size
@@ -197,6 +197,10 @@ class MysqlEngine(SqlEngine):
         run = self._values.get(RUN)
         if run is None or run != self._run:     # a commit is due
             return run == 1
+        if run and self.free_space() == 0:      # what is left is promised to transactions
+            kill_job(self._server, self._source[1])
+            self.index_obstacle = SqlEngine.index_obstacle
+            return None
         if time.monotonic() < self._retry_at:
             return None
         job = self._job = self._job or self._start_job(sort_by_oid if self._run else count_missed)
@@ -230,7 +234,8 @@ class MysqlEngine(SqlEngine):
     def load(self, oid, before):
         found = self._recent.get(oid, before)
         if found is None:
-            found = super().load(oid, before)
+            # During a bulk load, the statement `older` would read every revision of the object.
+            found = self._load_visible(oid, before) if self._run else super().load(oid, before)
             if found is not None and found[1] is None:
                 self._recent.put(oid, found)
         return found
@@ -321,9 +326,7 @@ class MysqlEngine(SqlEngine):
         self._server.execute('DO 0')
         self._space.maintain()
         if self._run:
-            self.index_is_due = not mysql_space.can_sort(self._server, SPACE_LOW)
-            if self.free_space() == 0:
-                kill_job(self._server, self._source[1])
+            self.index_is_due = not mysql_space.can_sort(self._server, is_growing=True)
         return super().space()
 
     def affordable(self, amount: int) -> int:

@@ -56,7 +56,9 @@ def sort_by_tid(server: Server) -> None:
 
 def sort_by_oid(server: Server) -> None:
     if not server.execute("SHOW INDEX FROM obj WHERE Key_name = 'obj_tid_oid'"):
-        if not can_sort(server, 0):
+        # Storages on one server take turns, or all would count on the same free space.
+        server.execute("DO GET_LOCK('neo:sort', %s)", (FOREVER,))
+        if not can_sort(server, is_growing=False):
             raise EngineError("the server's datadir and tmpdir need free space for 3 copies of obj")
         server.execute(ALTER % '(oid, tid), ADD KEY obj_tid_oid (tid, oid)')
     if server.execute('SHOW TABLE STATUS WHERE Comment = %s', (COMMENT + str(LOADING),)):

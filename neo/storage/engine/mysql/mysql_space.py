@@ -324,19 +324,21 @@ def _reported(server: Server) -> Disk | None:
     return found and ReportedDisk(server, found)
 
 
-def can_sort(server: Server, spare: int) -> bool:
-    """Return whether a copy of `obj` and two sort files are known to fit, beside `spare` bytes."""
+def can_sort(server: Server, is_growing: bool) -> bool:
+    """Return whether a copy of `obj` and two sort files are known to fit."""
     host, data, temporary, size = server.execute(
         "SELECT @@hostname, @@datadir, COALESCE(NULLIF(@@innodb_tmpdir, ''), @@tmpdir),"
         ' data_length + index_length FROM information_schema.tables'
         " WHERE table_schema = DATABASE() AND table_name = 'obj'").fetchone()
+    size = size or 0        # there is none under an ALTER
+    spare = size + SPACE_LOW if is_growing else 0   # the reported size lags by a tenth or more
     for directory in data, *temporary.split(':'):
         if host == socket.gethostname() and os.path.isdir(directory):
             found: Any = _local(directory)
         else:
             found = _reported(server) and server.execute(
                 DISK.replace('@@datadir', 'BINARY %s'), (directory + '/',)).fetchone()
-        if not found or found[0] < 3 * (size or 0) + FULL + spare:      # no size under an ALTER
+        if not found or found[0] < 3 * size + FULL + spare:
             return False
     return True
 
