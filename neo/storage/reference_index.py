@@ -48,7 +48,7 @@ def list_current(node: Queried, peer: Peer, packet: ListCurrent, request_id: int
             'the keys of the objects from %#x on are corrupt' % packet.start)) from None
     if packet.packs and may_send(peer.role, StoreIndex) and not node.packing.lacks(node.readable):
         node.packing.rewrites.expect(peer, node.packing.pack._replace(tid=packet.before - 1))
-    is_rewriting = node.packing.rewrites.early is not None
+    is_rewriting = packet.packs and node.packing.rewrites.early is not None
     node.answer(peer, request_id, ListCurrent.Answer(serials, following, is_rewriting))
 
 

@@ -123,9 +123,14 @@ def test_the_file_is_deleted(script: Any, event: str, monkeypatch: pytest.Monkey
 
 
 def test_only_a_client_that_packs_begins_a_rewrite(script: Any) -> None:
-    assert not announce(script, packs=False)
+    assert not announce(script, packs=False) and not has_new_file(script)
     script.node.clients['C1'].peer.role = READER
     assert not announce(script)
+
+
+def test_dry_runs_and_unattended_collections_are_not_sent_to_the_readers(script: Any) -> None:
+    assert announce(script)
+    assert not announce(script, packs=False) and has_new_file(script)
 
 
 def test_a_running_pack_goes_first(script: Any) -> None:
