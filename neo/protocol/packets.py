@@ -640,6 +640,7 @@ class ReadSnapshot:
     others: List(Oid, LOADS_AT_ONCE)
     trail_of: Optional(Oid)
     horizon: New(Tid, 0, since=4)
+    is_scan: New(Bool, False, since=NEO_2_5)    # `others` are read once: do not cache them
 
     class Answer:
         records: List(Found, LOADS_AT_ONCE + 1)     # `oid` comes first

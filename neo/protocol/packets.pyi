@@ -366,6 +366,7 @@ class ReadSnapshot(_Packet):
     others: tuple[int, ...]
     trail_of: int | None
     horizon: int = ...
+    is_scan: bool = ...
     class Answer(_Packet):
         records: tuple[Found, ...]
         trail: bytes

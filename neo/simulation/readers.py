@@ -69,7 +69,7 @@ class ReaderProcess(SnapshotReads):
     def one(self, oid: int, before: int) -> list[Row]:
         return self._query(self._readers.reads.one, oid, before)
 
-    def small(self, oids: Sequence[int], before: int) -> list[Row]:
+    def small(self, oids: Sequence[int], before: int, is_scan: bool = False) -> list[Row]:
         return self._query(self._readers.reads.small, oids, before)
 
     def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:

@@ -77,7 +77,8 @@ class ReaderLoad(Read):
     """Like ObjectsLoad, but asks one reader, once.  Any record may be missing."""
 
     def __init__(self, oids: list[int], before: int) -> None:
-        super().__init__(ReadSnapshot(before, None, tuple(oids[:READ_AT_ONCE]), None), oids[0])
+        packet = ReadSnapshot(before, None, tuple(oids[:READ_AT_ONCE]), None, is_scan=True)
+        super().__init__(packet, oids[0])
         self._next = min(oids[READ_AT_ONCE:], default=None)
 
     def resume(self, client: Any) -> None:

@@ -15,7 +15,7 @@ class MemorySnapshots(SnapshotReads):
     def one(self, oid: int, before: int) -> list[Row]:
         return self._last(oid, before, LARGEST_READ)
 
-    def small(self, oids: Sequence[int], before: int) -> list[Row]:
+    def small(self, oids: Sequence[int], before: int, is_scan: bool = False) -> list[Row]:
         return [row for oid in oids for row in self._last(oid, before, SMALL)]
 
     def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:

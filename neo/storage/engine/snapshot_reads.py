@@ -38,7 +38,7 @@ class SnapshotReads(ABC):
         """Return the last revision below `before`, if it has at most limits.LARGEST_READ bytes."""
 
     @abstractmethod
-    def small(self, oids: Sequence[int], before: int) -> list[Row]:
+    def small(self, oids: Sequence[int], before: int, is_scan: bool = False) -> list[Row]:
         """Return the last revisions below `before` that have at most SMALL bytes, in any order."""
 
     @abstractmethod

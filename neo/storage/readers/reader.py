@@ -131,7 +131,7 @@ class Reader(Node):
                 rows = self._reads.one(oid, packet.before) if (
                     oid is not None and grant.placement.of_oid(oid) in grant.readable) else []
                 if packet.others:
-                    rows = [*rows, *self._small(packet.others, packet.before)]
+                    rows = [*rows, *self._small(packet.others, packet.before, packet.is_scan)]
             except EngineError as error:
                 rows = ()               # the client asks the storage, which deals with it
                 if self._complaints.is_due(self.now, None, False, str(error)):
@@ -160,13 +160,13 @@ class Reader(Node):
         return {oid: tid for oid, tid in self._reads.ends(here, packet.before, packet.horizon)
                 if tid is None or tid < hidden_from}
 
-    def _small(self, oids: Sequence[int], before: int) -> list[Row]:
+    def _small(self, oids: Sequence[int], before: int, is_scan: bool) -> list[Row]:
         here = self._grant.placement.within(oids, self._grant.readable)
         rows: list[Row] = []
         for start in range(0, len(here), LOOKED_UP):
             if start and sum([len(row[4]) for row in rows]) >= limits.LARGEST_READ:
                 break
-            rows += self._reads.small(here[start:start + LOOKED_UP], before)
+            rows += self._reads.small(here[start:start + LOOKED_UP], before, is_scan)
         return rows
 
     def _is_here(self, oid: int) -> bool:

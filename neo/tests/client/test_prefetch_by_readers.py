@@ -124,6 +124,7 @@ def test_without_readers_the_storage_gets_the_guesses_and_may_omit_them() -> Non
 def test_a_collector_takes_only_intact_records_that_it_has_asked_for() -> None:
     t = Prefetching()
     load = t.do('attempt', ReaderLoad(list(range(READ_AT_ONCE + 1)), 11))
+    assert load.packet.is_scan
     t.answers(answer(found(1), found(2)._replace(data=b'rotten'), found(3)._replace(tid=11),
                      found(READ_AT_ONCE)))
     assert load.result == ([(*found(1), None)], READ_AT_ONCE)

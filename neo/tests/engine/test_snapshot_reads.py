@@ -235,3 +235,19 @@ def test_a_corrupt_key_in_a_row_is_ignored(tmp_path: Path, oid: int, tid: int) -
         assert engine.load(0x1234, MAX_ID)[0] == 0x5679
         assert reads.one(0x1234, MAX_ID) == reads.small([0x1234, 0x1235], MAX_ID) == [
             row(0x1234, 0x5679, data)]
+
+
+@pytest.mark.parametrize('engine', ['sqlite'], indirect=True)
+def test_only_a_scan_leaves_the_cache_small(engine: Any, reads: Any) -> None:
+    oids = range(1500)
+    add(engine, 10, 10, [], [record(oid, bytes(2000)) for oid in oids])
+    engine.commit()
+
+    def bytes_read() -> int:
+        return int(Path('/proc/thread-self/io').read_text().split()[1])
+
+    for is_scan in True, False:
+        assert len(reads.small(oids, MAX_ID, is_scan)) == len(oids)
+        before = bytes_read()
+        reads.small(oids, MAX_ID)
+        assert (bytes_read() - before > 100_000) == is_scan

@@ -53,8 +53,8 @@ class WithReader(Script):
             self.during.pop(0)()
         return rows
 
-    def small(self, oids: Any, before: int) -> Any:
-        return self.reads.small(oids, before)
+    def small(self, oids: Any, before: int, is_scan: bool) -> Any:
+        return self.reads.small(oids, before, is_scan)
 
     def ends(self, oids: Any, before: int, horizon: int) -> Any:
         return self.reads.ends(oids, before, horizon)

@@ -46,7 +46,7 @@ class MysqlSnapshots(SnapshotReads):
         rows = self._ask(ONE, (*self._lock, *self._lock, oid, before))
         return followed(rows, lambda *key: self._ask(ONE, (*self._lock, *self._lock, *key)))
 
-    def small(self, oids: Sequence[int], before: int) -> list[Row]:
+    def small(self, oids: Sequence[int], before: int, is_scan: bool = False) -> list[Row]:
         rows = self._ask(SMALL, (before, str(list(oids)), *self._lock))
         return followed(rows, lambda oid, tid: self._ask(SMALL, (tid, str([oid]), *self._lock)))
 

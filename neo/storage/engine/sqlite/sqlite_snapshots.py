@@ -18,6 +18,7 @@ SUFFIXES = '', '-wal', '-shm'
 # A reader cannot repair what it sees of the log's index in the middle of a commit.
 RACES = sqlite3.SQLITE_READONLY_RECOVERY, sqlite3.SQLITE_READONLY_CANTINIT
 ATTEMPTS = 5
+SCAN_CACHE = 256        # pages
 
 # The inner query descends the index once, however long the history is.  The outer one does so
 # again, and takes the key from there: the row's copy has no checksum, and no check reads it.
@@ -87,8 +88,14 @@ class SqliteSnapshots(SnapshotReads):
         # Space is released only after the row is gone: if it is still there, so was the value.
         return [(oid, tid, encoding, checksum, data)] if self._retry(EXTENT, (key,)) else []
 
-    def small(self, oids: Sequence[int], before: int) -> list[Row]:
-        rows = self._retry(SMALL, (str(list(oids)), before))
+    def small(self, oids: Sequence[int], before: int, is_scan: bool = False) -> list[Row]:
+        if is_scan:                     # it would fill the cache with pages that it reads once
+            self._retry('PRAGMA cache_size = %d' % SCAN_CACHE, ())
+        try:
+            rows = self._retry(SMALL, (str(list(oids)), before))
+        finally:
+            if is_scan:
+                self._retry('PRAGMA cache_size = %d' % self._cache_size, ())
         return followed(rows, lambda oid, tid: self._retry(SMALL, (str([oid]), tid)))
 
     def ends(self, oids: Sequence[int], before: int, horizon: int) -> list[End]:
