@@ -8,13 +8,14 @@ import pytest
 
 from neo.protocol.checksum import NO_DATA
 from neo.protocol.limits import KiB
-from neo.protocol.types import Encoding, Pack
+from neo.protocol.types import MAX_ID, NO_PACK, Encoding, Pack
+from neo.storage.engine.interface import UNDONE
 from neo.storage.engine.sql.schema import INLINE
 from neo.storage.engine.sql.sql_packs import OBJECTS, Special
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
-from .samples import UNPARTITIONED, add, pack_changes, record
-from .test_packs import COLLECTED, tids, write
+from .samples import UNPARTITIONED, add, pack_all, pack_changes, record
+from .test_packs import COLLECTED, HUGE, tids, write
 
 PACK = Pack(30, 9000, 9000)
 
@@ -64,3 +65,35 @@ def test_many_revisions_that_stay_do_not_hide_the_next_object(engine: Any) -> No
 def test_a_deletion_lets_a_pack_remove_the_current_revision() -> None:
     special = Special([(1, 10, Encoding.PLAIN, NO_DATA, None, None)], PACK)
     assert special.touches_current(1) and not special.touches_current(2)
+
+
+def test_a_truncated_revision_beyond_the_slice_supersedes_nothing(engine: Any) -> None:
+    write(engine, 1, (10, b'a'), (20, b'b'))
+    engine.truncate(20, 20)
+    assert engine.pack((0, 0), PACK, UNPARTITIONED, (0,), 1).removed == 0
+
+
+def test_a_truncated_collection_removes_nothing(engine: Any) -> None:
+    write(engine, 1, (10, b'a'), (40, COLLECTED))
+    engine.truncate(40, 40)
+    pack_changes(engine, NO_PACK, PACK)
+    pack_all(engine, PACK)
+    assert tids(engine, 1) == [10]
+
+
+def test_a_large_value_costs_as_much_as_many_rows(engine: Any) -> None:
+    write(engine, 1, (10, HUGE), (20, HUGE), (30, b'a'))
+    assert engine.pack((0, 0), PACK, UNPARTITIONED, (0,), 3).removed == 1
+
+
+@pytest.mark.parametrize('size', [4, INLINE + 1])
+def test_only_a_second_undo_needs_space_for_a_copy(engine: Any, size: int) -> None:
+    write(engine, 1, (10, bytes(size)), (20, b'undone'), (40, 10))
+    write(engine, 2, (11, bytes(size)), (21, b'undone'), (41, 11), (51, 11))
+    engine._space.change_promise(1, 1 << 60)
+    assert engine.pack((0, 0), PACK, UNPARTITIONED, (0,), 100).removed == 1
+    packed = engine.pack((1, 10), PACK, UNPARTITIONED, (0,), 100)
+    assert (packed.next, packed.removed, engine.pack_lacks) == ((1, 10), 0, size)
+    engine._space.release(1)
+    assert pack_all(engine, PACK) == 1 and engine.load(2, MAX_ID)[4] == bytes(size)
+    assert not engine._space.release(UNDONE)
