@@ -97,3 +97,29 @@ def test_only_a_second_undo_needs_space_for_a_copy(engine: Any, size: int) -> No
     engine._space.release(1)
     assert pack_all(engine, PACK) == 1 and engine.load(2, MAX_ID)[4] == bytes(size)
     assert not engine._space.release(UNDONE)
+    assert count_large(engine) == (3 if size > INLINE else 0)
+
+
+def count_large(engine: Any) -> int:
+    return int(engine._execute('SELECT count(*) FROM large', ()).fetchone()[0])
+
+
+def test_a_large_value_is_removed_with_its_revision_and_its_undos(engine: Any) -> None:
+    write(engine, 1, (10, bytes(INLINE + 1)), (20, 10), (30, b'a'))
+    assert pack_all(engine, PACK) == 2 and not count_large(engine)
+
+
+@pytest.mark.parametrize('size', [4, INLINE + 1])
+def test_a_revision_with_a_pointer_keeps_its_own_data(engine: Any, size: int) -> None:
+    write(engine, 1, (10, b'other'), (30, bytes(size)))
+    engine._write('UPDATE obj SET data_tid = 10 WHERE tid = 30', ())
+    assert pack_all(engine, PACK) == 1 and engine.load(1, MAX_ID)[4] == bytes(size)
+
+
+def test_corrupt_rows_are_neither_deletions_nor_undos() -> None:
+    special = Special([(1, 10, Encoding.PLAIN, b'c' * 16, None, None),
+                       (2, 10, Encoding.PLAIN, NO_DATA, None, 7),
+                       (3, 10, Encoding.PLAIN, NO_DATA, 20, 8)], PACK)
+    assert not special.deletions and not special.left_by([(3, 20)])
+    assert special.larges == {(2, 10): 7, (3, 10): 8}
+    assert special.touches_current(3) and not special.touches_current(2)
