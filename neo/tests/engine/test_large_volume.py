@@ -57,7 +57,8 @@ def test_a_full_volume_refuses_only_large_values_until_a_pack(path: str, volume:
             tid += 1
         space = engine.space()
         assert large_bytes(path) >= 38 * MiB and engine.used() - large_bytes(path) < MiB
-        assert space.volume.free < MiB < space.free and space.volume.path == path + '-large'
+        assert space.volume.free < MiB < space.free
+        assert space.volume.path == os.path.realpath(path + '-large')
         assert space.promised == space.volume.promised == 0
         assert engine.snapshot_reads().one(1, MAX_ID)[0][4] == value(tid - 1, 1)
         assert engine.promise(tid, KiB, 1, False, [record(1, bytes(KiB))])

@@ -174,7 +174,7 @@ class SqliteEngine(SqlEngine):
         """Also check the files: an idle storage commits nothing."""
         self._file.check_files()
         files = self._extents.files
-        volume = files.reserve and files.reserve.space()._replace(path=files.path)
+        volume = files.reserve and files.reserve.space()._replace(path=os.path.realpath(files.path))
         return super().space()._replace(volume=volume)
 
     def _failure(self, error):
