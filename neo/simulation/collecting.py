@@ -233,12 +233,15 @@ class Past:
         self._calls = calls
 
     def table(self) -> Any:
-        return self._calls.core.table
+        return self._core().table
 
     def groups(self) -> Any:
+        return self._core().groups()
+
+    def _core(self) -> Client:
         if self._calls.core.table is None:      # it has replaced an interrupted core
             self._calls.ready()
-        return self._calls.core.groups()
+        return self._calls.core
 
     def decode(self, kind: int, expected: Any, data: bytes, oid: int, tid: int) -> bytes:
         return data

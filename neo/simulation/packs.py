@@ -7,7 +7,8 @@ from ..client.exception import NEOStorageError, RequestRefused
 from ..protocol.types import NO_PACK
 
 PAUSE = 3.0                     # seconds between two orders, on average
-EXCUSED = 'is running', 'was reverted'      # in refusals that may occur while nothing is wrong
+# In refusals that may occur while nothing is wrong.  These packs take no turn, unlike a collector.
+EXCUSED = 'is running', 'was reverted', 'another one took over'
 
 
 class Packer:

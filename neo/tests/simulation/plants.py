@@ -773,7 +773,7 @@ LIKELY = {
     'a partition is withdrawn after the commit': 11,
     'a reader names no ends at an old snapshot': 9, 'a load ignores its horizon': 4,
     'a transaction with a record is pruned': 1,
-    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 13,
+    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 5,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 11,
     'a reader ignores changes during its query': 21, 'a reader ignores hidden ranges': 31,
     'what is filled after a pack is not packed': 1, 'an undo loses later changes': 11,
@@ -793,6 +793,6 @@ LIKELY = {
     'a table is in force by its new voters alone': 23, 'a table that was only sent is ignored': 23,
     'half of the voters elect': 14, 'settled before others are out of date': 6,
     'a deposed primary commits': 8, 'a late store of a gone client is taken': 3,
-    'a cache is kept as current over a reconnection': 28,
+    'a cache is kept as current over a reconnection': 68,
     'what was committed without a connection is not told': 6,
-    'what is told during a reconnection is lost': 28}
+    'what is told during a reconnection is lost': 11}
