@@ -119,6 +119,10 @@ class Side:
     def sync(self):
         """What has been committed by now is read from here on."""
 
+    def data_size(self):
+        """Estimate its bytes."""
+        return self.size if self.in_bytes else 0
+
     def facts(self):
         """Return the Facts of its history, apart from what the status of transactions says."""
         return Facts(placeholders=self.placeholders)
@@ -192,6 +196,12 @@ class StorageSide(Side):
             self.close()
             raise MigrationError('%s cannot preserve the original transaction ids' % self.name)
         return self
+
+    def data_size(self):
+        return self.storage.getSize()
+
+    def expect(self, source):
+        """Prepare for a load as large as this Side."""
 
     def last_tid(self):
         return u64(self.storage.lastTransaction())

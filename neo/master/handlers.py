@@ -5,9 +5,9 @@ from ..cluster.ids import tid_text
 from ..cluster.nodes.node import Peer, handles, refused
 from ..cluster.table.incomplete import is_partial
 from ..protocol.packets import (AlertsSent, BackupKept, ConflictsMet, DescribeActivity,
-                                DescribeConflicts, DescribeVitals, DiskFull, ForgetAdmin, KeepNotes,
-                                ReportBackup, ReportBackupCheck, ReportDivergence, ReportMigration,
-                                TidsAcknowledged)
+                                DescribeConflicts, DescribeVitals, DiskFull, ExpectLoad,
+                                ForgetAdmin, KeepNotes, ReportBackup, ReportBackupCheck,
+                                ReportDivergence, ReportMigration, TidsAcknowledged)
 from ..protocol.types import Backup, ClusterState, HoldKind, NodeKind
 from .serving.parts import MasterWithServing
 
@@ -99,6 +99,12 @@ def report_migration(master: MasterWithServing, peer: Peer, packet: ReportMigrat
     else:
         master.imports.begin_migration()
     answer_when_durable(master, peer, request_id, ReportMigration.Answer())
+
+
+@handles(ExpectLoad, sender=NodeKind.CLIENT)
+def expect_load(master: MasterWithServing, peer: Peer, packet: ExpectLoad, request_id: int) -> None:
+    for storage in master.members.storages.values():
+        master.send(storage, packet)
 
 
 @handles(KeepNotes, sender=NodeKind.STORAGE)

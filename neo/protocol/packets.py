@@ -288,6 +288,13 @@ class Fill:
     since: Tid
     upto: Tid
     oid_mark: Oid
+    size: New(Count, 0, since=NEO_2_5)      # as in `ExpectLoad`
+
+
+@packet(code=576, route='client -> master, master -> storage', since=NEO_2_5, writes=True)
+class ExpectLoad:
+    """An import begins.  This is only a hint, by which a storage chooses how to load."""
+    size: Count                     # about the bytes of the records in all partitions
 
 
 @packet(code=19, route='storage -> master')

@@ -177,6 +177,10 @@ class Fill(_Packet):
     since: int
     upto: int
     oid_mark: int
+    size: int = ...
+
+class ExpectLoad(_Packet):
+    size: int
 
 class Filled(_Packet):
     rows: tuple[int, ...]

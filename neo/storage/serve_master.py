@@ -11,10 +11,10 @@ from ..cluster.table.partition_table import PartitionTable
 from ..cluster.table.timelines import LEFT_OUT, forced, history_of, is_left_out, knows
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (BackupKept, Canvass, ClusterStateChanged, ConfirmTerm, Drain,
-                                DropLocked, Error, Fill, FindLast, FindTransactions, Identify,
-                                KeepBackup, Leave, Lock, NodesChanged, RemoveAbove, RequestTerm,
-                                ReserveOids, Settle, TableChanged, TableInForce, Unlock,
-                                WhatBecameOf, WriteTable)
+                                DropLocked, Error, ExpectLoad, Fill, FindLast, FindTransactions,
+                                Identify, KeepBackup, Leave, Lock, NodesChanged, RemoveAbove,
+                                RequestTerm, ReserveOids, Settle, TableChanged, TableInForce,
+                                Unlock, WhatBecameOf, WriteTable)
 from ..protocol.types import (MAX_OID, MAX_TID, Backup, ClusterState, Departure, ErrorCode,
                               NodeKind, NodeState, RowTid, TableKey)
 from . import serve_clients, truncation
@@ -379,8 +379,14 @@ def fill(node, peer, packet, request_id):
     if packet.oid_mark > node.state.oid_mark:
         node.state.put(oid_mark=packet.oid_mark)
         node.lazily()
+    expect_load(node, peer, packet, request_id)
     node.filling.take(node, packet)
     serve_clients.tell(node)
+
+
+@handles(ExpectLoad, sender=MASTER)
+def expect_load(node, peer, packet, request_id):
+    node.bulk.expected = max(node.bulk.expected, packet.size)
 
 
 # -- commits --------------------------------------------------------------------------------

@@ -360,6 +360,7 @@ class Engine(ABC):
         """Do the same for the objects that have a COLLECTED deletion, after `after`, an (oid,)."""
 
     # -- bulk loading (docs/design/bulk-loading.md) -----------------------------------------
+    smallest_load = 0           # bytes: a smaller load is faster without `defer_index`
     index_deferred = False      # as of the last commit
     index_is_due = False        # a longer load would leave no space to build it; `space` sets this
     index_obstacle = 'the disk is full'     # why `build_index` has returned None

@@ -32,6 +32,7 @@ class BulkLoad:
         self._served, self._on_built = served, on_built
         self._is_loading = node.engine.index_deferred   # or will be after this turn
         self.is_building = False
+        self.expected = 0               # the largest size of an ExpectLoad or a Fill
         self._is_ticking = False
         self._burst = 0                 # rewrites of bulk writers
         self._burst_at_tick = self._reads_at_tick = self._idle_ticks = 0
@@ -56,6 +57,9 @@ class BulkLoad:
         self._burst += rewrites
         run_size = node.amounts.bulk_run
         if self._is_loading or self._burst * BURST < run_size or self._is_read():
+            return
+        share = len(node.table.rows_of(node.id)) / node.table.partitions
+        if self.expected * share < engine.smallest_load:
             return
         try:
             if engine.defer_index(self._burst, run_size):

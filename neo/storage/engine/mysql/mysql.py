@@ -79,6 +79,8 @@ class MysqlEngine(SqlEngine):
             self._indexes_blobs = not self._execute(self._sql.unmarked)
             # MySQL's online ALTER can lose rows (docs/design/bulk-loading.md).
             self._may_load = (server.kind, engine) == ('MariaDB', 'InnoDB') and not self.last_tid()
+            if self._may_load:
+                self.smallest_load, = server.execute('SELECT @@innodb_buffer_pool_size').fetchone()
         except BaseException as error:
             self.close()
             if isinstance(error, (self.Error, OSError)):
