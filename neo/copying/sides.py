@@ -99,6 +99,7 @@ class Side:
     in_bytes = False
     position = 0
     size = None             # not known
+    _surveyed = 0           # bytes of records
     _is_file = False
 
     def __init__(self, name):
@@ -121,7 +122,7 @@ class Side:
 
     def data_size(self):
         """Estimate its bytes."""
-        return self.size if self.in_bytes else 0
+        return self.size if self.in_bytes else self._surveyed
 
     def facts(self):
         """Return the Facts of its history, apart from what the status of transactions says."""
@@ -197,9 +198,6 @@ class StorageSide(Side):
             raise MigrationError('%s cannot preserve the original transaction ids' % self.name)
         return self
 
-    def data_size(self):
-        return self.storage.getSize()
-
     def expect(self, source):
         """Prepare for a load as large as this Side."""
 
@@ -248,6 +246,7 @@ class StorageSide(Side):
             self.placeholders |= has_placeholders(extension_of(transaction))
             for record in transaction:
                 highest.see(u64(record.oid), len(record.data or b''))
+                self._surveyed += len(record.data or b'')
                 self.check_recognizable(record)
                 if self._is_file:       # others may have to fetch it
                     missing.check(record)

@@ -58,8 +58,8 @@ class BulkLoad:
         run_size = node.amounts.bulk_run
         if self._is_loading or self._burst * BURST < run_size or self._is_read():
             return
-        share = len(node.table.rows_of(node.id)) / node.table.partitions
-        if self.expected * share < engine.smallest_load:
+        partitions = len(node.readable) + len(node.table.out_of_date.get(node.id, ()))
+        if self.expected * partitions / node.table.partitions < engine.smallest_load:
             return
         try:
             if engine.defer_index(self._burst, run_size):
