@@ -172,7 +172,7 @@ class Replication:
     def _data_size(self) -> int:
         """Estimate the bytes of all records.  They take up to twice as much in a database."""
         table = self._tables.in_force
-        used = sum(peer.data.space.used or 0 for peer in self._cells)
+        used = sum(peer.data.space.used or 0 for peer in self._tables.holders())
         return min(MAX_ID, used * table.partitions // sum(map(len, table.readable)) // 2)
 
     def resume(self) -> None:
