@@ -250,3 +250,18 @@ def test_a_blob_returns_while_the_next_batch_locks_its_chunks(cluster: Cluster, 
     reader = cluster.client()
     with reader.openCommittedBlobFile(blob._p_oid, reader.load(blob._p_oid)[1]) as file:
         assert file.read() == b'linked again'
+
+
+def test_a_batch_that_another_pack_has_deleted_commits_nothing(cluster: Cluster) -> None:
+    storage = with_garbage(cluster).storage
+    tids = []
+
+    class Overtaken(Collector):
+
+        def _change(self, records: Any, *chunks: Any) -> Any:
+            tids.append(super()._change(records).end()[0])
+            return super()._change(records)
+    with closing(Overtaken(storage._access, storage._history, referencesf, str)) as pack:
+        pack.find(u64(storage.lastTransaction()))
+        assert pack.delete() == 0
+    assert tids == [pack.known] == [u64(storage.lastTransaction())]
