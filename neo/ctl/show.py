@@ -190,6 +190,8 @@ def summary_lines(description):
     site = found.pop('site') or {}
     extra += [(name, site[key]) for name, key in (('site', 'text'), ('trouble', 'problem'))
               if site.get(key)]
+    if release := found.pop('release'):
+        extra.append(('release', release['text']))
     if version := found.pop('version'):
         extra.append(('version', version['text']))
     secured = found.pop('security')

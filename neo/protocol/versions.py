@@ -8,6 +8,7 @@ HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/security/secret.
 READ = b'NEO\x8c'   # sent first, before any handshake, on a read connection over TCP
 # The protocol version of each release.  Packets and fields say `since` which one they exist.
 NEO_2_2, NEO_2_3, NEO_2_4, NEO_2_5 = 3, 4, 5, 6
+RELEASE_NAMES = {NEO_2_2: '2.2', NEO_2_3: '2.3', NEO_2_4: '2.4', NEO_2_5: '2.5'}
 VERSIONS = OLDEST, PRESENT = NEO_2_2, NEO_2_5   # the lowest and the highest that this code speaks
 OLDER = range(OLDEST, PRESENT)
 FINALIZED = NEO_2_3             # the highest cluster version: later releases have added no format

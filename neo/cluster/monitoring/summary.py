@@ -8,6 +8,7 @@ from ...protocol.packets import DescribeCluster
 from ...protocol.types import (MAX_TIME, NO_BUCKETS, CellState, ClusterState, NodeInfo, NodeKind,
                                NodeState, Policies, PolicyStatus, Protection, Site, SiteStatus,
                                Table)
+from ...protocol.versions import PRESENT, RELEASE_NAMES
 from ..addresses import readable
 from ..balancing import balance, topology
 from ..durations import period_text
@@ -390,6 +391,20 @@ def version(description: DescribeCluster.Answer) -> Data | None:
     return {'release': release, 'finalized': is_finalized(table), 'text': text}
 
 
+def oldest_release(description: DescribeCluster.Answer) -> Data | None:
+    """Return the oldest connected release.  Newer nodes speak the primary's protocol version."""
+    if not description.protocols:
+        return None
+    oldest = min(entry.version for entry in description.protocols)
+    ids = [entry.id for entry in description.protocols if entry.version == oldest]
+    text = name = RELEASE_NAMES.get(oldest, 'later than ' + RELEASE_NAMES[PRESENT])
+    if len(ids) < len(description.protocols):
+        text += ' on %s; the other nodes are newer' % ', '.join(sorted(ids, key=node_order))
+    elif oldest < PRESENT:
+        text += ' on the primary; other nodes may be newer'
+    return {'oldest': name, 'text': text}
+
+
 def has_room(found: Data) -> bool:
     """Return whether the summary `found` has enough storages for the configured copies."""
     return bool(found['storages_running'] > found['replicas'])
@@ -432,6 +447,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'jobs': {problem.job: problem.text for problem in description.jobs},
             'following': following(description),
             'site': site(description),
+            'release': oldest_release(description),
             'version': version(description),
             'security': protection and protection.value + (step and '. Next: ' + step),
             'trouble': {node['id']: node['condition'] for node in found if node['condition']}}

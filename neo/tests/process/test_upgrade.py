@@ -1,4 +1,5 @@
 """Rolling upgrades and downgrades from NEO 2.2 on, and upgrades of older, stopped clusters."""
+import json
 import random
 import re
 import socket
@@ -14,9 +15,10 @@ import ZODB
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
+from ... import __version__
 from ...cluster.ids import tid_at
 from ...cluster.table.cluster_version import TOO_OLD
-from ...protocol.versions import NEO_2_2, NEO_2_3, PREAMBLE_SIZE, PRESENT
+from ...protocol.versions import NEO_2_2, NEO_2_3, NEO_2_4, PREAMBLE_SIZE, PRESENT
 from ...setup.deploy.agent import older_applications
 from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, PREVIOUS, Releases
@@ -166,6 +168,22 @@ def check_version(cluster: Cluster, is_finalized: bool) -> Any:
     cluster.wait_log(application, TOO_OLD if is_finalized else 'is served')
     assert not is_finalized or application.wait() != 0
     return application
+
+
+@pytest.mark.parametrize('upgraded, text', [
+    (['master', 'storage1', 'admin'], '.'.join(__version__.split('.')[:2])),
+    (['master'], '2.4 on S1, A1; the other nodes are newer'),
+    (['storage1', 'admin'], '2.4 on the primary; other nodes may be newer'),
+], ids=['upgraded', 'older admin', 'older primary'])
+@pytest.mark.long
+def test_the_summary_shows_the_oldest_release(upgraded: list[str], text: str) -> None:
+    releases = Releases(NEO_2_4)
+    releases.upgraded.update(upgraded, COMMANDS)
+    with Cluster(admin=True, spawn=releases) as cluster:
+        wait_complete(cluster)
+        assert 'release    %s\nversion    2.3' % text in cluster.ctl('print', 'summary')[0]
+        found = json.loads(cluster.ctl('--json', 'print', 'summary')[0])
+        assert found['release'] == {'oldest': text.split()[0], 'text': text}
 
 
 def test_finalize(releases: Releases) -> None:
