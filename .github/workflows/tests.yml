@@ -40,7 +40,7 @@ jobs:
       # The checkout belongs to the runner's user, and the tests run as root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       # It installs actionlint and the S3 servers.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: make check-workflows

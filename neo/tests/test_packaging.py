@@ -99,6 +99,17 @@ def test_description_has_only_absolute_links(tmp_path: Path) -> None:
     assert 'docs/install.md' in page
 
 
+def test_workflows_use_no_action_that_needs_node_20() -> None:
+    """GitHub has removed it.  An action names its runtime in action.yml, under `runs.using`."""
+    first_with_node_24 = {'actions/checkout': 5, 'actions/setup-python': 6,
+                          'actions/upload-artifact': 6, 'mamba-org/setup-micromamba': 3}
+    workflows = ''.join(path.read_text() for path in ROOT.glob('.github/workflows/*.yml'))
+    used = re.findall(r'uses: (\S+)@v?(\w+)', workflows)
+    assert {action for action, _ in used} == set(first_with_node_24)
+    for action, major in used:
+        assert int(major) >= first_with_node_24[action], action
+
+
 def test_workflow_tests_each_supported_python() -> None:
     supported = re.findall(r'Python :: (3\.\d+)', (ROOT / 'pyproject.toml').read_text())
     assert 'python: %s\n' % supported in (ROOT / '.github/workflows/tests.yml').read_text()
