@@ -27,6 +27,10 @@ x-node: &node
   # This is the only policy with which both Docker and Podman start a container after a reboot.
   restart: always
   stop_grace_period: 60s
+  # By default, Docker lets a log fill the disk.  Podman ignores max-file, and empties a full log.
+  logging:
+    driver: json-file
+    options: {max-size: 50m, max-file: "3"}
 
 services:
   master:

@@ -7,6 +7,9 @@ services:
       context: ../..
       dockerfile: deploy/plone/Containerfile
     restart: always
+    logging:
+      driver: json-file
+      options: {max-size: 50m, max-file: "3"}
     environment:
       NEO_CLUSTER: test
       NEO_MASTERS: master:10000

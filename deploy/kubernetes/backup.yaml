@@ -35,7 +35,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: registry.example.com/neo:2.5
+              image: registry.example.com/neo
               command: [neobackup, $(BACKUP_URL), --encryption-key, $(BACKUP_KEY_FILE), --keep, 90d]
               envFrom:
                 - configMapRef: {name: neo}
@@ -79,7 +79,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: check
-              image: registry.example.com/neo:2.5
+              image: registry.example.com/neo
               command: [neobackup, --check, $(BACKUP_URL), --encryption-key, $(BACKUP_KEY_FILE), -c, main]
               envFrom:
                 - configMapRef: {name: neo}
@@ -123,7 +123,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: restore
-              image: registry.example.com/neo:2.5
+              image: registry.example.com/neo
               command: [neobackup, --restore, $(BACKUP_URL), --encryption-key, $(BACKUP_KEY_FILE), -c, main]
               envFrom:
                 - configMapRef: {name: neo}

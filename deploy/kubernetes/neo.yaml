@@ -1,5 +1,5 @@
 # Three pods on three machines, each with a master, a storage and an admin node.  Every object is
-# stored twice.  Create the Secret `neo` and name your image first: see docs/containers.md.
+# stored twice.  Create the Secret `neo` first, and name your image only in kustomization.yaml.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -68,7 +68,7 @@ spec:
       # The containers of a pod share its ports.  `kubectl exec` uses the first one.
       containers:
         - name: admin
-          image: &image registry.example.com/neo:2.5
+          image: registry.example.com/neo
           command: [neoadmin]
           envFrom:
             - configMapRef: {name: neo}
@@ -96,7 +96,7 @@ spec:
             - &tmp {name: tmp, mountPath: /var/tmp}
 
         - name: master
-          image: *image
+          image: registry.example.com/neo
           command: [neomaster]
           envFrom: &cluster
             - configMapRef: {name: neo}
@@ -129,7 +129,7 @@ spec:
             - &data {name: data, mountPath: /var/lib/neo}
 
         - name: storage
-          image: *image
+          image: registry.example.com/neo
           command: [neostorage]
           envFrom: *cluster
           env:

@@ -94,3 +94,18 @@ def test_the_blob_cache_stays_out_of_the_original_blobs() -> None:
     cache, originals = Path(settings['NEO_BLOB_DIR']), Path('/data/blobstorage')
     assert not cache.is_relative_to(originals)
     assert not originals.is_relative_to(cache)
+
+
+@pytest.mark.parametrize('name', ['compose.yaml', 'plone.yaml'])
+def test_logs_are_limited(name: str) -> None:
+    for service in load(name)['services'].values():
+        # No other driver with a size limit is known to both Docker and Podman.
+        assert service['logging']['driver'] == 'json-file'
+        assert re.fullmatch(r'[1-9]\d?m', service['logging']['options']['max-size'])
+
+
+@pytest.mark.parametrize('variable', ['ZEO_ADDRESS', 'RELSTORAGE_DSN', 'ZODB_PGJSONB_DSN'])
+def test_variables_that_bypass_neo_are_unset_and_documented(variable: str) -> None:
+    """With these, docker-entrypoint.sh of plone/container-backend does not read zope.conf."""
+    assert variable not in load('plone.yaml')['services']['plone']['environment']
+    assert '`%s`' % variable in text('containers.md')

@@ -1,8 +1,11 @@
 """deploy/kubernetes. The rehearsal runs its pods."""
+import re
+
 import pytest
 
 from ... import __version__
 from ..forkserver import ROOT
+from ..pages import text
 from .manifests import resources
 
 DEPLOY = ROOT / 'deploy'
@@ -73,3 +76,10 @@ def test_all_pods_run_this_release() -> None:
     for owner in found['StatefulSet'], *jobs:
         for container in owner['spec']['template']['spec']['containers']:
             assert container['image'].endswith('/neo:' + __version__.partition('.dev')[0])
+
+
+def test_the_image_is_named_once() -> None:
+    manifests = ''.join(path.read_text() for path in DEPLOY.glob('kubernetes/*.yaml'))
+    assert set(re.findall(' image: (.*)', manifests)) == {'registry.example.com/neo'}
+    advised = re.findall(r'kubectl ((?:apply|set) [^`\n]*)', text('containers.md'))
+    assert set(advised) == {'apply -k deploy/kubernetes'}

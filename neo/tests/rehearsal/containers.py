@@ -47,6 +47,8 @@ def _try_a_cluster(compose: Compose) -> None:
     expect('RUNNING' in summary and 'any 1 storage, no machine' in summary, summary)
     for node in NODES:
         compose.podman.expect_confined(CONTAINER % node)
+        log = compose.inspect(node)['HostConfig']['LogConfig']
+        expect(log['Size'].endswith('MB'), 'the log of %s has no limit: %s' % (node, log))
     compose.run(COMMIT % 0)
     compose.podman.kill(CONTAINER % 'master')
     compose.run(COMMIT % 1)

@@ -5,6 +5,7 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from ..containers.manifests import parse
 from ..forkserver import enter
 from ..servers.forwarding import LOOPBACK, forwarded
 from ..servers.s3_server import ADMINISTRATOR
@@ -78,7 +79,9 @@ class Pods:
 
     def start(self) -> None:
         kubelet = self._kubelet
-        make_key, *secrets, _, _, show = self._lab.manual.block(PAGE, 'Kubernetes')
+        make_key, *secrets, apply, _, show = self._lab.manual.block(PAGE, 'Kubernetes')
+        built = self._machine.run(apply.replace('apply -k', 'kustomize'))
+        expect(parse(built) == kubelet.resources, 'kubectl would apply other resources: ' + built)
         self._lab.substitute('kubectl gives the Secrets to Podman')
         secrets = [it + ' --dry-run=client -o yaml | podman kube play -' for it in secrets]
         self._lab.type(self._machine, [make_key, *secrets])
