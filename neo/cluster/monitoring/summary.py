@@ -393,7 +393,7 @@ def version(description: DescribeCluster.Answer) -> Data | None:
 
 def oldest_release(description: DescribeCluster.Answer) -> Data | None:
     """Return the oldest connected release.  Newer nodes speak the primary's protocol version."""
-    if not description.protocols:
+    if not description.protocols or primary(description) is None:
         return None
     oldest = min(entry.version for entry in description.protocols)
     ids = [entry.id for entry in description.protocols if entry.version == oldest]

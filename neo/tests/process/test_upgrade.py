@@ -172,7 +172,7 @@ def check_version(cluster: Cluster, is_finalized: bool) -> Any:
 
 @pytest.mark.parametrize('upgraded, text', [
     (['master', 'storage1', 'admin'], '.'.join(__version__.split('.')[:2])),
-    (['master'], '2.4 on S1, A1; the other nodes are newer'),
+    (['master'], '2.4 on A1, S1; the other nodes are newer'),
     (['storage1', 'admin'], '2.4 on the primary; other nodes may be newer'),
 ], ids=['upgraded', 'older admin', 'older primary'])
 @pytest.mark.long
