@@ -194,7 +194,7 @@ def test_backups_need_no_deletion_and_restores_no_writing(single: Site) -> None:
 def test_the_policies_of_the_manual_with_object_lock(single: Site) -> None:
     store = running(MinIO)
     bucket = Bucket(bytes(8), store.new_locked_bucket(), 'test', store.endpoint)
-    page = PAGE.read_text().replace(':::backups', ':::' + bucket.name)
+    page = PAGE.read_text().replace(':::backups', ':::' + bucket.name).replace('site/', 'test/')
     *policies, rules = map(json.loads, re.findall('```json\n(.*?)```', page, re.S))
     script, = re.findall('```python\n(.*?)```', page, re.S)
     store.client().put_bucket_lifecycle_configuration(Bucket=bucket.name,

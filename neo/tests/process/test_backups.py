@@ -22,15 +22,16 @@ def test_the_commands(tmp_path: Path) -> None:
     tls = files(tmp_path, 'node')
     for typed in 'init', 'node node':
         assert neoctl.main(['cert', *typed.split(), '--dir', str(tmp_path)]) == 0
-    # The rehearsal runs the sections before this one.
-    _, page = text('backups.md').split('## List the restorable points in time')
+    page = text('backups.md')
+    blocks = re.findall(r'^ *```sh\n(.*?)^ *```', page, re.S | re.M)
+    # The rehearsal runs those that begin with neoctl.
     listing, comparison, drill, restore, to_file, one_object, first, preview, encrypted = [
-        dedent(block) for block in re.findall(r'^ *```sh\n(.*?)^ *```', page, re.S | re.M)]
+        dedent(block) for block in blocks if not block.startswith('neoctl')]
     nightly, weekly = re.findall(r'^ *0 \d [*\d ]+ neo  (.*)', page, re.M)
 
     def run(command: str) -> str:
-        for written, here in (('/backup/', '%s/new/parents/' % tmp_path),
-                              ('=/backup', '=%s' % tmp_path), ('/etc/neo', str(tmp_path)),
+        for written, here in (('/srv/backup/tmp', str(tmp_path)), ('/etc/neo', str(tmp_path)),
+                              ('/srv/backup/', '%s/new/parents/' % tmp_path),
                               ('2026-12-19 22:00 +01:00', then), ('0x1a2b', '0x0')):
             command = command.replace(written, here)
         done = subprocess.run(
@@ -46,29 +47,30 @@ def test_the_commands(tmp_path: Path) -> None:
                 connection.root()['count'] = value
             return int(connection.root()['count'])
 
-    with Cluster(admin=True, tls=tls) as cluster:
+    with Cluster(name='main', admin=True, tls=tls) as cluster:
         cluster.options = tls
         (tmp_path / 'neo.conf').write_text('\n'.join([
-            '[DEFAULT]', 'cluster = test', 'masters = %s' % cluster.masters,
+            '[DEFAULT]', 'cluster = main', 'masters = %s' % cluster.masters,
             *['%s = %s' % it for it in tls.items()], '[admin]', 'bind = %s' % cluster.admin_port]))
         db = ZODB.DB(cluster.client(server_sync=True))
         count(1)
         then = moment(int.from_bytes(db.lastTransaction(), 'big') + 200)
-        assert '/test has cluster test up to' in run(first)
+        assert '/main has cluster main up to' in run(first)
         count(2)
         assert '1 transaction added' in run(nightly)
         assert '3 transactions added' in run(encrypted)
         assert 'branch 1: full backup, 2 files' in run(listing)
         assert 'nothing is damaged' in run(weekly)
-        assert 'branch 1 equals cluster test' in run(comparison)
+        assert 'branch 1 equals cluster main' in run(comparison)
         assert 'until the cluster has been packed' in run(preview)
         assert 'cluster test is restored and compared: the state at' in run(drill)
         assert 'Data.fs is restored and compared: 3' in run(to_file)
-        assert 'has all 3 transactions' in run('neomigrate -f /etc/neo/neo.conf -d /backup/Copy.fs')
+        assert 'has all 3 transactions' in run(
+            'neomigrate -f /etc/neo/neo.conf -d /srv/backup/Copy.fs')
         assert '1 object restored' in run(one_object) and count() == 1
         count(3)
         db.close()
         run('neoctl -f /etc/neo/neo.conf truncate 0x0')
-        assert 'cluster test is restored and compared: 2' in run(restore)
+        assert 'cluster main is restored and compared: 2' in run(restore)
         db = ZODB.DB(cluster.client())
         assert count() == 1

@@ -90,7 +90,7 @@ def start_in_turn(cluster):
 
 def test_what_the_page_shows():
     with Cluster(storages=3, replicas=1, partitions=12, admin=True, start=False,
-                 placement='runs') as cluster:
+                 placement='runs', name='main') as cluster:
         cluster.storages = machines(cluster, 3)
         start_in_turn(cluster)
         ZODB.DB(cluster.client()).close()       # its root object is the only one
@@ -134,7 +134,7 @@ def test_a_start_that_is_forced():
             daemon.wait()
         cluster.master.start(), first.start()
         wait_for(lambda: 'waiting for S2' in cluster.ctl('print', 'summary')[0], 'it waits for S2')
-        for line, printed in commands(PAGE.read_text(), 'console forced'):
+        for line, printed in commands((DOCS / 'troubleshooting.md').read_text(), 'console forced'):
             Operator(cluster).run(line, printed)
         with ZODB.DB(cluster.client()).transaction() as connection:
             assert connection.root()['kept']
