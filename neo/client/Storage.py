@@ -24,6 +24,7 @@ from ..cluster.table.sites import is_paused
 from ..protocol import limits
 from ..protocol.types import ClientKind
 from ..runtime.system.forks import at_first_use, begin_anew, here
+from .blobs.bucket.attachments import response_headers
 from .blobs.directory import BlobDir
 from .blobs.detection import has_blob_class
 from .blobs.fshelper import BlobHelper
@@ -528,6 +529,20 @@ class Storage(ZodbBase):
     def openCommittedBlobFile(self, oid: bytes, serial: bytes, blob: Any = None) -> BinaryIO:
         """Open this revision of a blob for reading; as a BlobFile if `blob` is given."""
         return self._blobs.open(oid, serial, blob)
+
+    def blob_url(self, oid: bytes, serial: bytes, *, expires: float = 300,
+                 filename: str | None = None, content_type: str | None = None) -> str | None:
+        """Return a signed GET URL for this revision of a blob, or None if it is not in a bucket.
+        Raise POSKeyError if there is no such committed blob.  The store is not contacted.
+
+        The URL is valid for `expires` seconds, but at most for `blob-grace` and for 7 days.  The
+        response is an attachment, named by the last 255 characters of `filename`.  A missing or
+        malformed `content_type` becomes application/octet-stream.  The content is not verified,
+        and no storage wrapper decodes it."""
+        expires = _amount('expires', float, expires)
+        if expires < 1:
+            raise ValueError('expires must be at least 1 second, not %r' % expires)
+        return self._blobs.url(oid, serial, expires, response_headers(filename, content_type))
 
     def temporaryDirectory(self) -> str:
         """Return the best directory in which to create blob files that will be stored."""

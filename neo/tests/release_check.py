@@ -24,6 +24,7 @@ PARTS = {
                      ' neo/tests/scripts/test_options.py neo/tests/zodb/test_suites.py',
     'sources': 'EXTRA=suites,sources tools/test-python 3.12 neo/tests/migrate/test_real_sources.py',
     'posix': 'make test-posix',
+    'plone-downloads': 'tools/test-plone-downloads',
     'simulation': ALL_CASES % 'neo/tests/simulation',
     'processes': ALL_CASES % 'neo/tests/process',
     'other-tests': ALL_CASES % '--ignore=neo/tests/simulation --ignore=neo/tests/process',

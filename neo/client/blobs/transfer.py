@@ -117,6 +117,20 @@ class Blobs:
             if self._is_still_at(era, oid, tid, place):
                 return place
 
+    def url(self, oid: bytes, serial: bytes, expires: float, headers: dict[str, str]) -> str | None:
+        """Return a signed URL for this revision, or None if it is not in a bucket."""
+        number, tid = oid_to_read(oid), serial_to_read(oid, serial)
+        era = self._current_era()
+        try:
+            reference = self._reads.blob(number, tid).reference
+            if reference is None:
+                return None
+            if self._reads.is_packed_away(number, tid):         # its grace period may have begun
+                raise POSKeyError(oid)
+            return self.buckets.signed_url(reference, expires, headers)
+        finally:
+            self._check_era(era)
+
     def place(self, oid, tid):
         """Return where the file of this revision belongs."""
         core = self._access.core

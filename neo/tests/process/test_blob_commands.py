@@ -35,6 +35,7 @@ from ..backup.sites import Site, address, succeeds
 from ..buckets import new_prefix, server
 from ..consenting import with_yes
 from ..daemons import DEADLINE, Cluster, sync_with_primary
+from ..fetching import fetch
 
 LARGE = bytes(range(256)) * (BLOB_CHUNK // 100)
 
@@ -352,6 +353,7 @@ def test_a_copy_of_a_prefix_takes_its_place(site: Operator) -> None:
     old, new = new_prefix(), new_prefix()
     site.use(old, '--above', '0')
     tid = site.commit({}, {1: b'blob'})
+    assert fetch(site.storage.blob_url(p64(1), p64(tid))).body == b'blob'
     with closing(BucketClient(old)) as source, closing(BucketClient(new)) as copy:
         copy.put(ownership.OWNER, source.get(ownership.OWNER))
         assert 'lacks 1 object' in site.refusal(new)
@@ -362,6 +364,8 @@ def test_a_copy_of_a_prefix_takes_its_place(site: Operator) -> None:
     assert [it.prefix for it in site.settings().buckets] == [new.prefix]
     assert site.settings().suspended
     assert Path(site.cluster.client().loadBlob(p64(1), p64(tid))).read_bytes() == b'blob'
+    sync_with_primary(site.storage)
+    assert fetch(site.storage.blob_url(p64(1), p64(tid))).body == b'blob'
     site.ctl('blobs', 'resume')
     with closing(BucketClient(new)) as client:
         client.delete([ownership.OWNER])

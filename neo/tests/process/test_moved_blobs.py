@@ -16,6 +16,7 @@ from ...client.Storage import Storage
 from ...simulation.two_sites import START
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
+from ..fetching import fetch
 from ..forks import fork
 from ..zodb.blob_calls import LARGE, files, restore_blob
 
@@ -90,6 +91,9 @@ def test_loaded_blobs_outlive_switchovers(sites: Sites, in_bucket: bool) -> None
             assert {name: download(blob) for name, blob in root.items()} == expected
             request.transaction_manager.begin()
             assert streamed.read() == opened.read() == LARGE[10:]
+        if in_bucket:
+            url = db.storage.blob_url(root['first']._p_oid, root['first']._p_serial)
+            assert fetch(url).body == LARGE
         expected[name] = name.encode()
     assert {name: download(blob) for name, blob in root.items()} == expected
 

@@ -14,6 +14,7 @@ from .prefix import BucketClient
 from .tasks import Result, Scope, Task
 
 TIMEOUTS = 2.0, 600.0           # the range to which `wait-timeout` is limited for a store
+LONGEST_SIGNATURE = 7 * 86400   # seconds: the limit of S3
 COUNTERS = ('uploads', 'bytes_uploaded', 'reused', 'downloads', 'bytes_downloaded', 'retries',
             'failures')
 
@@ -70,6 +71,13 @@ class Buckets:
     def has(self, reference: Reference) -> bool:
         return (not self.is_forgotten(reference.bucket)
                 and self.client(reference.bucket).size(reference.key) is not None)
+
+    def signed_url(self, reference: Reference, expires: float, headers: dict[str, str]) -> str:
+        """Return a URL that expires before an object that is still needed can be deleted."""
+        client = self.client(reference.bucket)
+        grace = self._access.ready().core.table.policies.blobs.grace
+        seconds = int(min(expires, grace, LONGEST_SIGNATURE))
+        return client.signed_url(reference.key, seconds, headers)
 
     def _find(self, id: bytes) -> Bucket | None:
         return bucket_of(self._access.ready().core.table.policies.blobs, id)

@@ -96,6 +96,12 @@ class BucketClient:
     def url(self, key: str) -> str:
         return 's3://%s/%s%s' % (self.bucket.name, self._prefix, key)
 
+    def signed_url(self, key: str, seconds: int, headers: dict[str, str]) -> str:
+        """Return a URL with which anybody can GET an object.  This sends no request."""
+        self._s3.reload_rotated_keys()
+        return self._s3.retry(self.url(key), lambda s3: s3.generate_presigned_url(
+            'get_object', {**self._address(key), **headers}, seconds))
+
     def _request(self, method: str, key: str, scope: Scope | None = None, **options: Any) -> Any:
         return self._s3.retry(self.url(key), lambda s3: getattr(s3, method)(
             **self._address(key), **options), scope, is_patient=True)

@@ -32,6 +32,8 @@ DOUBLINGS = 4                   # … but only so often
 STALLED_SHARE = 1 / 6           # of the timeout: a request that is silent for so long is repeated
 COPY_SHARE = 10                 # … but a store may be silent while it copies a whole part
 CONNECTIONS = 64
+KEY_FILES = 'config-file', 'shared-credentials-file'    # sources that botocore reads only once
+KEY_CHECK_INTERVAL = 1.0        # seconds
 WRONG_MD5 = {'BadDigest', 'InvalidDigest'}      # the second is Garage's
 TRANSIENT_STATUS = {408, 409, 429}      # besides 5xx
 BUSY_STATUS = {429, 503}
@@ -86,6 +88,7 @@ class S3:
         self._endpoint, self.timeout, self._counters = endpoint, timeout, counters
         self._clients: dict[float, Any] = {}    # by their timeout; `setdefault` needs no lock
         self._credentials = WeakKeyDictionary[Any, Any]()       # of each client
+        self._next_key_check = 0.0
         self.outages = Outages(timeout)
         self.fence: Fence | None = None
         self.waits_for_outages = False          # as it does for a busy store
@@ -139,6 +142,7 @@ class S3:
         require_progress(client)
         self._used_endpoint = client.meta.endpoint_url
         client.meta.events.register('before-call.s3.DeleteObjects', _add_md5)
+        client.meta.events.register_first('choose-signer.s3.GetObject', _choose_url_signer)
         client.meta.events.register('before-sign.s3', _send_at_once)
         client.meta.events.register('after-call.s3', self._note_answer)
         if self.fence is not None:
@@ -154,6 +158,16 @@ class S3:
             return bool(current != self._credentials[client].get_frozen_credentials())
         except Exception:
             return True                 # a new client reports what is wrong with them
+
+    def reload_rotated_keys(self) -> None:
+        """Notice a new key in the AWS files: a process that only signs URLs sees no rejection."""
+        if clock.now() < self._next_key_check:
+            return
+        self._next_key_check = clock.now() + KEY_CHECK_INTERVAL
+        for client in list(self._clients.values()):
+            credentials = self._credentials[client]
+            if credentials and credentials.method in KEY_FILES and self._is_outdated(client):
+                self.close()
 
     def _attempt(self, attempt: Callable[[Any], Result], timeout: float) -> Result:
         """Make one attempt, and another if its credentials were rejected and have been replaced."""
@@ -346,6 +360,11 @@ def _parse_time(value: Any) -> Any:
 
 def content_md5(data: bytes) -> str:
     return b64encode(md5(data, usedforsecurity=False).digest()).decode()
+
+
+def _choose_url_signer(signature_version: object, **_: Any) -> str | None:
+    """Sign URLs with version 4.  In older regions, botocore would use the obsolete version 2."""
+    return 's3v4-query' if signature_version in ('v4-query', 's3v4-query') else None
 
 
 def _send_at_once(request: Any, **_: Any) -> None:
