@@ -187,7 +187,7 @@ def test_a_store_returns_during_the_question(site: Operator, store: Store,
 
 
 def test_what_counts_as_gone(site: Operator, store: Store) -> None:
-    site.commit({0: b'root'}, {1: b'blob'})
+    tid = site.commit({0: b'root'}, {1: b'blob'})
     site.ctl('set', 'blob-store', 'cluster')
     forget = 'blobs', 'forget', url_of(store.client.bucket)
     store.requests.clear()
@@ -204,6 +204,8 @@ def test_what_counts_as_gone(site: Operator, store: Store) -> None:
     store.heal()
     store.client.delete([listed.key for listed in store.client.list(BLOBS)])
     assert 'has no blob of this cluster' in site.ctl(*forget)
+    with pytest.raises(BucketForgotten):
+        site.cluster.client().blob_url(p64(1), p64(tid))
     assert {method for method, _ in store.requests} == {'GET'}
 
 

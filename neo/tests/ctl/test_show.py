@@ -8,8 +8,9 @@ from neo.cluster.ids import tid_at
 from neo.cluster.monitoring import summary
 from neo.ctl import show
 from neo.protocol.packets import DescribeCluster, Tweak
-from neo.protocol.types import (CellState, ClusterState, Filling, NodeInfo, NodeKind, NodeState,
-                                Packing, Protection, Table)
+from neo.protocol.types import (CellState, ClusterState, Filling, NodeInfo, NodeKind, NodeProtocol,
+                                NodeState, Packing, Protection, Table)
+from neo.protocol.versions import PRESENT, RELEASE_NAMES
 
 U, B, F, C = (CellState.UP_TO_DATE, CellState.OUT_OF_DATE, CellState.FEEDING, CellState.CORRUPTED)
 NODES = (
@@ -38,6 +39,19 @@ def description(**changes):
 def test_cluster_and_primary_are_one_word():
     assert show.cluster_lines(description()) == ['RUNNING']
     assert show.primary_lines(description()) == ['M1']
+
+
+def test_no_release_is_shown_during_an_election():
+    found = description(nodes=(*NODES, NODES[2]._replace(id='M2')),
+                        protocols=(NodeProtocol('M1', PRESENT),))
+    assert summary.oldest_release(found)['oldest'] == RELEASE_NAMES[PRESENT]
+    found.state = ClusterState.RECOVERING
+    assert summary.oldest_release(found) is None
+
+
+def test_a_release_that_is_newer_than_neoctl():
+    found = description(protocols=(NodeProtocol('M1', PRESENT + 1),))
+    assert summary.oldest_release(found)['text'] == 'later than ' + RELEASE_NAMES[PRESENT]
 
 
 def test_of_several_masters_none_is_the_primary_while_the_cluster_recovers():

@@ -10,8 +10,9 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from ZODB.POSException import POSKeyError
 from ZODB.serialize import referencesf
-from ZODB.utils import p64, z64
+from ZODB.utils import p64, u64, z64
 
+from ...client.blobs.bucket.attachments import response_headers
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import BucketRefused
 from ..bucket_faults import FaultyStore
@@ -19,7 +20,7 @@ from ..buckets import STORES, new_prefix, running, server, use_bucket
 from ..daemons import Cluster, wait_for
 from ..fetching import fetch
 from ..servers.s3_server import ADMINISTRATOR, User
-from .blob_calls import commit, files
+from .blob_calls import commit, files, restore_blob
 
 DATA = b'<html>' + os.urandom(1000)
 BINARY = 'application/octet-stream'
@@ -93,6 +94,23 @@ def test_revisions_without_a_url(cluster: Cluster) -> None:
     with pytest.raises(POSKeyError):
         storage.blob_url(oid, serial)
     assert fetch(storage.blob_url(*places['kept'])).body == DATA
+
+
+def test_each_revision_has_its_own_content_and_prefix(cluster: Cluster) -> None:
+    use_bucket(cluster)
+    storage = cluster.client()
+    oid, old = commit(storage, file=b'old')['file']
+    use_bucket(cluster)
+    new = p64(u64(old) + 1)
+    restore_blob(storage, oid, new, storage.loadSerial(oid, old), b'new')
+    assert fetch(storage.blob_url(oid, old)).body == b'old'
+    assert fetch(storage.blob_url(oid, new)).body == b'new'
+
+
+def test_a_slash_in_a_name_is_escaped() -> None:
+    """RFC 8187 requires this, although Python's parser does not."""
+    disposition = response_headers('a/b', None)['ResponseContentDisposition']
+    assert disposition == "attachment; filename*=UTF-8''a%2Fb"
 
 
 def test_expiry_is_limited(cluster: Cluster) -> None:

@@ -116,5 +116,7 @@ def test_a_blob_load_fails_before_zodb_is_notified(site: Site) -> None:
         for load in blob.open, blob.committed:
             with pytest.raises(TimelineChanged):
                 load()
+        with pytest.raises(TimelineChanged):
+            site.storage.blob_url(blob._p_oid, blob._p_serial)
     finally:
         delivery.go_on()
