@@ -30,6 +30,21 @@ EXAMPLE = Path(__file__).parents[3] / 'deploy' / 'plone' / 'downloads'
 LOGIN = {'Authorization': 'Basic ' + base64.b64encode(':'.join(USER).encode()).decode()}
 NAME = 'L\'été "à" Noël; 100%.svg'
 DATA = os.urandom(1_000_000)
+ADD_ON = '''
+from io import BytesIO
+from plone.subrequest import subrequest
+
+class Hex:
+    def __call__(self):
+        if self.request['way'] == 'call':
+            data = b''.join(self.context.restrictedTraverse('@@download')())
+        else:
+            path = self.context.absolute_url_path() + '/@@download'
+            data = subrequest(path, stdout=BytesIO()).getBody()
+        return data.hex()
+'''
+ADD_ON_VIEW = '''<page xmlns="http://namespaces.zope.org/browser" name="hex" for="*"
+    class="add_on.Hex" permission="zope2.View" />'''
 NGINX = '''
 user nobody nogroup;
 daemon off;
@@ -45,6 +60,7 @@ http {
     uwsgi_temp_path temp;
     server {
         listen %s;
+        rewrite ^(.*)$ /VirtualHostBase/http/$http_host/VirtualHostRoot$1 break;
         %s
     }
 }
@@ -65,9 +81,13 @@ def plone(cluster: Cluster) -> Plone:
     packages = cluster.directory / 'packages'
     subprocess.run([sys.executable, '-m', 'pip', 'install', '--quiet', '--target', packages,
                     source], check=True)
+    (packages / 'add_on.py').write_text(ADD_ON)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv('PYTHONPATH', str(packages))
-        plone = Plone(cluster, 'plone').start().wait()
+        plone = Plone(cluster, 'plone')
+        zcml = plone.folder / 'etc' / 'site.zcml'
+        zcml.write_text(zcml.read_text().replace('</configure>', ADD_ON_VIEW + '</configure>'))
+        plone.start().wait()
     plone.ask('POST', '@sites/classic', site_id=SITE, title='A site', description='',
               default_language='en', portal_timezone='UTC', setup_content=False)
     plone.ask('POST', SITE + '/@addons/plone.app.caching/install')
@@ -98,7 +118,7 @@ def nginx(plone: Plone, tmp_path_factory: Any) -> Iterator[str]:
     def answers() -> bool:
         assert process.poll() is None
         with suppress(ConnectionError):
-            return fetch('http://%s/_neo_blob' % port).status == 404
+            return fetch('http://%s/ok' % port).status == 200
         return False
     with closing(Port()) as port:
         (directory / 'nginx.conf').write_text(NGINX % (port, locations))
@@ -175,6 +195,13 @@ def test_zope_answers_the_rest(browser: Browser) -> None:
     assert fetch(browser.site + 'public/@@download/unknown', JSON).status == 404
 
 
+@pytest.mark.parametrize('way', ['call', 'subrequest'])
+def test_an_add_on_gets_the_content(plone: Plone, way: str) -> None:
+    response = fetch('%s/%s/public/@@hex?way=%s' % (plone.process.up, SITE, way))
+    assert response.status == 200
+    assert response.body.endswith(DATA.hex().encode())      # a subrequest streams headers too
+
+
 def test_the_first_byte_arrives_ten_times_sooner(browser: Browser, plone: Plone) -> None:
     """`@@display-file` inherits the streaming of Plone's own `@@download`."""
     direct, through_zope = [], []
@@ -217,3 +244,18 @@ def test_blobs_that_get_no_url(cluster: Cluster, monkeypatch: Any, caplog: Any) 
     with ZODB.DB(cluster.client()).transaction() as connection:
         assert url(connection.root.file) is None
     assert 'Give this process AWS credentials' in caplog.text
+
+
+def test_an_old_revision_with_a_name_from_python_2(cluster: Cluster, monkeypatch: Any) -> None:
+    monkeypatch.syspath_prepend(EXAMPLE)
+    db = ZODB.DB(cluster.client())
+    with db.transaction() as connection:
+        connection.root.old = Blob(DATA)
+    tid = db.lastTransaction()
+    with db.transaction() as connection, connection.root.old.open('w') as file:
+        file.write(DATA[3:])
+    with closing(db.open(at=tid)) as past:
+        url = import_module('neodownloads').signed_url(past.root.old, NAME.encode(), b'text/plain')
+    response = fetch(url)
+    assert (response.body, response.headers.get_filename()) == (DATA, NAME)
+    assert response.headers['Content-Type'] == 'text/plain'

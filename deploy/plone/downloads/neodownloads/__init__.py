@@ -2,15 +2,17 @@
 import logging
 from typing import Any
 
+from plone.base.utils import safe_text
 from plone.namedfile.browser import Download
 from plone.namedfile.utils import get_contenttype
+from plone.subrequest.interfaces import ISubRequest
 from plone.transformchain.interfaces import DISABLE_TRANSFORM_REQUEST_KEY
 
 from neo.client.exception import BucketForgotten, BucketRefused, BucketUnavailable
 from neo.client.Storage import Storage
 
 EXPIRES = 300                   # seconds
-NGINX_LOCATION = '/_neo_blob'
+NGINX_LOCATION = '@neo_blob'
 
 logger = logging.getLogger(__name__)
 
@@ -20,7 +22,7 @@ class RedirectingDownload(Download):
     def __call__(self) -> Any:
         file = self._getFile()          # checks the field's permission; Zope has checked the view's
         url = None
-        if self.request.method == 'GET':
+        if self.request.method == 'GET' and self._answers_browser():
             filename = self.filename or getattr(file, 'filename', None) or self.fieldname
             url = signed_url(getattr(file, '_blob', None), filename, get_contenttype(file))
         if url is None:
@@ -35,8 +37,12 @@ class RedirectingDownload(Download):
             response.setHeader('X-Accel-Redirect', NGINX_LOCATION)
         return b''
 
+    def _answers_browser(self) -> bool:
+        """Return False if code in Plone wants the content: it would not follow a redirect."""
+        return self.request.get('PUBLISHED') is self and not ISubRequest.providedBy(self.request)
 
-def signed_url(blob: Any, filename: str, content_type: str) -> str | None:
+
+def signed_url(blob: Any, filename: str | bytes, content_type: str | bytes) -> str | None:
     """Return the URL of a blob, or None if Zope has to send it."""
     connection = getattr(blob, '_p_jar', None)
     if connection is None:
@@ -51,8 +57,8 @@ def signed_url(blob: Any, filename: str, content_type: str) -> str | None:
     # A ghost has no valid _p_serial, and activating it would download the file.
     _, serial = connection._storage.load(blob._p_oid)
     try:
-        return storage.blob_url(blob._p_oid, serial, expires=EXPIRES, filename=filename,
-                                content_type=content_type)
+        return storage.blob_url(blob._p_oid, serial, expires=EXPIRES, filename=safe_text(filename),
+                                content_type=safe_text(content_type))
     except (BucketForgotten, BucketRefused, BucketUnavailable) as error:
         logger.warning('cannot sign a URL, so Zope tries to send the file: %s', error)
         return None
