@@ -1,6 +1,7 @@
 """What the manual says of other files is true: links, commands, messages, errors."""
 import ast
 import re
+import runpy
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
@@ -156,3 +157,8 @@ def test_all_errors_of_applications_are_explained() -> None:
                   if hasattr(POSException, name)}
     errors = text('troubleshooting.md').partition('## Client exceptions')[2]
     assert [name for name in sorted(names) if '`%s`' % name not in errors] == []
+
+
+def test_the_chart_shows_the_current_figures() -> None:
+    chart = runpy.run_path(str(DOCS.parent / 'tools' / 'pictures'))['chart']
+    assert (DOCS / 'images' / 'speed.svg').read_text() == '\n'.join(chart()), 'run tools/pictures'
