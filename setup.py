@@ -10,6 +10,7 @@ def description() -> str:
     """Return README's introduction for a package page, where links to files would break."""
     text = Path('README').read_text(encoding='utf-8')
     text = re.split(r'\n.+\n-{3,}\n', text)[0]
+    text = re.sub(r'\.\. image::.*\n( +.*\n)*\n', '', text)
     text = re.sub(r'`(\S+) <\1>`__', r'``\1``', text)
     text = re.sub(r'`([^`<]+) <([^:>]+)>`__', r'\1 (``\2``)', text)
     return text + '\nThe source distribution has these files, the Makefile and the whole manual.\n'
