@@ -22,7 +22,8 @@ PARTS = {
     'newest-python': 'EXTRA=suites tools/test-python newest -k "not (MariaDB or MinIO or Garage)"'
                      ' neo/tests/{protocol,cluster,client,storage,ctl,runtime}'
                      ' neo/tests/scripts/test_options.py neo/tests/zodb/test_suites.py',
-    'sources': 'EXTRA=suites,sources tools/test-python 3.12 neo/tests/migrate/test_real_sources.py',
+    'sources': 'EXTRA=suites,sources tools/test-python newest'
+               ' neo/tests/migrate/test_real_sources.py',
     'posix': 'make test-posix',
     'plone-downloads': 'tools/test-plone-downloads',
     'simulation': ALL_CASES % 'neo/tests/simulation',
