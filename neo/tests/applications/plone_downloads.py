@@ -42,9 +42,17 @@ class Hex:
             path = self.context.absolute_url_path() + '/@@download'
             data = subrequest(path, stdout=BytesIO()).getBody()
         return data.hex()
+
+class LinkedFile:
+    fieldname = 'file'
+
+    def __init__(self, link):
+        self.value = link.aq_parent[link.title].file
 '''
-ADD_ON_VIEW = '''<page xmlns="http://namespaces.zope.org/browser" name="hex" for="*"
-    class="add_on.Hex" permission="zope2.View" />'''
+ADD_ON_ZCML = '''<page xmlns="http://namespaces.zope.org/browser" name="hex" for="*"
+    class="add_on.Hex" permission="zope2.View" />
+<adapter factory="add_on.LinkedFile" for="plone.app.contenttypes.interfaces.ILink"
+    provides="plone.rfc822.interfaces.IPrimaryFieldInfo" />'''
 NGINX = '''
 user nobody nogroup;
 daemon off;
@@ -58,8 +66,10 @@ http {
     fastcgi_temp_path temp;
     scgi_temp_path temp;
     uwsgi_temp_path temp;
+    proxy_cache_path cache keys_zone=pages:1m;
     server {
         listen %s;
+        proxy_cache $http_x_cache_zone;
         rewrite ^(.*)$ /VirtualHostBase/http/$http_host/VirtualHostRoot$1 break;
         %s
     }
@@ -86,7 +96,7 @@ def plone(cluster: Cluster) -> Plone:
         patch.setenv('PYTHONPATH', str(packages))
         plone = Plone(cluster, 'plone')
         zcml = plone.folder / 'etc' / 'site.zcml'
-        zcml.write_text(zcml.read_text().replace('</configure>', ADD_ON_VIEW + '</configure>'))
+        zcml.write_text(zcml.read_text().replace('</configure>', ADD_ON_ZCML + '</configure>'))
         plone.start().wait()
     plone.ask('POST', '@sites/classic', site_id=SITE, title='A site', description='',
               default_language='en', portal_timezone='UTC', setup_content=False)
@@ -200,6 +210,18 @@ def test_an_add_on_gets_the_content(plone: Plone, way: str) -> None:
     response = fetch('%s/%s/public/@@hex?way=%s' % (plone.process.up, SITE, way))
     assert response.status == 200
     assert response.body.endswith(DATA.hex().encode())      # a subrequest streams headers too
+
+
+def test_an_add_on_provides_the_primary_field(plone: Plone) -> None:
+    plone.ask('POST', SITE, id='link', title='small', remoteUrl='/small', **{'@type': 'Link'})
+    response = fetch('%s/%s/link/@@download' % (plone.process.up, SITE), LOGIN)
+    assert (response.status, response.body) == (200, b'small')
+
+
+def test_head_through_a_cache(nginx: str) -> None:
+    """A cache asks Plone with GET, and gets a URL that is signed for GET."""
+    head = fetch('%s/%s/public/@@download' % (nginx, SITE), {'X-Cache-Zone': 'pages'}, 'HEAD')
+    assert (head.status, head.headers['Content-Length']) == (200, str(len(DATA)))
 
 
 def test_the_first_byte_arrives_ten_times_sooner(browser: Browser, plone: Plone) -> None:

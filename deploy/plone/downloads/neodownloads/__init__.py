@@ -20,12 +20,14 @@ logger = logging.getLogger(__name__)
 class RedirectingDownload(Download):
 
     def __call__(self) -> Any:
+        requested_field = self.fieldname
         file = self._getFile()          # checks the field's permission; Zope has checked the view's
         url = None
         if self.request.method == 'GET' and self._answers_browser():
             filename = self.filename or getattr(file, 'filename', None) or self.fieldname
             url = signed_url(getattr(file, '_blob', None), filename, get_contenttype(file))
         if url is None:
+            self.fieldname = requested_field    # the primary field need not be an attribute
             return super().__call__()
         # Plone's caching rules would replace Cache-Control.
         self.request.environ[DISABLE_TRANSFORM_REQUEST_KEY] = True
