@@ -120,6 +120,8 @@ class Supervisor:
         self._states: dict[str, str] | None = None
 
     def _program(self, service: str) -> str:
+        if service not in self.NAMES and 'neo-' + service in self._programs():
+            return 'neo-' + service     # outside the group, so adding it restarted no other node
         return self.NAMES.get(service, 'neo:' + service)
 
     def _group(self, service: str) -> str:
@@ -136,8 +138,8 @@ class Supervisor:
         return ['%s/%s.conf' % (SUPERVISOR, self._group(service))]
 
     def further_storages(self) -> list[str]:
-        return [name.removeprefix('neo:') for name in self._programs()
-                if name.startswith('neo:storage_') and name != self.NAMES[STORAGE]]
+        matches = [re.fullmatch('neo[:-](storage_[^:]*)', name) for name in self._programs()]
+        return [match[1] for match in matches if match and match[1] != SECTIONS[STORAGE]]
 
     def state(self, service: str) -> str:
         found = self._programs().get(self._program(service))

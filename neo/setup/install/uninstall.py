@@ -101,13 +101,16 @@ def removal_advice(table: PartitionTable, nodes: list[str]) -> str:
 
 
 def _services(record: dict[str, Any], manager: Manager) -> Steps:
-    files = [path for path in record['files']
+    further = manager.further_storages()
+    added = {path: () for name in further for path in manager.files_of(name)}
+    checksums = added | record['files']
+    files = [path for path in checksums
              if not path.startswith(ETC + '/') and os.path.lexists(path)]
-    services = [MASTER, STORAGE, *manager.further_storages(), ADMIN, *JOBS]
+    services = [MASTER, STORAGE, *further, ADMIN, *JOBS]
 
     def remove(path: str) -> None:
         data = Path(path).read_bytes()
-        if sha256(data).hexdigest() not in record['files'][path]:
+        if sha256(data).hexdigest() not in checksums[path]:
             write_file(EDITED + path, data, 0o600)
             print('kept: the edited file in ' + EDITED + path)
         os.unlink(path)

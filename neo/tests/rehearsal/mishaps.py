@@ -3,7 +3,7 @@ import re
 import shlex
 
 from ..advice import advised
-from . import lost_directory, removal
+from . import lost_directory, removal, second_storage
 from .cache import Failure
 from .lab import Lab, wait_until
 from .machine import Machine
@@ -327,6 +327,7 @@ def growth(lab: Lab) -> None:
     operator.type(neoctl(advised(said, 'install it with `neoctl install %s`')) + options,
                   '/opt/app/bin/python -c "import neo.client.Storage"')
     _switch_a_zope_with_data(operator)
+    second_storage.add_restart_and_uninstall(operator)
 
 
 def _switch_a_zope_with_data(operator: Operator) -> None:
