@@ -50,7 +50,8 @@ def explain(host: str, errors: str) -> str:
                 ' or set `User root` in ~/.ssh/config' % last)
     if last.startswith('ssh: '):
         return ('cannot connect (%s). To deploy without it, name the others: `neoctl deploy'
-                ' HOST…`' % last.removeprefix('ssh: '))
+                ' HOST…`. Without SSH, see docs/install.md, "Copy bundles by hand"'
+                % last.removeprefix('ssh: '))
     if 'Permission denied (' in last:
         return 'SSH refuses the login (%s): make `ssh %s true` work' % (last, host)
     return last

@@ -268,7 +268,8 @@ class S3:
         if isinstance(error, exceptions.NoCredentialsError):
             self.close()                # the next request searches again
             return BucketRefused(message + '. Give this process AWS credentials, for example in'
-                                 ' AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY'
+                                 ' AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or on a database'
+                                 ' machine with AWS_CONFIG_FILE=/etc/neo/aws.conf'
                                  + self._profile_note)
         if isinstance(error, exceptions.BotoCoreError):
             return BucketRefused(message)
