@@ -54,7 +54,7 @@ class SqlReads(Engine):
 
     def _above(self, oid, tid):
         """The lowest tid of a revision that is not below `tid`, or None."""
-        while True:
+        while tid <= MAX_ID:            # MariaDB takes a larger number for MAX_ID
             tid, = self._execute(self._sql.above, (oid, tid)).fetchone()
             around = None if tid is None else self._hidden.around(tid)
             if around is None:
