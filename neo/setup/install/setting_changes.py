@@ -1,6 +1,7 @@
 """Reviews the settings of a plan: what changes, what has no effect, and what would do harm."""
 import os
 import re
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -135,8 +136,9 @@ class NodeSettings:
         return None
 
     # -- warnings -------------------------------------------------------------------------------
-    def warnings(self, has_fixed_logfile: bool) -> list[str]:
-        found = list(self._options.settings.hints)
+    def warnings(self, has_fixed_logfile: bool, services: Sequence[str] = ()) -> list[str]:
+        found = [hint for hint in self._options.settings.hints
+                 if not any('--section %s:' % name in hint for name in services)]
         found += ['not used: ' + text for text in self._options.settings.unused]
         if 'logfile' in self._new and has_fixed_logfile:
             found.append('%s has no effect: supervisor\'s neo.conf names the log file'

@@ -327,6 +327,7 @@ def growth(lab: Lab) -> None:
     operator.type(neoctl(advised(said, 'install it with `neoctl install %s`')) + options,
                   '/opt/app/bin/python -c "import neo.client.Storage"')
     _switch_a_zope_with_data(operator)
+    operator.type(CTL + 'set replicas 0 -y', CTL + 'drop S2 -y')
     second_storage.add_restart_and_uninstall(operator)
 
 

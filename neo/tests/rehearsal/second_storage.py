@@ -24,7 +24,8 @@ def add_restart_and_uninstall(operator: 'Operator') -> None:
 
     before = machine.run(ADDED)
     machine.run('echo "readers = 0" >>/etc/neo/local.conf')
-    operator.type('neoctl deploy -y ' + lab.address(machine.name))
+    output = operator.type('neoctl deploy -y ' + lab.address(machine.name))
+    assert 'is ignored' not in output, output
     assert machine.run(ADDED) != before, 'the storage still has its old settings'
 
     operator.type('neoctl uninstall --force -y')
