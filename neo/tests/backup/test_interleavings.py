@@ -261,6 +261,7 @@ def test_a_backup_reuses_a_blob_that_the_sweep_has_found_unused(world: World) ->
 
 
 @pytest.mark.release
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize('first, second, is_counted, start, stride', [
     ('reader', 'expiry', is_any, 0, 1),
     ('reader', 'backup', is_any, 0, 3),

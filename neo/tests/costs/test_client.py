@@ -352,6 +352,7 @@ def test_blobs_in_a_bucket() -> None:
         site = Site(cluster, 'fresh', N, 0)
         site.wait_for_readers()
         use_bucket(cluster, new_prefix()._replace(endpoint=store.endpoint))
+        cluster.options['wait_timeout'] = 600   # a client repeats the requests to a slow store
         writer = site.client()
         reader = site.client()
         for size, parts in (3 * MiB, 1), (30 * MiB, 4):

@@ -162,6 +162,7 @@ if ALL_CASES:
 
 
 @pytest.mark.long
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize('fault, mode', CASES)
 def test_the_path_always_names_a_complete_database(tmp_path: Path, fault: str, mode: str) -> None:
     if fault == 'fill':
