@@ -192,7 +192,7 @@ class Machine:
                 self._moved.append(name)
             self.changes.notes += node.differences()
             self.changes.losses += node.losses()
-            warnings += node.warnings(isinstance(self._manager, Supervisor), self._services)
+            warnings += node.warnings(isinstance(self._manager, Supervisor), list(self._options))
             if cluster and cluster.table:
                 warnings += node.ignored_by(cluster, self._bundle.files[NEO_CONF].decode())
         self.warnings = [text.replace(scratch, ETC) for text in dict.fromkeys(warnings)]
