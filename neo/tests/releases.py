@@ -5,6 +5,7 @@ COMMITS = {
     '2.2': 'c4e74a39',
     '2.3': '3d08a858',
     '2.4': 'e80bb482',
+    '2.5': 'e806d6cd',
 }
 PREVIOUS_RELEASE = list(COMMITS)[-1]
 PREVIOUS_COMMIT = COMMITS[PREVIOUS_RELEASE]
