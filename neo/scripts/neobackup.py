@@ -327,11 +327,12 @@ class Command:
         """Raise or end the cluster's alert.  An empty cluster needs no backup yet."""
         if directory.any_file and directory.any_file.cluster != self.options.cluster:
             return                      # a wrong -f says nothing about that cluster's backup
+        is_missing = not any(branch.complete or branch.problem for branch in directory.branches)
         try:
             source = self.connect()
             with closing(source.storage):
                 if directory.branches or source.read_state().last:
-                    source.report_check(directory.medium, passed, not directory.branches)
+                    source.report_check(directory.medium, passed, is_missing)
         except NEOStorageError as error:
             if not (passed and isinstance(error, RequestRefused)):  # older releases have no alert
                 self.notify('this check could not be reported to the cluster: %s' % reason(error))
