@@ -17,6 +17,8 @@ from .tables import Tables
 
 TIMELINE, FAILED_CHECK = 'backup timeline', 'failed backup check'       # notes
 DIVERGENCE = 'diverged backups'         # a note too
+FOUND = 'checked backups'       # a note of the directories in which a check has found a backup
+MAX_FOUND = 64                  # directories; the one that was checked longest ago is forgotten
 MAX_FAILURES = 8                # directories; their descriptions have to fit in one Text
 FAILURE_LIFETIME = 30 * 86400   # seconds; several weekly checks, so only a retired directory ends
 
@@ -64,6 +66,16 @@ class Backups:
     def checked(self, directory: str, passed: bool) -> None:
         self._record(FAILED_CHECK, directory, not passed, int(self._node.now))
 
+    def was_found(self, directory: str) -> bool:
+        """Return whether a check has found a backup there.  A mirror is known in no other way."""
+        return directory in self._notes.texts(FOUND)
+
+    def set_found(self, directory: str, is_found: bool) -> None:
+        found = [other for other in self._notes.texts(FOUND) if other != directory]
+        if is_found:
+            found.append(directory)
+        self._notes.put(FOUND, texts=tuple(found[-MAX_FOUND:]))
+
     def set_diverged(self, directory: str, is_undecided: bool) -> None:
         hour = int(self._node.now) // 3600 * 3600       # --follow reports every few seconds
         self._record(DIVERGENCE, directory, is_undecided, hour)
@@ -98,6 +110,11 @@ class Backups:
         if backup.time <= self._node.now + CLOCK_TOLERANCE and (
                 self.last is None or backup.time >= self.last.time):
             self.last = backup
+
+    def send_to(self, storage: Peer) -> None:
+        """Have a storage record the last backup, which may be older than that storage."""
+        if self.last is not None:
+            Gathering(self._node, {storage: KeepBackup(self.last)}, lambda node, answers: None)
 
     def report(self, client: Peer, request_id: int, backup: Backup) -> None:
         """Record a backup on the storages, one at a time: each costs an fsync.  Raises Refused."""

@@ -306,6 +306,11 @@ class Master(MasterWithServing):
             self.roster.save(self.notes)
             self.sent_alerts.save(self.notes)
 
+    def _send_reports_to(self, storage):
+        """Send what later primaries need: this storage may outlive all that have it now."""
+        self.notes.send_to(storage)
+        self.backups.send_to(storage)
+
     def _save_reports_soon(self):
         if self.phase == RUNNING and self.members.admins:
             self.set_timer(SAVE, self.now + self.amounts.roster_delay)
@@ -363,7 +368,7 @@ class Master(MasterWithServing):
         if self.verification.settle_late(peer) and self.phase == RUNNING:
             self.serving.oids.send_mark(peer)
             self.announcements.describe_to(peer)
-            self.notes.send_to(peer)
+            self._send_reports_to(peer)
             self.serving.replication.came(peer)
         serving = self.serving
         if serving is not None:
@@ -490,6 +495,7 @@ class Master(MasterWithServing):
         self._save_reports_soon()
         serving.oids.reserve()
         for peer in tables.holders():
+            self._send_reports_to(peer)
             serving.replication.came(peer)
         serving.reachability.storage_came()
         serving.checking.table_changed()
