@@ -47,7 +47,7 @@ from .history.current import CurrentRecords
 from .history.history import History
 from .history.usage import Usage
 from .importing import imports
-from .importing.other_storages import past
+from .importing.other_storages import past, transactions_of
 from .internals import Internals
 from .load.reads import Reads
 from .packing.collector import Garbage
@@ -572,7 +572,7 @@ class Storage(ZodbBase):
             self._ledger.committed = 0          # this copy continues none that was truncated
             self._imports.report_migration(finished=False)
             self._imports.announce(lambda: other.getSize())
-        transactions = (past(other, transaction) for transaction in other.iterator())
+        transactions = (past(other, transaction) for transaction in transactions_of(other))
         for tid in self.import_transactions(imports.batches(transactions)):
             if verbose:
                 print(TimeStamp(p64(tid)))

@@ -19,7 +19,7 @@ from ZODB.utils import p64, u64
 
 from ..client.blobs.detection import blob_files_of, is_blob, may_hide_blobs
 from ..client.blobs.imports import blobs_of
-from ..client.importing.other_storages import records_of
+from ..client.importing.other_storages import records_of, transactions_of
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
@@ -272,13 +272,7 @@ class StorageSide(Side):
 
     def _iterate(self, start):
         # It is a read of the whole past: nothing starts before the first one.
-        transactions = self.storage.iterator(start and p64(start) or None)
-        try:
-            # Not `yield from`: the StopIteration of RelStorage makes that crash the interpreter.
-            for transaction in transactions:    # noqa: UP028
-                yield transaction
-        finally:
-            getattr(transactions, 'close', bool)()
+        return transactions_of(self.storage, start and p64(start) or None)
 
     def _known(self, oid, data, data_tid):
         """Where other storages say that data come from is a hint: it may have been packed away."""

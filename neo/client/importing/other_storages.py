@@ -14,6 +14,28 @@ from ..commit.commits import described
 from ..history.iteration import ClusterRecord
 
 
+def transactions_of(storage: Any, *start: bytes | None) -> Iterator[Any]:
+    """Yield the transactions of the storage's iterator, such that their blob files can be read."""
+    transactions = storage.iterator(*start)
+    try:
+        # Not `yield from`: the StopIteration of RelStorage makes that crash the interpreter.
+        for number, transaction in enumerate(transactions):
+            if number == 0:     # an iterator may take its snapshot this late
+                _renew_snapshot(storage)
+            yield transaction
+    finally:
+        getattr(transactions, 'close', bool)()
+
+
+def _renew_snapshot(storage: Any) -> None:
+    """Let a RelStorage with history see all that its iterators see, each in a snapshot of its own.
+    Without history, the iterators share the storage's snapshot, which must then stay."""
+    if getattr(storage, 'keep_history', False):
+        storage.sync()
+    elif hasattr(storage, 'base'):      # a wrapper
+        _renew_snapshot(storage.base)
+
+
 def past(storage, transaction):
     """One of another storage, to be imported."""
     found = list(records_of(storage, transaction))
