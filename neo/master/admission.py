@@ -112,6 +112,8 @@ def _admit_storage(master: Any, peer: Peer, packet: Identify, request_id: int) -
             master.recover()
     cluster.check_history(packet, tables.cuts)
     members.check_storage(packet)
+    if packet.cluster_id is not None:
+        master.start_requests.has_met_cluster = True
     if packet.cluster_id is not None and cluster.id is None:
         cluster.follow(packet)
         master.membership.review_soon()

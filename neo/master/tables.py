@@ -16,7 +16,7 @@ from ..cluster.table import timelines
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol import limits
 from ..protocol.packets import Error, TableChanged, TableInForce, WriteTable
-from ..protocol.types import Cut, ErrorCode, NodeKind, TableKey
+from ..protocol.types import Cut, ErrorCode, Member, NodeKind, TableKey
 from .cluster import Cluster
 from .leading.state import State
 from .members import Members
@@ -69,6 +69,12 @@ class Pending(Context):
 def _fullest(table: PartitionTable) -> tuple[TableKey, int, int]:
     """NEO 2.0 and 2.1 may have stored the same table without its disputes or maintenance."""
     return table.key, len(table.disputes), len(table.maintenance)
+
+
+def _is_abandoned(state: Any, identities: Set[bytes]) -> bool:
+    """Return whether a node's table is left from the creation of a cluster that never came to be.
+    Any later table of the real cluster lists all its storages, which have these `identities`."""
+    return not state.in_force and not identities <= {member.identity for member in state.members}
 
 
 class Tables:
@@ -153,6 +159,8 @@ class Tables:
         former = [self.base] if self.base is not None else []
         self.base = max([*forced, *former], key=_fullest, default=None)
         if self.base is not None:
+            identities = self._storage_identities(states)
+            states = [state for state in states if not _is_abandoned(state, identities)]
             later: dict[Any, Any] = {table.key: table for table in self.later}
             for state in states:
                 table = state.table
@@ -167,6 +175,15 @@ class Tables:
                 self._members.adopt(state.members)
             self._members.name_masters()
             self._on_learned()
+
+    def _storage_identities(self, states: Iterable[Any]) -> set[bytes]:
+        """Return the identities of the storages that have cells in `base`."""
+        members: Iterable[Member] = self._members.written()
+        for state in states:
+            if state.in_force and state.in_force[:2] == self.base.key:
+                members = state.members
+        ids = set(self.base.storages())
+        return {member.identity for member in members if member.id in ids}
 
     def is_elected_by(self, ids: Collection[str]) -> bool:
         """Are these nodes more than half of the voters of the table in force, and of all that may

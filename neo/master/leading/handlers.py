@@ -115,9 +115,11 @@ def compare_masters(master: MasterWithServing, peer: Peer, packet: CompareMaster
 @handles(Canvass, sender=MASTER)
 def canvass(master: MasterWithServing, peer: Peer, packet: Canvass, request_id: int) -> None:
     state = master.state
+    knows_cluster = (master.tables.base is not None or state.is_member
+                     or master.start_requests.has_met_cluster)
     master.answer(peer, request_id, Canvass.Answer(
         state.term, master.leads or master.voter.is_led(peer.data),
-        master.cluster.id if master.tables.base is not None or state.is_member else None,
+        master.cluster.id if knows_cluster else None,
         state.table, state.in_force, state.members))
 
 
@@ -167,9 +169,7 @@ def write_table(master: MasterWithServing, peer: Peer, packet: WriteTable, reque
     master.voter.written[key] = table
     master.voter.elected()
     former = master.reason
-    members.adopt(packet.members)
-    members.name_masters()
-    master.cluster.follow(packet)
+    _follow_cluster(master)
     members.part_with_misnamed()
     master.status.change(ClusterState.RECOVERING, master.redirection.text(), logging.DEBUG)
     if master.reason != former:
@@ -177,6 +177,21 @@ def write_table(master: MasterWithServing, peer: Peer, packet: WriteTable, reque
     master.redirection.send_on()
     master.durable()
     master.answer(peer, request_id, WriteTable.Answer(key))
+
+
+def _follow_cluster(master: MasterWithServing) -> None:
+    """Adopt the cluster of the primary's table.  Nothing may remain of another one, such as a
+    cluster whose creation was abandoned: this master would mix the two if it became the primary."""
+    state = master.state
+    members = master.members
+    if master.cluster.id not in (None, state.cluster_id):
+        master.tables.forget()
+    members.adopt(state.members)
+    members.name_masters()
+    master.cluster.follow(state)
+    for storage in list(members.storages.values()):
+        if storage.data.cluster_id not in (None, state.cluster_id):
+            master.part(storage, 'it belongs to another cluster than the primary')
 
 
 @handles(TableInForce, sender=MASTER)
@@ -190,7 +205,8 @@ def table_in_force(master: MasterWithServing, peer: Peer, packet: TableInForce,
         master.voter.written = {key: later for key, later in written.items() if key > packet.key}
         master.state.put(in_force=table)
         # As after a restart: a storage of another cluster can no longer displace this one.
-        master.cluster.follow(master.state)
+        if master.cluster.id != master.state.cluster_id:
+            _follow_cluster(master)
         master.cluster.certain = True
         master.durable()
         master.membership.table_committed()

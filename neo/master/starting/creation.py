@@ -57,7 +57,7 @@ class Creation:
         elif lacks:
             status.wait_for(lacks)
             self._orders.refuse(lacks)
-        elif self._orders or self._starts_alone():
+        elif self._orders.may_create() or self._starts_alone():
             return self._create(term)
         else:
             self._wait()
@@ -91,6 +91,8 @@ class Creation:
             what = ['any nodes of an existing cluster, %g s at most' % limits.AUTOSTART_DELAY]
         self._status.wait_for('a new cluster, with %d storage%s: waiting for %s' % (
             count, 's' * (count != 1), ', and for '.join(what)), awaits_start=not alone)
+        self._orders.refuse('no new cluster was created, because a storage of an existing cluster'
+                            ' has connected meanwhile')
 
     def is_possible(self, answers: dict[str, Any]) -> bool:
         """Return whether this master may campaign to create a cluster, given the pre-vote `answers`
@@ -101,7 +103,7 @@ class Creation:
             return False
         if any(answer.led for answer in answers.values()):
             return False                # their leader takes precedence
-        if self._orders or self._starts_alone():
+        if self._orders.may_create() or self._starts_alone():
             return True
         self._wait()
         return False

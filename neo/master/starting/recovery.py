@@ -54,7 +54,7 @@ class Recovery:
         if tables.newest is None:
             table = self._creation.first_table(term)
             if table is not None:
-                tables.write(table, lambda: self._verification.begin([], [], states))
+                tables.write(table, lambda: self._verification.begin_new(states))
             return
         if self._part_with_older():
             self.consider()

@@ -20,13 +20,15 @@ class StartRequests:
         self._node, self._status = node, status
         self._requests: list[tuple[Peer, int]] = []     # with their ids: `neoctl start`
         self.forced: ForcedStart | None = None          # one at a time
+        self.has_met_cluster = False    # a storage with data has connected since the last request
 
-    def __bool__(self) -> bool:
-        """Return whether an unforced start was requested."""
-        return bool(self._requests)
+    def may_create(self) -> bool:
+        """Return whether an operator has asked for a start that may create a new cluster."""
+        return bool(self._requests) and not self.has_met_cluster
 
     def add(self, peer: Peer, request_id: int) -> None:
         self._requests.append((peer, request_id))
+        self.has_met_cluster = False
 
     def refuse(self, reason: str) -> None:
         """Refuse all unforced requests."""

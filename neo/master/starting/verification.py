@@ -61,6 +61,18 @@ class Verification:
         self._say_behind(behind)
         self._tables.outdate([*table.cells_of(absent), *behind], self._find)
 
+    def begin_new(self, states: dict[str, Any]) -> None:
+        """Serve a new cluster in the turn that commits its first table.  There is nothing to
+        resolve, and during a wait, a storage with data could no longer undo the creation."""
+        self._states = states
+        self._keep = ()
+        self._known_before = 0
+        self._status.change(ClusterState.VERIFYING)
+        for peer in self._tables.holders():
+            peer.data.settled = True
+            self._node.ask(peer, Settle(()), Obedience())
+        self._end({})
+
     def _say_behind(self, cells: Iterable[Cell]) -> None:
         by_storage: dict[str, list[int]] = {}
         for partition, id in cells:
@@ -136,7 +148,7 @@ class Verification:
             tid for state in states for tid in there(made, state.history, [
                 told.tid for told in state.told] + [
                 transaction.tid for transaction in in_doubt.locked_by(state).values()
-                if transaction.ttid in kept])])
+                if transaction.ttid in kept])], default=0)
         last_given = max([last_told] + [state.last_tid for state in states]
                          + [cut.last for cut in made])
         next_oid = max(state.oid_mark for state in states)

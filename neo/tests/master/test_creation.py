@@ -72,6 +72,17 @@ def test_who_comes_before_the_table_is_in_force_and_knows_a_cluster_stops_it():
     assert talk.node.phase == RUNNING
 
 
+def test_an_earlier_command_creates_nothing_after_a_storage_with_data_has_left():
+    talk = Conversation()
+    empty = talk.storage()
+    admin = talk.admin()
+    order(admin)
+    talk.storage(id='S2', identity=b'\1' * 16, **KNOWS).leave()
+    grant(empty)
+    assert not empty.hears(WriteTable)
+    assert 'existing cluster' in admin.take(Error)[0].message
+
+
 def test_a_cluster_of_which_no_table_was_in_force_was_not_created():
     """Its storages tell so: they are empty, and belong to whatever cluster there is."""
     talk = Conversation(autostart=1)

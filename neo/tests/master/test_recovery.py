@@ -60,13 +60,12 @@ def test_clients_wait_until_it_runs():
     assert client.id is None
     storage = talk.storage()
     grant(storage)
-    write(storage)
     # It is told why it has to wait, and no more.
     assert 'no storage is connected' in client.take(ClusterStateChanged)[0].reason
     assert 'an answer from S1' in client.take(ClusterStateChanged)[0].reason
-    assert client.take(ClusterStateChanged)[0].state == ClusterState.VERIFYING
     assert not client.heard
-    storage.reply(Settle, 0)
+    write(storage)
+    assert client.take(ClusterStateChanged)[0].state == ClusterState.VERIFYING
     assert client.take(Identify.Answer)[0].your_id == 'C1'
     assert [n[0] for n in client.take(NodesChanged)[0].nodes] == ['S1']
     assert client.take(TableChanged)[0].table == talk.node.tables.in_force.pack()
