@@ -15,10 +15,10 @@ from .type_system import Default, FromText, List, New, Optional
 from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Bucket, BucketId,
                     BucketRound, Candidates, Certificate, CheckedRow, Checksum, Claim,
                     ClientKindType, ClusterStateType, Collected, Columns, ConfirmedRound, Conflicts,
-                    Copies, Count, Data, Database, DiskShortage, DiskUse, Durations, EncodingType,
-                    Entry, ErrorCodeType, Filling, Found, HoldKindType, HolderInfo, Imported,
-                    IndexData, JobProblem, Label, Lag, LastRevision, Loaded, Machine, MasterId,
-                    MasterList, Member, Metadata, Name, NodeId, NodeInfo, NodeKindType,
+                    Copies, Count, Data, Database, DatabaseServer, DiskShortage, DiskUse, Durations,
+                    EncodingType, Entry, ErrorCodeType, Filling, Found, HoldKindType, HolderInfo,
+                    Imported, IndexData, JobProblem, Label, Lag, LastRevision, Loaded, Machine,
+                    MasterId, MasterList, Member, Metadata, Name, NodeId, NodeInfo, NodeKindType,
                     NodeProtocol, Note, ObjectSerial, Oid, Origin, Pack, Packing, Part,
                     PinnedStandby, Policies, PolicyStatus, ProtectionType, Record, RecordPosition,
                     Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session, Site,
@@ -26,7 +26,7 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     StorageId, StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Term,
                     Text, Tid, Time, TombstoneSegment, Trail, Trust, Ttid, Undone, Unfinished,
                     Unreached, Upstream, Uuid, Version, Vitals, VoterId)
-from .versions import NEO_2_5
+from .versions import NEO_2_5, NEO_2_6
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -124,6 +124,7 @@ class ConditionChanged:
     protection: Default(ProtectionType, 0)
     disk: Default(Optional(DiskShortage), None)
     lacks_files: FromText(Bool, 'condition', older_texts.lacks_files)   # of large values
+    server: New(Optional(DatabaseServer), None, since=NEO_2_6)
 
 
 @packet(code=103, route='admin -> master, master -> master')
@@ -345,9 +346,11 @@ class TakeOids:
 
 @request(code=112, route='client -> master')
 class NextOid:
-    """Return `next_oid`: any lower oid may already have been allocated."""
+    """Return `next_oid`: any lower oid may already have been allocated.  The cluster is
+    `unmarked` if a refresh began its timeline, and the staging mark has been removed."""
     class Answer:
         next_oid: Oid
+        unmarked: New(Bool, False, since=NEO_2_6)
 
 
 @request(code=113, route='client -> master', writes=True)
@@ -826,6 +829,7 @@ class DescribeCluster:
         awaits_start: FromText(Bool, 'reason', older_texts.awaits_start)
         used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
         staging: New(Optional(Staging), None, since=NEO_2_5)
+        configured_masters: New(List(Address), (), since=NEO_2_6)   # the admin node's `masters`
 
 
 @request(code=61, route='ctl -> admin, admin -> master')

@@ -4,14 +4,14 @@ from typing import Any, ClassVar, dataclass_transform
 from .type_system import Type
 from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, BucketRound,
                     Candidates, Certificate, CheckedRow, Claim, Collected, Columns, ConfirmedRound,
-                    Conflicts, Copies, DiskShortage, DiskUse, Durations, Entry, Filling, Found,
-                    HolderInfo, Imported, JobProblem, Lag, LastRevision, Loaded, MasterList, Member,
-                    Metadata, NodeInfo, NodeProtocol, Note, ObjectSerial, Origin, Pack, Packing,
-                    PinnedStandby, Policies, PolicyStatus, Record, RecordPosition, Revision,
-                    RowCopy, RowDigest, RowTid, SentAlert, Site, SiteReport, SiteStatus,
-                    SlowOperation, Span, Spent, Staging, StorageActivity, StoredMetadata,
-                    StoredRecord, Subtotal, Swept, Table, TableKey, TombstoneSegment, Trust, Undone,
-                    Unfinished, Unreached, Upstream, Vitals)
+                    Conflicts, Copies, DatabaseServer, DiskShortage, DiskUse, Durations, Entry,
+                    Filling, Found, HolderInfo, Imported, JobProblem, Lag, LastRevision, Loaded,
+                    MasterList, Member, Metadata, NodeInfo, NodeProtocol, Note, ObjectSerial,
+                    Origin, Pack, Packing, PinnedStandby, Policies, PolicyStatus, Record,
+                    RecordPosition, Revision, RowCopy, RowDigest, RowTid, SentAlert, Site,
+                    SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging, StorageActivity,
+                    StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey,
+                    TombstoneSegment, Trust, Undone, Unfinished, Unreached, Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -87,6 +87,7 @@ class ConditionChanged(_Packet):
     protection: int = ...
     disk: DiskShortage | None = ...
     lacks_files: bool = ...
+    server: DatabaseServer | None = ...
 
 class ProtectionTold(_Packet):
     protection: int
@@ -208,6 +209,7 @@ class TakeOids(_Packet):
 class NextOid(_Packet):
     class Answer(_Packet):
         next_oid: int
+        unmarked: bool = ...
 
 class AdoptFacts(_Packet):
     packed: int
@@ -484,6 +486,7 @@ class DescribeCluster(_Packet):
         awaits_start: bool = ...
         used: int = ...
         staging: Staging | None = ...
+        configured_masters: tuple[Address, ...] = ...
 
 class SetClusterState(_Packet):
     state: int

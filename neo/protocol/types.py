@@ -4,7 +4,7 @@ from enum import IntEnum
 from . import limits, older_texts
 from .type_system import (HEADER, UTF8, Default, Enum, FromText, Integer, List, New, Optional,
                           Sized, Struct, Type)
-from .versions import FINALIZED, OLDEST
+from .versions import FINALIZED, NEO_2_6, OLDEST
 
 MAX_ID = (1 << 63) - 1          # oids, tids and ttids are below 2^63
 ZERO = 0                        # the root object; and "before any transaction" as a tid
@@ -295,6 +295,9 @@ DiskUse = Struct('DiskUse', """The `size` of a storage's disk, the bytes that ar
 data, and those that its data has `used`.  None: unknown.""",
                  size=Optional(Count), free=Optional(Count), used=Optional(Count))
 UNKNOWN_DISK = DiskUse(None, None, None)
+DatabaseServer = Struct('DatabaseServer', """The machine of a storage's database server, as the
+server reports it.  The `id` distinguishes machines that have the same `host` name.""",
+                        host=Label, id=Label)
 NodeInfo = Struct('NodeInfo', """`topology` is the machine of a daemon, as far as known,
 `condition` describes the node's problem, if any, and `database` names a storage's backend.  The
 partitions in `broken` lack some records until they are repaired.  A client's `identity` acts as its
@@ -306,7 +309,8 @@ that cannot reach the node.  If peers have `refused` its certificate, it begins 
                   protection=Default(ProtectionType, 0), identity=Default(Optional(Uuid), None),
                   reach=Default(ReachType, 0), disk=Default(Optional(DiskShortage), None),
                   refused=New(Bool, False, since=5),
-                  lacks_files=FromText(Bool, 'condition', older_texts.lacks_files))
+                  lacks_files=FromText(Bool, 'condition', older_texts.lacks_files),
+                  server=New(Optional(DatabaseServer), None, since=NEO_2_6))
 NodeProtocol = Struct('NodeProtocol', """The protocol `version` that a node or client speaks with
 the primary.""", id=NodeId, version=Count)
 Certificate = Struct('Certificate', """The common `name` of a TLS certificate, and when its validity

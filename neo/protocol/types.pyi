@@ -347,6 +347,10 @@ class DiskUse(NamedTuple):
 
 UNKNOWN_DISK: DiskUse
 
+class DatabaseServer(NamedTuple):
+    host: str
+    id: str
+
 class NodeInfo(NamedTuple):
     id: str
     kind: int
@@ -363,6 +367,7 @@ class NodeInfo(NamedTuple):
     disk: DiskShortage | None = ...
     refused: bool = ...
     lacks_files: bool = ...
+    server: DatabaseServer | None = ...
 
 class NodeProtocol(NamedTuple):
     id: str

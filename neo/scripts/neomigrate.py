@@ -29,6 +29,7 @@ from ..configuration.option_sources import CREDENTIALS
 from ..configuration.option_values import boolean, path
 from ..configuration.options import Parser, UsageError
 from ..copying.cluster import NEOSide
+from ..copying.facts import ClusterFacts
 from ..copying.filestorage import FileSide, NewFileSide
 from ..copying.migration import Differ, Interrupted, Migration, survey
 from ..copying.progress import Progress
@@ -270,7 +271,8 @@ def copy_database(options, progress, stop, refresh):
         if options.refresh and not refresh.prepare(source, cluster_id_of(source), destination):
             return
         if is_cluster(options.destination) and not options.refresh and cluster_id_of(source):
-            check_direction(source.storage.internals.access.core.history, destination)
+            timeline = source.storage.internals.access.core.history
+            check_direction(timeline, ClusterFacts(source.storage).read(), destination)
         check_has_history(source, destination, lambda tid: next(source.transactions(tid), None))
         source.position = 0
         policies = destination.facts().policies

@@ -9,6 +9,7 @@ from ..client.exception import RequestRefused
 from ..cluster.addresses import parse_list
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text, utc
+from ..cluster.table.facts import Facts
 from ..cluster.table.timelines import REFRESHED
 from ..copying.cluster import NEOSide
 from ..copying.latest import Latest
@@ -100,10 +101,16 @@ class Refresh:
         return number
 
 
-def check_direction(timeline: bytes | None, destination: NEOSide) -> None:
-    """Refuse to append staging's commits to the data from which that timeline was refreshed."""
-    if timeline and timeline.endswith(REFRESHED) and destination.last_tid() and (
-            not destination.incomplete()):
+def check_direction(timeline: bytes | None, facts: Facts | None, destination: NEOSide) -> None:
+    """Refuse to append staging's commits to the data from which it was refreshed.  `timeline` and
+    `facts` are the latest that are known of the source."""
+    if not (timeline and timeline.endswith(REFRESHED)):
+        return
+    if facts and facts.unmarked:
+        return
+    cuts = destination.storage.internals.access.ready().core.table.cuts
+    is_own_data = any(cut.history == timeline for cut in cuts)
+    if destination.last_tid() and not is_own_data and not destination.incomplete():
         raise MigrationError('the source comes from a staging copy, and %s already has data: check'
                              ' which is which. Nothing was changed' % destination.name)
 

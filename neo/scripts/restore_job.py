@@ -157,7 +157,9 @@ class RestoreJob:
                 if not self._refresh.prepare(needed, branch.files[0].cluster_id, destination):
                     return 0
             elif not self.options.to_filestorage:
-                check_direction(branch.files[0].history, destination)
+                ends = [other.files[-1] for other in directory.branches
+                        if other.files and other.copy == branch.copy]
+                check_direction(ends[-1].history, ends[-1].facts, destination)
             if not self.options.no_blobs:
                 self.blobs.begin(branch, point, destination, not self.options.no_history)
             self.inform('restoring %s from branch %d' % (tid_text(point), branch.number))

@@ -357,6 +357,8 @@ class Copying:
             return False
         branch, = [branch for branch in self._directory.branches if branch.number == tip.branch]
         saved, now = branch.files[-1].facts or Facts(), self.source.facts.read()
+        if now.unmarked and not saved.unmarked:
+            return False
         return (saved.collects, saved.policies or NO_POLICIES) == (now.collects, now.policies)
 
     def _write_file(self, writer: Writer, tip: Tip, state: State, deadline: float, holes: Holes,

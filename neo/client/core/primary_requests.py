@@ -284,7 +284,8 @@ class ReadFacts(PrimaryRequest):
         client.ask(client.primary, NextOid(), self)
 
     def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
-        self.succeed(client, Facts.of_table(client.table, answer.next_oid))
+        facts = Facts.of_table(client.table, answer.next_oid)
+        self.succeed(client, facts._replace(unmarked=answer.unmarked))
 
 
 class Adopt(PrimaryRequest):

@@ -15,6 +15,7 @@ class Facts(NamedTuple):
     pruned: int = 0             # emptied transactions up to this tid may be absent altogether
     policies: Policies | None = None
     placeholders: bool = False  # a copy made with --no-blobs, or a descendant of one
+    unmarked: bool = False      # the staging mark of this timeline was removed; no copy adopts this
 
     @classmethod
     def of_table(cls, table: Table | PartitionTable, next_oid: int = 0) -> 'Facts':

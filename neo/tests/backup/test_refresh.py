@@ -1,6 +1,7 @@
 """--refresh of neobackup and neomigrate, with real clusters of the same name."""
 import io
 import json
+import random
 from argparse import Namespace
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -18,6 +19,7 @@ from neo.copying.migration import Differ
 from neo.copying.progress import Progress
 from neo.copying.sides import MigrationError
 from neo.procedures.confirmation import Declined
+from neo.protocol.limits import MiB
 from neo.protocol.packets import AdoptFacts, DescribeCluster
 from neo.protocol.types import NodeKind
 from neo.scripts import neomigrate
@@ -133,6 +135,24 @@ def test_a_damaged_backup_erases_nothing(staging: Staging, pattern: str,
         path.write_bytes(data)
     fails(*staging.command(), *options)
     assert not staging.mark()['unfinished']
+    assert staging.contents() == before
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('options', [(), ('--no-history',)])
+def test_a_large_blob_is_verified_to_its_end(staging: Staging, options: tuple[str, ...]) -> None:
+    production = staging.production
+    succeeds(*staging.command())
+    before = staging.edit()
+    production.commit({}, {2: random.Random(0).randbytes(9 * MiB)})
+    production.back_up()
+    path = max(production.folder.glob('blobs/*/*'), key=lambda path: path.stat().st_size)
+    data = bytearray(path.read_bytes())
+    data[-1000] ^= 1
+    path.chmod(0o600)
+    path.write_bytes(data)
+    said = fails(*staging.command(), *options)
+    assert path.name in said and 'erasing' not in said
     assert staging.contents() == before
 
 
@@ -257,6 +277,43 @@ def test_the_database_of_a_storage_is_no_destination(single: Site, tmp_path: Pat
     status, said = run('-s', single.cluster.masters, '-c', 'test', '-d', path, main=neomigrate.main)
     assert status == 1 and 'is not a FileStorage, but an SQLite database' in said
     assert list(tmp_path.glob('storage.sqlite*')) == [path]
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('removal', ['command', 'truncation'])
+def test_copies_of_an_unmarked_cluster_can_be_continued(staging: Staging, tmp_path: Path,
+                                                        removal: str) -> None:
+    live, backup = staging.cluster, tmp_path / 'of-staging'
+    succeeds(*staging.command())
+    staging.edit()
+    last = hex(live.describe().last_tid)
+    staging.edit()
+    succeeds(backup, *address(live))
+    words = ('set', 'staging', 'false') if removal == 'command' else ('truncate', last, '-y')
+    assert live.ctl(*words)[1] == 0
+    assert 'diverged' not in succeeds(backup, *address(live))       # without a new commit
+    with Cluster() as new:
+        succeeds('--restore', backup, '--at', hex(staging.first), *address(new))
+        succeeds('--restore', backup, '--at', last, '--branch', '1', *address(new))
+        expected = staging.edit()
+        status, said = run('-s', uri_of(live, tmp_path), '-d', new.masters, '-c', new.name,
+                           main=neomigrate.main)
+        assert status == 0, said
+        with closing(new.client()) as storage:
+            assert contents(storage, Site.OIDS) == expected
+
+
+@pytest.mark.release
+def test_an_unmarked_cluster_accepts_its_own_earlier_backup(staging: Staging,
+                                                            tmp_path: Path) -> None:
+    live, backup = staging.cluster, tmp_path / 'of-staging'
+    succeeds(*staging.command())
+    expected = staging.edit()
+    succeeds(backup, *address(live))
+    assert live.ctl('truncate', '0x0', '-y')[1] == 0
+    succeeds('--restore', backup, '--at', hex(staging.first), *address(live))
+    succeeds('--restore', backup, *address(live))
+    assert staging.contents() == expected
 
 
 @pytest.mark.release

@@ -4,7 +4,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.table.collecting import SWEEPER
-from neo.protocol.packets import (AdoptFacts, BeginRefresh, DescribeIds, Error, KeepNotes,
+from neo.protocol.packets import (AdoptFacts, BeginRefresh, DescribeIds, Error, KeepNotes, NextOid,
                                   ReportBackup, Truncate, UnmarkStaging, WriteTable)
 from neo.protocol.types import NO_BUCKETS, NO_SITE, Bucket, ClusterState, Upstream
 
@@ -75,6 +75,20 @@ def test_unmarked_data_stays() -> None:
     stage = Stage()
     stage.commit()
     assert 'is not marked' in stage.refused()
+
+
+def test_clients_learn_that_the_mark_was_removed() -> None:
+    def is_unmarked() -> bool:
+        stage.tool.say(NextOid())
+        return bool(stage.tool.take(NextOid.Answer)[0].unmarked)
+
+    stage = Stage()
+    assert not is_unmarked()
+    stage.refresh()
+    assert not is_unmarked()
+    stage.admin.say(UnmarkStaging())
+    write_all(*stage.storages)
+    assert is_unmarked()
 
 
 def test_applications_wait_for_the_end(stage: Stage) -> None:

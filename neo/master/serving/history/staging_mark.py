@@ -1,4 +1,5 @@
 """The mark of a staging copy (docs/design/backups.md, "Refreshing a staging cluster")."""
+from ....cluster.table.timelines import REFRESHED
 from ....protocol.types import MAX_TIME, Staging
 from ...notes import Notes
 from ...tables import Tables
@@ -27,6 +28,10 @@ class StagingMark:
     def is_unfinished(self) -> bool:
         mark = self.read()
         return mark is not None and mark.is_unfinished
+
+    def was_removed(self) -> bool:
+        """Return whether a refresh began this timeline, and its mark is gone."""
+        return self._timeline.endswith(REFRESHED.hex()) and self.read() is None
 
     def put(self, timeline: bytes, source: str, now: float) -> None:
         """Mark the next timeline.  The present one keeps its mark, in case that never begins."""

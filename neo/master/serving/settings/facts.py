@@ -15,7 +15,8 @@ CHECKPOINT = 'restore'          # a note
 
 @handles(NextOid, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def next_oid(master: MasterWithServing, peer: Peer, packet: NextOid, request_id: int) -> None:
-    master.answer(peer, request_id, NextOid.Answer(master.serving.oids.next))
+    answer = NextOid.Answer(master.serving.oids.next, master.serving.staging.was_removed())
+    master.answer(peer, request_id, answer)
 
 
 @handles(IsPacking, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
