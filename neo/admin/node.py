@@ -9,7 +9,7 @@ from ..cluster.nodes.node import Node, Refused, handler_table
 from ..protocol import limits
 from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, DescribeVitals,
                                 Identify, ProtectionTold)
-from ..protocol.types import BackupAge, ClusterState, ErrorCode, NodeKind
+from ..protocol.types import Address, BackupAge, ClusterState, ErrorCode, NodeKind
 from . import delivered_alerts, primary as follow, serve, worker
 from .throughput import Activity
 
@@ -203,6 +203,7 @@ class Admin(Node):
             jobs=() if ids is None else ids.jobs,
             staging=None if ids is None else ids.staging,
             pack_awaits_standby=ids is not None and ids.pack_awaits_standby,
+            configured_masters=tuple([Address(*address) for address in self.seek.given]),
             used=0 if ids is None else ids.used,
             awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
 

@@ -17,7 +17,7 @@ from ..protocol.packets import DescribeCluster
 from ..runtime.ask import TIMEOUT, NotReady, ask, choose
 from ..runtime.security.protection import Protection, protection
 from ..runtime.security.tls import Certificates
-from .identity import masters_of, overlap
+from .identity import configured_masters, masters_of, overlap
 
 # Seconds for a request near the time limit, once an admin node has answered.  Cutting it short
 # would blame that node, and hide what the command was waiting for.
@@ -89,12 +89,13 @@ class Admins:
     together; if it is None, each has TIMEOUT.
 
     It raises UsageError rather than use another cluster than the `required` one, by default the
-    first that it sees, or one that has none of the `masters`.  It warns about each `expected` name
-    that differs."""
+    first that it sees, or one that has none of the `masters`.  Unless the command `destroys` data,
+    those in the admin node's configuration count too.  It warns about each `expected` name that
+    differs."""
 
     def __init__(self, addresses: list[tuple[str, int]], timeout: float | None, certificates: Any,
                  required: Setting | None = None, expected: Iterable[Setting] = (),
-                 masters: Setting | None = None) -> None:
+                 masters: Setting | None = None, destroys: bool = False) -> None:
         self._addresses, self._certificates = list(addresses), certificates
         self.until = None if timeout is None else time.monotonic() + timeout
         self._chosen: tuple[str, int] | None = None
@@ -102,6 +103,7 @@ class Admins:
         self._required = required
         self._expected = sorted(expected)
         self._masters = masters
+        self._destroys = destroys
         self._identified: set[tuple[str, int]] = set()      # admin nodes with one of those masters
 
     def __call__(self, request: Any) -> Any:
@@ -129,7 +131,7 @@ class Admins:
         cluster = description.cluster
         required = self._required or Setting(cluster, 'where this command began')
         other_name = _mismatch(address, cluster, required)
-        if refusal := other_name or self._identify(address, masters_of(description)):
+        if refusal := other_name or self._identify(address, description):
             if len(self._addresses) == 1:
                 raise UsageError(refusal + (': correct the address or the name' if other_name else
                                             ': correct the file, or choose that cluster with -a'))
@@ -142,12 +144,16 @@ class Admins:
                 print('neoctl: warning: ' + warning, file=sys.stderr)
         return True
 
-    def _identify(self, address: tuple[str, int], masters: list[tuple[str, int]]) -> str:
+    def _identify(self, address: tuple[str, int], description: DescribeCluster.Answer) -> str:
         """Return a refusal, or ''.  One match is enough: the command may drop that master."""
+        masters = masters_of(description)
         if not self._masters or not masters or address in self._identified:
             return ''
         wanted = parse_list(self._masters.text)
-        if not overlap(masters, wanted):
+        accepted = list(masters)
+        if not self._destroys:          # a previous master's address may have gone to staging
+            accepted += configured_masters(description, address)
+        if not overlap(accepted, wanted):
             text = printable('the admin node at %s belongs to a cluster with the masters %s, not %s'
                              ' (%s)' % (readable(address), ' '.join(map(readable, masters)),
                                         self._masters.text, self._masters.source))

@@ -3,6 +3,7 @@ import time
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
+from ..cluster.addresses import is_loopback
 from ..cluster.formatting import count, duration, size_text
 from ..cluster.ids import time_of
 from ..cluster.nodes.roles import parse_client_label
@@ -16,6 +17,14 @@ LISTED = 5                      # hosts or applications in a line
 def masters_of(description: DescribeCluster.Answer) -> list[Address]:
     return [node.address for node in description.nodes
             if node.kind == NodeKind.MASTER and node.address]
+
+
+def configured_masters(description: DescribeCluster.Answer, admin: Address) -> list[Address]:
+    """Return the `masters` with which that admin node was started.  A loopback address is left out
+    if it may mean another machine here than there."""
+    is_local = is_loopback(admin[0])
+    return [address for address in description.configured_masters
+            if is_local or not is_loopback(address.host)]
 
 
 def overlap(some: Collection[Address], others: Collection[Address]) -> bool:

@@ -35,6 +35,7 @@ class Entry:
     If it `destroys` data, `survey` yields each risk, and continues once the guard has passed it.
     With -n, whose help is `shows`, the loss or the `preview` replaces the action.  The arguments
     name nodes of these `kinds`, unless `for_master` finds that they ask to change the masters.
+    Unless it is `read_only`, the cluster must be the one that the configuration file describes.
     """
 
     def __init__(self, name: str, help: str, *arguments: Argument,
@@ -42,13 +43,14 @@ class Entry:
                  kinds: Collection[NodeKind] = (NodeKind.STORAGE,),
                  for_master: MasterRequest | None = None,
                  make: Callable[[Namespace], Command] | None = None,
-                 destroys: str = HARMLESS, shows: str = SHOWS,
+                 read_only: bool = False, destroys: str = HARMLESS, shows: str = SHOWS,
                  survey: Callable[[Call], Iterable[Risk]] | None = None,
                  preview: Action | None = None, action: Action = send) -> None:
         if needs == 'cluster' and bool(destroys) != bool(survey):
             raise TypeError('%s needs both `destroys` and `survey`, or neither' % name)
         self.name, self.help, self.arguments = name, help, arguments
         self.needs, self.kinds, self.for_master = needs, kinds, for_master
+        self.read_only = read_only
         self.destroys, self.shows = destroys, shows
         self.make, self.survey, self.preview, self.action = make, survey, preview, action
 
@@ -60,10 +62,10 @@ def run(options: Namespace, admins: Callable[..., Admins] = Admins) -> int:
     if entry.needs != 'nothing':
         print_hints('neoctl', ['admin', *CREDENTIALS])
     if entry.needs == 'cluster':
-        masters = required_masters(options) if entry.destroys else None
+        masters = None if entry.read_only else required_masters(options)
         call.tls = tls_files(options)
         call.ask = admins(admin_addresses(options), options.timeout, admin_protection(options),
-                          *cluster_names(options), masters)
+                          *cluster_names(options), masters, bool(entry.destroys))
         options.wait_timeout = options.timeout or WAIT_TIMEOUT
         options.timeout = options.timeout or TIMEOUT
     with call.cleanup:

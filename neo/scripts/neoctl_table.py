@@ -44,6 +44,7 @@ def cert(name: str, help: str, *arguments: Argument) -> Entry:
                  *arguments, needs='nothing', action=actions.certify)
 
 
+query = partial(Entry, read_only=True)
 setup = partial(Entry, needs='nothing', action=lazy('commands:run', 'neo.setup'))
 
 PREFIXES = {
@@ -55,29 +56,29 @@ PREFIXES = {
 HIDDEN = [Entry('flush_log', '', make=commands.flush_log)]   # known, so that the refusal says why
 TABLE = {
     'Inspect the cluster': [
-        Entry('print summary', 'the cluster state, fault tolerance and problems',
+        query('print summary', 'the cluster state, fault tolerance and problems',
               flag('--check', help='print one line for monitoring, and exit with 0 if the cluster'
                    ' is healthy, 1 if it needs attention, 2 if it is not serving, 3 if no admin'
                    ' node responds or the command line is wrong'),
               make=commands.print_summary),
-        Entry('watch', 'show a live view of the summary and the nodes until Ctrl-C',
+        query('watch', 'show a live view of the summary and the nodes until Ctrl-C',
               action=actions.watch),
-        Entry('print node', 'one line per node: id | kind | address | state | name | topology |'
+        query('print node', 'one line per node: id | kind | address | state | name | topology |'
               ' database | condition',
               argument('type', nargs='?', metavar='TYPE', type=str.lower, choices=commands.KINDS,
                        help=' or '.join(commands.KINDS)),
               make=commands.print_node),
-        Entry('print pt', 'the partition table, one line per storage: U up to date, O out of date,'
+        query('print pt', 'the partition table, one line per storage: U up to date, O out of date,'
               ' F feeding, C corrupted',
               argument('min', nargs='?', type=number, metavar='MIN', default=0,
                        help='first partition'),
               argument('max', nargs='?', type=number, metavar='MAX', help='last partition'),
               argument('node', nargs='?', type=node, metavar='NODE', help='this storage only'),
               make=commands.print_pt),
-        Entry('print cluster', 'the state of the cluster', make=commands.printing('cluster')),
-        Entry('print primary', 'the id of the primary master', make=commands.printing('primary')),
-        Entry('print ids', 'the last oid and the last tid', make=commands.printing('ids')),
-        Entry('top', 'show which classes and transactions use the most space, and which objects'
+        query('print cluster', 'the state of the cluster', make=commands.printing('cluster')),
+        query('print primary', 'the id of the primary master', make=commands.printing('primary')),
+        query('print ids', 'the last oid and the last tid', make=commands.printing('ids')),
+        query('top', 'show which classes and transactions use the most space, and which objects'
               ' conflict most. Reads all records at background priority',
               argument('topic', nargs='?', choices=('classes', 'transactions', 'conflicts'),
                        help='show only these (default: all three). `conflicts` reads no records'),
@@ -171,7 +172,7 @@ TABLE = {
               shows='only show what would be done'),
     ],
     'Start and stop': [
-        Entry('may-stop',
+        query('may-stop',
               'exit with 0 if this node can safely be stopped now, otherwise with 1 and the reason',
               NODE, kinds=LETTERS, make=commands.may_stop),
         Entry('maintenance', 'announce work on a storage, master, machine or zone: meanwhile its'
@@ -279,7 +280,7 @@ TABLE = {
               ' far back undo would reach, and how many objects are unreferenced',
               survey=lazy('packing:survey'), preview=lazy('packing:pack'),
               action=lazy('packing:pack')),
-        Entry('print pack',
+        query('print pack',
               'the time up to which the history was packed, and the progress of each storage',
               make=commands.printing('pack')),
         Entry('set pack-gc', 'whether packs remove unreferenced objects. Set `false` if other'
@@ -296,7 +297,7 @@ TABLE = {
               survey=described(losses.pack_metadata)),
         Entry('shrink', 'return unused space of the databases to the file systems, in the'
               ' background. Useful after a pack', make=lambda options: message(Shrink())),
-        Entry('print holds',
+        query('print holds',
               'each standby and backup, what it keeps from being removed, and until when',
               action=holds.describe),
         Entry('retire', 'end the holds and pins of a standby or backup that is no longer used',
@@ -363,7 +364,7 @@ TABLE = {
                    ' a lost one whose backup you will restore'),
               flag('--force', help='use a copy of a prefix even if it lacks objects'),
               action=lazy('blobs.blob_store:change')),
-        Entry('print blobs', 'where new blobs go, the owner and the pins of each bucket, and the'
+        query('print blobs', 'where new blobs go, the owner and the pins of each bucket, and the'
               ' state of deletion', action=lazy('blobs.blob_commands:describe')),
         Entry('blobs move', 'move existing blobs to where `blob-store` says, while applications'
               ' keep running. After an interruption, run it again',
@@ -371,7 +372,7 @@ TABLE = {
               argument('--rate', type=number, metavar='MB/s', default=blobs.RATE,
                        help='average rate; 0 means no limit (default: %d)' % blobs.RATE),
               action=lazy('blobs.blob_commands:move')),
-        Entry('blobs check',
+        query('blobs check',
               'find objects that are missing from the buckets, or have the wrong size',
               flag('--contents', help='also download and verify all objects'),
               action=lazy('blobs.blob_commands:check')),
@@ -432,7 +433,7 @@ TABLE = {
               shows='only show what this cluster has and lacks',
               make=lambda options: message(Takeover(options.dry_run, not options.force)),
               survey=sites.survey_takeover, preview=sites.set_state, action=sites.set_state),
-        Entry('print rescued', 'the transactions that were saved on this machine before the cluster'
+        query('print rescued', 'the transactions that were saved on this machine before the cluster'
               ' became a standby. Needs no cluster',
               argument('directory', nargs='?', metavar='DIR',
                        help='default: the `rescue-dir` of the configuration'),

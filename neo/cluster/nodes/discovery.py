@@ -70,6 +70,10 @@ class Seek:
                                 if may_be_listed(self._names.get(it, it), packet.masters)])
             self.masters = tuple(dict.fromkeys((*self._kept, *map(tuple, packet.masters))))
 
+    @property
+    def given(self):
+        return self._given
+
     def configured(self):
         """Return the given masters, by their own names if those are known."""
         return tuple([self._names.get(address, address) for address in self._given])

@@ -11,7 +11,7 @@ from ...cluster.monitoring.health import is_restoring
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration.conf_syntax import UsageError
 from ...procedures.admin_connection import (Admins, admin_addresses, admin_protection,
-                                            cluster_names, tls_files)
+                                            cluster_names, required_masters, tls_files)
 from ...procedures.client_connection import masters
 from ...procedures.identity import portrait
 from ...protocol.packets import DescribeCluster
@@ -29,8 +29,9 @@ class Recovery:
     """The state of the cluster that neoctl's `options` name, at one time."""
 
     def __init__(self, options: Namespace, generations: Generations) -> None:
+        required = required_masters(options)
         self._answers = Admins(admin_addresses(options), None, admin_protection(options),
-                               *cluster_names(options))
+                               *cluster_names(options), required)
         self._written = generations.written
         self._describe()
         self.own = generations.of(self._found.cluster_id)

@@ -61,12 +61,13 @@ def test_time_limits(typed, limits):
     assert (options.timeout, options.wait_timeout) == limits
 
 
-def test_only_a_destructive_command_requires_the_masters(tmp_path):
+def test_every_change_requires_the_masters(tmp_path):
     file, required = tmp_path / 'conf', []
     file.write_text('[DEFAULT]\nmasters = db1:10000\n[admin]\n')
-    for entry in {}, {'destroys': 'all', 'survey': lambda call: []}:
-        run_entry('-f %s finalize' % file, lambda *given: required.append(given[-1]), **entry)
-    assert required[0] is None and required[1].text == 'db1:10000'
+    for entry in {'read_only': True}, {}, {'destroys': 'all', 'survey': lambda call: []}:
+        run_entry('-f %s finalize' % file, lambda *given: required.append(given[-2:]), **entry)
+    assert [(masters and masters.text, destroys) for masters, destroys in required] == [
+        (None, False), ('db1:10000', False), ('db1:10000', True)]
 
 
 def test_a_dry_run_shows_the_loss_or_the_preview(neoctl, capsys):

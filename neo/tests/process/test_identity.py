@@ -2,9 +2,11 @@
 import re
 from contextlib import closing, redirect_stderr
 
+import pytest
+
 from neo.client.tool_storages import WorkerStorage
 from neo.procedures.admin_connection import Admins
-from neo.procedures.identity import masters_of
+from neo.procedures.identity import configured_masters, masters_of
 from neo.protocol.packets import DescribeHolds
 from neo.scripts.neoctl import execute, main
 from neo.scripts.neoctl_table import TABLE
@@ -13,6 +15,12 @@ from ..daemons import Cluster, wait_for
 from .test_slips import ARGUMENTS, Watchful, prod  # noqa: F401
 
 # ruff: noqa: F811
+
+HARMLESS_ARGUMENTS = {
+    'maintenance': 'S1', 'set primary': 'M1', 'kill': 'S1', 'add': 'all', 'drain': 'S1',
+    'set rebuild-after': '1d', 'set check-every': '1d', 'set staging': 'false',
+    'set blob-store': 'cluster'}
+QUERIES = 'print ', 'watch', 'top', 'may-stop', 'blobs check'
 
 
 def conf(tmp_path, cluster, *admins, host='127.0.0.1'):
@@ -24,14 +32,18 @@ def conf(tmp_path, cluster, *admins, host='127.0.0.1'):
     return str(file)
 
 
-def test_destructive_commands_need_a_master_of_the_file(prod, tmp_path, capsys, monkeypatch):
+def test_all_changes_need_a_master_of_the_file(prod, tmp_path, capsys, monkeypatch):
     with Cluster(name='prod', admin=True) as staging:
         file, before = conf(tmp_path, staging, prod), prod.describe().table
         for entry in sum(TABLE.values(), []):
+            if entry.needs != 'cluster' or entry.name.startswith(QUERIES):
+                continue
             if entry.survey:
                 typed = '%s %s -y' % (entry.name, ARGUMENTS.get(entry.name, [''])[0])
-                assert main(['-f', file, *typed.split()]) == 1, typed
-                assert 'choose that cluster with -a' in capsys.readouterr().err, typed
+            else:
+                typed = '%s %s' % (entry.name, HARMLESS_ARGUMENTS.get(entry.name, ''))
+            assert main(['-f', file, *typed.split()]) == 1, typed
+            assert 'choose that cluster with -a' in capsys.readouterr().err, typed
         monkeypatch.setenv('NEO_CTL_FILE', file)
         assert main(['truncate', '0x0', '-y']) == 1
         assert main(['print', 'summary']) == 0
@@ -52,6 +64,40 @@ def test_a_cluster_without_a_primary_says_so(prod, tmp_path, capsys):
     wait_for(lambda: prod.describe().primary is None, 'the loss of the primary')
     assert main(['-f', file, 'truncate', '0x0', '-y']) == 1
     assert 'primary' in capsys.readouterr().err
+    assert main(['-f', file, 'stop']) == 1
+    assert 'primary' in capsys.readouterr().err
+
+
+def test_a_cluster_that_cannot_recover_can_be_stopped(prod, tmp_path):
+    file = conf(tmp_path, prod, prod)
+    prod.kill()
+    prod.start([prod.master, prod.admin])
+    prod.admin.wait_up()
+    wait_for(lambda: prod.describe().primary, 'a master')
+    assert main(['-f', file, 'stop']) == 0
+
+
+@pytest.mark.release
+def test_the_master_of_the_file_may_be_down_or_dropped(tmp_path, capsys):
+    with Cluster(name='prod', masters=3, admin=True) as cluster:
+        cluster.wait_running()
+        wait_for(lambda: len(cluster.describe().table.masters) == 3, 'three voting masters')
+        file = tmp_path / 'neoctl.conf'
+        file.write_text('[DEFAULT]\nmasters = %s\nadmin = %s\n'
+                        % (cluster.port, cluster.admin_port))
+        cluster.kill(cluster.master)
+        for typed in 'set check-every 2d', 'drop %s' % cluster.port, 'set check-every 3d':
+            words = ['-f', str(file), *typed.split()]
+            wait_for(lambda words=words: main(words) == 0, typed)
+        assert 'belongs to' not in capsys.readouterr().err
+        assert main(['-f', str(file), 'truncate', '0x0', '-y']) == 1
+        assert 'choose that cluster with -a' in capsys.readouterr().err
+
+
+def test_the_loopback_address_of_another_machine_proves_nothing(prod):
+    found = prod.wait_running().describe()
+    assert configured_masters(found, ('localhost', 9999)) == masters_of(found)
+    assert configured_masters(found, ('db1', 9999)) == []
 
 
 def test_the_guard_describes_the_cluster(prod):

@@ -9,7 +9,8 @@ UNTOLD = {'clock', 'identity', 'candidate', 'cluster', 'cluster_id', 'history', 
           'checksum', 'name', 'address', 'condition', 'disk',
           'status', 'user', 'description', 'extension',
           'members', 'kind', 'session', 'partitions', 'replicas', 'topology', 'digest', 'slowest',
-          'microseconds', 'spent', 'encodings', 'checksums', 'sizes', 'protocols'}
+          'microseconds', 'spent', 'encodings', 'checksums', 'sizes', 'protocols',
+          'configured_masters'}
 CELLS = {CellState.UP_TO_DATE: '', CellState.OUT_OF_DATE: ' out of date',
          CellState.FEEDING: ' feeding', CellState.CORRUPTED: ' corrupted'}
 ENUMS = {cls.__name__: cls for cls in vars(types).values()
