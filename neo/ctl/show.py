@@ -167,6 +167,9 @@ def summary_lines(description):
     extra += [(name, text(one)) for name, text in (
         ('leaving', leaving_text), ('drained', drained_text), ('kept', kept_text),
         ('filling', filling_text), ('maintenance', maintenance_text)) for one in found.pop(name)]
+    for server in found.pop('shared_servers'):
+        extra.append(('shared', '%s depend on the database server %s, so their machines count as'
+                      ' one' % (', '.join(server['nodes']), printable(server['host']))))
     if staging := found.pop('staging'):
         state = 'unfinished since' if staging['unfinished'] else 'refreshed at'
         extra.append(('staging', 'a copy of %s, %s %s' % (

@@ -71,7 +71,7 @@ class Announcements:
         return NodeInfo(id, kind, data.address, NodeState.PENDING if pending else NodeState.RUNNING,
                         data.name, data.topology, condition_of(peer), data.database, lacks,
                         data.protection or self._protection_of(peer), disk=data.disk,
-                        lacks_files=data.lacks_files)
+                        lacks_files=data.lacks_files, server=data.server)
 
     def _info_for_storages(self, id: str) -> NodeInfo:
         client = self._members.clients.get(id)

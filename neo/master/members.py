@@ -22,7 +22,8 @@ class Joined:
                  'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled', 'condition',
                  'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful', 'full',
                  'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk', 'width',
-                 'wide_below', 'space', 'expiry', 'client_kind', 'read_only', 'lacks_files')
+                 'wide_below', 'space', 'expiry', 'client_kind', 'read_only', 'lacks_files',
+                 'server')
 
     def __init__(self, packet, address, session, now):
         self.identity = packet.identity
@@ -42,6 +43,7 @@ class Joined:
         self.settled = False                    # it was told in this term what to end
         self.disk = None                        # of a storage: its DiskShortage
         self.lacks_files = False                # of a storage: those of large values
+        self.server = None                      # of a storage: its DatabaseServer
         self.space = UNKNOWN_DISK               # of a storage: its DiskUse
         self.condition = ''                     # what is wrong with it, in words
         self.expiry = ''                        # of a client: the warning about its certificate

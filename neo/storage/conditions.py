@@ -53,9 +53,9 @@ class Conditions:
         """To each master what it does not know yet."""
         node = self._node
         told = (self.text, self._damage.partitions(), self._damage.useless_copies(),
-                node.protection, self._disk, FILES in self._texts)
+                node.protection, self._disk, FILES in self._texts, node.engine.database_server)
         for link in self._masters.joined():
-            if told != (link.told or ('', (), (), Protection.UNKNOWN, None, False)):
+            if told != (link.told or ('', (), (), Protection.UNKNOWN, None, False, None)):
                 link.told = told
                 node.send(link.peer, ConditionChanged(*told))
 

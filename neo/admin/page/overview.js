@@ -19,6 +19,8 @@ function overview(summary) {
     ['Can be lost', lose ? Object.entries(lose).map(([what, n]) => plural(n, what.slice(0, -1))).join(', ')
       : '–'],
     ['Clients', summary.clients], ['Last transaction', (summary.last_time || '–').replace(/\.\d+/, '')]]
+  for (const it of summary.shared_servers)
+    found.push(['Database server ' + it.host, `the machines of ${it.nodes.join(', ')} count as one`])
   for (const it of summary.maintenance)
     found.push(['Maintenance of ' + it.id, 'no rebuild and no alerts' + left(it.seconds)])
   if (summary.placeholders) found.push(['Copy without blobs', 'its blobs are empty placeholders'])

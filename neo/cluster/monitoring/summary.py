@@ -21,6 +21,7 @@ from ..table.facts import packed_so_far
 from ..table.partition_table import PartitionTable
 from ..table.policies import BLOB_GRACE, MAINTENANCE_LEFT, POLICIES
 from ..table.sites import role_of
+from .database_servers import merged, shared_servers
 from .machines import machine_names
 from .quorum_reserve import quorum_reserve
 
@@ -152,16 +153,23 @@ def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
     broken = {(partition, info.id) for info in description.nodes
               for partition in (range(table.partitions) if info.lacks_files or info.refused
                                 else info.broken)}
-    storages, machines, zones = balance.may_lose(table, homes, broken)
+    storages, _, _ = balance.may_lose(table, homes, broken)
     if storages < 0:
         return None
+    servers = shared_servers(description.nodes)
+
+    def reserve(domains: dict[str, str]) -> int:
+        domains = merged(domains, servers)
+        _, copies, _ = balance.may_lose(table, {id: domains[id] for id in homes}, broken)
+        return min(int(copies), quorum_reserve(description, table, domains))
+
     names = machine_names(description.nodes)
     alone = {id: id for id in homes}
     found = {'storages': min(storages, quorum_reserve(description, table, alone)),
-             'machines': min(machines, quorum_reserve(description, table, names))}
+             'machines': reserve(names)}
     if topology.has_zones(homes.values()):
         zone_names = {id: topology.zone(name) for id, name in names.items()}
-        found['zones'] = min(zones, quorum_reserve(description, table, zone_names))
+        found['zones'] = reserve(zone_names)
     return found
 
 
@@ -425,6 +433,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             if description.table else None,
             'replicas': description.table[2] if description.table else None,
             'may_lose': may_lose(description),
+            'shared_servers': [server._asdict() for server in shared_servers(description.nodes)],
             'lacking': balance.lacking(PartitionTable.unpack(description.table))
             if description.table else [],
             'leaving': leaving(description),

@@ -50,6 +50,7 @@ def condition_changed(master: MasterWithServing, peer: Peer, packet: ConditionCh
     peer.data.condition, peer.data.disk = packet.condition, packet.disk
     peer.data.lacks, peer.data.without = packet.broken, packet.without
     peer.data.lacks_files = packet.lacks_files
+    peer.data.server = packet.server
     peer.data.protection = packet.protection
     if master.serving is not None:
         # Copies may have stayed for what is repaired now.

@@ -131,6 +131,11 @@ class Engine(ABC):
     def description(self):
         """What it is made of, with versions, in a few words."""
 
+    @property
+    def database_server(self):
+        """The DatabaseServer that has the data, or None if this process has it."""
+        return None
+
     @abstractmethod
     def commit(self):
         """Make durable all that was changed.  After an exception, the engine is not used again."""

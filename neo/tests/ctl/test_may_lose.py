@@ -2,7 +2,8 @@
 import pytest
 
 from neo.cluster.monitoring import summary
-from neo.protocol.types import NodeInfo, NodeKind, NodeState
+from neo.ctl import show
+from neo.protocol.types import DatabaseServer, NodeInfo, NodeKind, NodeState
 
 from .test_show import U, description, table_of
 
@@ -25,3 +26,25 @@ def test_what_may_be_lost_leaves_a_master_and_a_quorum(masters, voting, storages
     found = summary.may_lose(description(table=table, nodes=nodes))
     assert (found['storages'], found['machines']) == expected
     assert found['zones'] == found['machines']
+
+
+@pytest.mark.parametrize('servers, expected', [
+    ('x:1 x:1', 0), ('x:1 y:2', 1), ('a:1 b:2', 1),
+    ('db:1 db:2', 1),                   # containers of the same name
+    ('b.example:1 -', 0),               # on the machine of the other copy
+    ('c:1 -', 0),                       # on the machine of a master: three of five votes
+    ('- -', 1)])
+def test_machines_that_share_a_database_server_count_as_one(servers, expected):
+    """Masters run on a, b and c, and storages on a and b.  A server is HOST:ID; `-` is SQLite."""
+    def node(id, kind, machine):
+        return NodeInfo(id, kind, None, NodeState.RUNNING, '', machine + '/' + machine, '', '')
+
+    nodes = [node(id, NodeKind.MASTER, machine) for id, machine in zip(('M1', 'M2', 'M3'), 'abc')]
+    for id, machine, text in zip(('S1', 'S2'), 'ab', servers.split()):
+        server = None if text == '-' else DatabaseServer(*text.split(':'))
+        nodes.append(node(id, NodeKind.STORAGE, machine)._replace(server=server))
+    table = table_of((1, 1, 1, ((('S1', U), ('S2', U)),), ('M1', 'M2', 'M3'), (), 0, (0, 0)))
+    found = description(table=table, nodes=nodes)
+    assert summary.may_lose(found) == {'storages': 1, 'machines': expected, 'zones': expected}
+    is_explained = any('database server' in line for line in show.summary_lines(found))
+    assert is_explained == (not expected)

@@ -94,6 +94,10 @@ class MysqlEngine(SqlEngine):
     def description(self):
         return '%s, %s' % (self._engine, self._server.description)
 
+    @property
+    def database_server(self):
+        return self._server.machine
+
     def snapshot_source(self):
         return 'MySQL', *self._source
 

@@ -16,7 +16,8 @@ from collections import namedtuple
 from contextlib import ExitStack, suppress
 from urllib.parse import parse_qsl
 
-from ....protocol.limits import MiB
+from ....protocol.limits import MAX_NAME, MiB
+from ....protocol.types import DatabaseServer
 from ....saved_files import normalized_path
 from ..interface import EngineError
 
@@ -275,6 +276,9 @@ class Server:
             raise EngineError('%s: the server is %s %s; %d.%d or later is required' % (
                 self.name, self.kind, self.version, *OLDEST[self.kind]))
         self.execute('SET SESSION ' + OWN_SETTINGS[self.kind])
+        # A UUID ends with the hardware address, or else with a random number of this server.
+        host, id = self.execute('SELECT @@hostname, RIGHT(UUID(), 12)').fetchone()
+        self.machine = DatabaseServer(host[:MAX_NAME], id)
 
     @property
     def description(self):
