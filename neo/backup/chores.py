@@ -9,6 +9,7 @@ from ..copying.sides import reason
 from .medium.interface import FULL_DISK
 from .retention.clock import ClockGuard
 from .retention.consolidation import consolidate
+from .retention.deadline import postponement
 from .retention.merging import remove_merged, remove_old_extents, remove_spare, try_to_merge
 from .retention.old_full_backups import remove_expired, unfinished_copy
 from .retention.unused_contents import sweep
@@ -39,6 +40,7 @@ class Chores:
         self._coordination = directory.medium.coordination
         self.pin_problem: str | None = None
         self._retry_at = 0.0
+        self._postponement: str | None = None   # the last warning of it
 
     @property
     def owes_full_backup(self) -> bool:
@@ -68,9 +70,21 @@ class Chores:
         yield from self._compare()
         yield from self._remove(self._coordination.now())
         yield from self._expire(consolidate)
+        self._warn_of_deadline()
         if time.monotonic() >= self._retry_at and self._wants_new_copy():
             yield from self._make_full_copy(copy)
         yield from self._complete()
+
+    def _warn_of_deadline(self) -> None:
+        if not (self._keep and self._clock and self._may_expire()):
+            return
+        state = self._copying.read_state()
+        # Asking the guard would use up the operator's consent.
+        doubts_clock = not self.trusts_clock and bool(self._clock.objection(state.time))
+        warning = postponement(self._directory, state, self._keep, doubts_clock)
+        if warning and warning != self._postponement:
+            self._notify(warning)
+        self._postponement = warning
 
     def _complete(self) -> Iterator[None]:
         state = self._copying.read_state()

@@ -3,8 +3,10 @@
 A rewritten file covers the same tids as those that it replaces, and merging.py removes those.
 Rewritten and original files make a valid chain in any mix, so the work can stop after each file.
 """
+import shutil
 from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import takewhile
+from math import inf
 
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
@@ -13,14 +15,16 @@ from ..source.source import State
 from ..store.branches import Branch, by_survey
 from ..store.directory import Directory
 from ..store.entries import BLOB, STARTS, STORED_BLOB, Entry
-from ..store.file_format import Hole, Omitted, Summary
+from ..store.file_format import Erasure, Hole, Omitted, Summary
 from ..store.tasks import in_thread
+from .deadline import due_erasure, latest_erasure
 from .horizon import Horizon, expired_branches, facts_of, find_horizon, is_due, rolling_branch
 from .merging import LARGE, SOME, doubled
 from .survey import Survey
 
 GAIN = .1                       # of its size: files are rewritten if that frees at least so much
 AT_ONCE = .15                   # of the expired files: no more is written before some are removed
+OF_FREE_SPACE = .5              # an erasure may write so much instead
 
 Group = list[Summary]           # consecutive files of one branch
 
@@ -37,17 +41,26 @@ def consolidate(directory: Directory, state: State, keep: float,
                 notify('the end of branch %d has expired' % files[0].name.branch)
         return
     horizon = find_horizon(directory, current, state, keep)
-    if not is_due(directory, current, horizon, state, keep):
+    erasure = due_erasure(directory, current, horizon, state, keep)
+    if not (erasure or is_due(directory, current, horizon, state, keep)):
         return
     survey = Survey(directory, horizon)
     yield from survey.read()
-    groups, count = plan(survey, horizon), 0
+    groups, count = plan(survey, horizon, erasure), 0
     room = max(MiB, AT_ONCE * directory.size(survey.findings))
+    if erasure:
+        room = max(room, OF_FREE_SPACE * _free_space(directory))
     for files in groups:
         room -= sum(survey.findings[file.name].left for file in files)
         if count and room < 0:
+            if erasure:
+                directory.medium.coordination.notify(
+                    'the erasure of what packs have removed takes several runs, because %s lacks'
+                    ' the room to rewrite all files at once. Free some space' % directory.path)
             break
         summary = _summary(files, survey, horizon, files is groups[-1])
+        if erasure:
+            summary = _with_erasure(directory, summary, files, erasure, files is groups[-1])
         entries = (entry for file in files for entry in survey.remaining(file))
         if not (yield from _write(directory, current.number, summary, files, entries)):
             return
@@ -56,7 +69,13 @@ def consolidate(directory: Directory, state: State, keep: float,
         tid_text(horizon.facts.whole_from), count, 's' * (count != 1)))
 
 
-def plan(survey: Survey, horizon: Horizon) -> list[Group]:
+def _free_space(directory: Directory) -> float:
+    if directory.medium.is_remote:
+        return inf
+    return shutil.disk_usage(directory.path).free
+
+
+def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None) -> list[Group]:
     """Return the groups to rewrite, each into one file, the most rewarding first.  The file at the
     horizon always comes last: its rewrite records that the work is done."""
     findings = survey.findings
@@ -79,8 +98,14 @@ def plan(survey: Survey, horizon: Horizon) -> list[Group]:
     def ends_loss(files: Group) -> bool:
         return any(loss in survey.expired_losses for file in files for loss in file.losses)
 
+    def must_erase(file: Summary) -> bool:
+        # Newer packs have expired when an erasure resumes.  It would never end if it went back to
+        # its own files for them.
+        return erasure is not None and file.erasure != erasure and findings[file.name].has_remains
+
     groups = [files for files in groups
-              if reward(files) >= GAIN or len(files) >= SOME or ends_loss(files)]
+              if reward(files) >= GAIN or len(files) >= SOME or ends_loss(files)
+              or any(map(must_erase, files))]
     final = horizon.chain[-1][0]
     last = groups.pop() if groups and groups[-1][-1] is final else [final]
     return [*sorted(groups, key=reward, reverse=True), last]
@@ -92,7 +117,7 @@ def _summary(files: Group, survey: Survey, horizon: Horizon, is_last: bool) -> S
     earlier = takewhile(lambda link: link[0] is not first, horizon.chain)
     records = sum(survey.findings[file.name].records for file in files)
     summary = last._replace(
-        packed=first.packed, began=first.began,
+        packed=first.packed, began=first.began, erasure=latest_erasure(files),
         holes=tuple([hole for file in files for hole in file.holes]),
         losses=tuple([loss for file in files for loss in file.losses
                       if loss not in survey.expired_losses]),
@@ -105,6 +130,15 @@ def _summary(files: Group, survey: Survey, horizon: Horizon, is_last: bool) -> S
         holes=_holes(summary, facts),
         facts=own._replace(packed=max(own.packed, facts.packed),
                            collected=max(own.collected, facts.collected)))
+
+
+def _with_erasure(directory: Directory, summary: Summary, files: Group, erasure: Erasure,
+                  is_last: bool) -> Summary:
+    if is_last:
+        chain = [file for file, _ in directory.branches[-1].chain]
+        earlier = [file for file in chain if file.name.after < files[0].name.after]
+        erasure = erasure._replace(is_finished=True, omitted=sum(by_survey([*earlier, summary])))
+    return summary._replace(erasure=erasure)
 
 
 def _omitted(files: Group, survey: int = 0, records: int = 0) -> tuple[tuple[int, int], ...]:

@@ -10,6 +10,7 @@ from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged, LostObjects
 from .clock import ClockGuard
 from .consolidation import consolidate
+from .deadline import postponement
 from .merging import remove_merged, remove_old_extents, remove_spare, try_to_merge
 from .old_full_backups import expired_copies, remove_expired, unfinished_copy
 from .unused_contents import is_in_doubt, sweep
@@ -75,3 +76,5 @@ def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
              ' backup finishes it' % unfinished)
     if may_expire:
         yield from consolidate(directory, state, keep, notify)
+    if warning := postponement(directory, state, keep, doubts_clock=not may_expire):
+        warn(warning)

@@ -11,6 +11,7 @@ from ..store.entries import STORED_BLOB, Entry
 from ..store.file_format import Name, Summary
 from ..verifying.losses import check_no_loss
 from .consolidation import before, dead_ends, plan
+from .deadline import confirmation, due_erasure, postponement
 from .horizon import (age, consolidated, facts_of, find_horizon, is_due, longest_wait, newly_packed,
                       rolling_branch)
 from .merging import doubled
@@ -32,7 +33,8 @@ def expiring(directory: Directory, state: State, keep: float) -> list[str]:
             if files[0].name.branch not in [branch.number for branch in expired]:
                 lost.append('the end of branch %d' % files[0].name.branch)
         horizon = find_horizon(directory, current, state, keep)
-        if is_due(directory, current, horizon, state, keep):
+        erasure = due_erasure(directory, current, horizon, state, keep)
+        if erasure or is_due(directory, current, horizon, state, keep):
             lost.append('the points before ' + tid_text(horizon.facts.whole_from))
     return lost
 
@@ -52,6 +54,8 @@ class Preview:
         if current is None:
             yield 'nothing expires: no backup was completed'
             return
+        if erased := confirmation(directory):
+            yield erased
         yield from self._older_copies(current)
         for name in self._gone:         # the same run continues without them
             directory.forget(name)
@@ -85,6 +89,8 @@ class Preview:
 
     def _current(self, current: Branch) -> Iterator[str]:
         directory, state, keep = self._directory, self._state, self._keep
+        if warning := postponement(directory, state, keep):
+            yield warning
         for files, hole in dead_ends(directory, current, state, keep):
             self._replace(files, before(hole, directory.file_entries(files[0].name)))
             if files[0].name.after + 1 < hole.start:
@@ -92,10 +98,11 @@ class Preview:
             yield 'would remove the end of branch %d, from %s' % (
                 files[0].name.branch, tid_text(hole.start))
         horizon, done = find_horizon(directory, current, state, keep), consolidated(current)
-        if is_due(directory, current, horizon, state, keep):
+        erasure = due_erasure(directory, current, horizon, state, keep)
+        if erasure or is_due(directory, current, horizon, state, keep):
             survey = Survey(directory, horizon)
             deque(survey.read(), 0)
-            for files in plan(survey, horizon):
+            for files in plan(survey, horizon, erasure):
                 if self._gone.isdisjoint(file.name for file in files):
                     self._written += sum(survey.findings[file.name].left for file in files)
                     entries = (entry for file in files for entry in survey.remaining(file))

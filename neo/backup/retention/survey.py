@@ -31,6 +31,7 @@ class Findings(NamedTuple):
     records: int                # that it omits
     left: float                 # bytes of the file that stay
     gain: float                 # bytes that go, with those of blobs
+    has_remains: bool           # it has records or metadata that the cluster has removed
 
 
 class Survey:
@@ -80,6 +81,8 @@ class Survey:
         superseded = bytearray(len(roles))
         records = gain = of_blobs = traces = 0
         is_empty = True                 # the transaction, as far as it was seen
+        only_deletes = True             # likewise
+        has_pruned = False
         for at in reversed(range(len(roles))):
             if not at % STEP:
                 yield
@@ -87,9 +90,12 @@ class Survey:
             if role <= PRUNABLE:
                 if role == PRUNABLE and not self._anchor:
                     self._anchor = number
-                elif role == PRUNABLE and is_empty:
-                    gain += sizes[at] + traces
+                elif role == PRUNABLE and only_deletes:
+                    has_pruned = True
+                    if is_empty:
+                        gain += sizes[at] + traces
                 is_empty, traces = True, 0
+                only_deletes = True
             elif role != OTHER and number in self._superseding:
                 superseded[at] = 1
                 if role == GONE:
@@ -98,12 +104,13 @@ class Survey:
                     records, gain, of_blobs = records + 1, gain + sizes[at], of_blobs + blobs[at]
             else:
                 is_empty = False
+                only_deletes &= role == GONE
                 if role in (PACKED, GONE, COLLECTED):
                     self._superseding.set(number, True)
         size = self._directory.size([name])
         share = gain / (sum(sizes) or 1)
         self.findings[name] = Findings(zlib.compress(superseded, 1), records, size * (1 - share),
-                                       size * share + of_blobs)
+                                       size * share + of_blobs, bool(records) or has_pruned)
 
     def _note_stored(self, entry: Entry) -> None:
         self._stored.set(entry[1], True)

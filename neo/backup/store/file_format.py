@@ -117,6 +117,17 @@ class Omitted(NamedTuple):
     done: int = 0               # it has ended the consolidation up to this tid
 
 
+class Erasure(NamedTuple):
+    """A consolidation that leaves nothing of what packs have removed: retention/deadline.py."""
+    number: int
+    time: float                 # it covers the packs up to then, which had these Facts:
+    packed: int = 0
+    collected: int = 0
+    pruned: int = 0
+    is_finished: bool = False   # only in its last file
+    omitted: int = 0            # records that the chain lacked when it was finished
+
+
 class Summary(NamedTuple):
     name: Name
     cluster: str
@@ -141,6 +152,7 @@ class Summary(NamedTuple):
     format: int = FORMAT        # from the header: `Writer.finish` ignores it
     incomplete_after: int | None = None     # later points of the branch have only part of the data
     diverged: bool = False      # its branch never becomes the default: saving/divergence.py
+    erasure: Erasure | None = None          # the last one that has rewritten any part of it
 
 
 class IndexedBlob(NamedTuple):
@@ -343,6 +355,8 @@ class Writer:
         if summary.diverged:            # earlier releases must not take it for the latest backup
             fields.update(diverged=(summary.complete, summary.incomplete_after),
                           complete=False, incomplete_after=0)
+        if not summary.erasure:
+            del fields['erasure']
         if not summary.losses:
             del fields['losses']
         if not summary.name.rewrite:
@@ -586,6 +600,8 @@ def summary_of(packed: bytes, format: int) -> Summary:
                  holes=tuple([Hole(*hole) for hole in found['holes']]))
     facts = found.get('facts')
     found['facts'] = facts and _facts_of(facts)
+    erasure = found.get('erasure')
+    found['erasure'] = erasure and Erasure(*erasure[:len(Erasure._fields)])
     found.setdefault('pruned', 0)
     found.setdefault('incomplete_after', None)
     if 'diverged' in found:

@@ -190,8 +190,10 @@ def test_little_is_not_worth_reading_and_rewriting_much(folder: Directory) -> No
     base = night(folder, 1, {1: 2 * MiB, 2: 1000})
     for day in range(2, 30):
         night(folder, day, {2: 1000}, packed=day)
-    assert [day for day in range(1, 40) if run(folder, day)] == [12, 23, 34]
-    assert base in on_disk(folder) and len(folder.branches[0].files) < 10
+    assert [day for day in range(1, 21) if run(folder, day)] == [12]
+    assert base in on_disk(folder)
+    assert [day for day in range(21, 40) if run(folder, day)] == [21, 31]
+    assert len(folder.branches[0].files) == 10
     night(folder, 30, {1: MiB}, packed=30)
     assert run(folder, 40) and not all(run(folder, 40) for _ in range(3))
     assert folder.size(on_disk(folder)) < 1.1 * MiB
@@ -199,8 +201,9 @@ def test_little_is_not_worth_reading_and_rewriting_much(folder: Directory) -> No
 
 @pytest.mark.long
 def test_only_a_part_exists_twice_at_any_time(folder: Directory) -> None:
-    for day in range(1, 11):
-        night(folder, day, {day: MiB * 3 // 4, 100 + day: MiB // 4})
+    for day in range(2, 11):
+        night(folder, day, {day: MiB * 3 // 4, 100 + day: MiB // 4},
+              after=0 if day == 2 else -1)
     night(folder, 11, dict.fromkeys(range(101, 111), b'small'), packed=11)
     then, before, sizes = objects(folder), folder.size(on_disk(folder)), []
     while run(folder, 21, removes=False):
