@@ -571,7 +571,6 @@ class Storage(ZodbBase):
         if not u64(self.lastTransaction()):
             self._ledger.committed = 0          # this copy continues none that was truncated
             self._imports.report_migration(finished=False)
-            self._imports.announce(lambda: other.getSize())
         transactions = (past(other, transaction) for transaction in transactions_of(other))
         for tid in self.import_transactions(imports.batches(transactions)):
             if verbose:

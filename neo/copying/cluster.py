@@ -114,12 +114,6 @@ class NEOSide(StorageSide):
         """Return the primary's answer to a request that can be repeated."""
         return self.retry(self.cluster.ask, request)
 
-    def data_size(self) -> int:
-        return self.storage.getSize()
-
-    def expect(self, source: Any) -> None:
-        self.cluster.imports.announce(source.data_size)
-
     def report_migration(self, finished: bool) -> None:
         self.retry(self.cluster.imports.report_migration, finished)
 

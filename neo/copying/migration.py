@@ -316,7 +316,6 @@ class Migration:
         """Call this before writing, once the comparison has shown that the destination is right."""
         if self._adopts:
             self.destination.adopt_settings(self._facts)
-            self.destination.expect(self.source)
             self._adopts = False
 
     def _copy(self, transactions):

@@ -99,7 +99,6 @@ class Side:
     in_bytes = False
     position = 0
     size = None             # not known
-    _surveyed = 0           # bytes of records
     _is_file = False
 
     def __init__(self, name):
@@ -119,10 +118,6 @@ class Side:
 
     def sync(self):
         """What has been committed by now is read from here on."""
-
-    def data_size(self):
-        """Estimate its bytes."""
-        return self.size if self.in_bytes else self._surveyed
 
     def facts(self):
         """Return the Facts of its history, apart from what the status of transactions says."""
@@ -198,9 +193,6 @@ class StorageSide(Side):
             raise MigrationError('%s cannot preserve the original transaction ids' % self.name)
         return self
 
-    def expect(self, source):
-        """Prepare for a load as large as this Side."""
-
     def last_tid(self):
         return u64(self.storage.lastTransaction())
 
@@ -246,7 +238,6 @@ class StorageSide(Side):
             self.placeholders |= has_placeholders(extension_of(transaction))
             for record in transaction:
                 highest.see(u64(record.oid), len(record.data or b''))
-                self._surveyed += len(record.data or b'')
                 self.check_recognizable(record)
                 if self._is_file:       # others may have to fetch it
                     missing.check(record)

@@ -294,7 +294,7 @@ class Fill:
 
 @packet(code=576, route='client -> master, master -> storage', since=NEO_2_5, writes=True)
 class ExpectLoad:
-    """An import begins.  This is only a hint, by which a storage chooses how to load."""
+    """An import begins.  Only version 6 sends this hint, and later ones ignore it."""
     size: Count                     # about the bytes of the records in all partitions
 
 

@@ -6,9 +6,7 @@ from .disk import Apart, Failing, RealDisk, counted
 
 @counted
 class CountedMysql(Apart, MysqlEngine):
-
-    def defer_index(self, rewrites, run_size):
-        return False    # a thread would build it, outside virtual time
+    pass
 
 
 class FailingMysql(Failing, CountedMysql):

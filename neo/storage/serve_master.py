@@ -379,14 +379,13 @@ def fill(node, peer, packet, request_id):
     if packet.oid_mark > node.state.oid_mark:
         node.state.put(oid_mark=packet.oid_mark)
         node.lazily()
-    expect_load(node, peer, packet, request_id)
     node.filling.take(node, packet)
     serve_clients.tell(node)
 
 
 @handles(ExpectLoad, sender=MASTER)
 def expect_load(node, peer, packet, request_id):
-    node.bulk.expected = max(node.bulk.expected, packet.size)
+    """Ignore this hint from a primary of NEO 2.5."""
 
 
 # -- commits --------------------------------------------------------------------------------

@@ -24,6 +24,12 @@ PARTS = {
                      ' neo/tests/scripts/test_options.py neo/tests/zodb/test_suites.py',
     'sources': 'EXTRA=suites,sources tools/test-python newest'
                ' neo/tests/migrate/test_real_sources.py',
+    'mariadb-11.8': 'make test-all ARGS=neo/tests/engine/test_mysql_costs.py &&'
+                    ' tools/mariadb-11.8 .venv/bin/python -m pytest -q'
+                    ' neo/tests/engine/test_{mysql_costs,mysql_releases,snapshot_reads,packs}.py'
+                    ' neo/tests/engine/test_{mysql,conformance,conformance_reads}.py'
+                    # These two need plugins, which are built for the system's server.
+                    ' -k "mysql and not (keep_their_engine or remote_server)"',
     'posix': 'make test-posix',
     'plone-downloads': 'tools/test-plone-downloads',
     'simulation': ALL_CASES % 'neo/tests/simulation',

@@ -4,7 +4,7 @@ from contextlib import closing, suppress
 from operator import index
 from typing import Any
 
-from ...protocol.packets import ExpectLoad, ReportMigration
+from ...protocol.packets import ReportMigration
 from ..commit.part import size_of
 from ..commit.retry import TIMES
 from ..core.primary_requests import Question
@@ -64,12 +64,6 @@ class Imports:
     def report_migration(self, finished: bool) -> None:
         with suppress(RequestRefused):          # by NEO 2.2
             self._access.run(lambda core: core.attempt(Question(ReportMigration(finished))))
-
-    def announce(self, size: Callable[[], int]) -> None:
-        """Tell the storages how many bytes will follow."""
-        with suppress(Exception):       # a source need not know its size, and this is only a hint
-            hint = ExpectLoad(max(0, int(size())))
-            self._access.call(lambda core: core.primary and core.send(core.primary, hint))
 
     def run(self, batches: Iterable[Transactions]) -> Iterator[int]:
         """Yield the last tid of each batch; see `Storage.import_transactions`."""

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ... import __version__
+from ...cluster.formatting import duration
 from ...configuration.conf_syntax import UsageError, one_line
 from ...protocol.types import NodeInfo, NodeKind, NodeState
 from ...runtime.network.host_addresses import Address
@@ -22,7 +23,7 @@ from ..bundles.layout import ADMIN, MASTER, STORAGE
 from ..bundles.release import order
 from ..changes import Changes, check_identity, identity, is_owner, read_json, write_file
 from ..grammar import OUT
-from . import bucket_backup, checks, release_switch, restarts, revocations
+from . import bucket_backup, checks, half_loaded, release_switch, restarts, revocations
 from .checks import USER
 from .configuration import Configuration, options_of
 from .joining import Joining
@@ -38,6 +39,7 @@ LOGS = '/var/log/neo'
 LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
 TIMEOUT = 120.0                 # seconds for the nodes to start, and again for the cluster
 STOP_TIMEOUT = 600.0            # seconds until they may stop
+SORT_MARGIN = 10                # a storage may sort for so many times the estimate
 SPACE = 1 << 20                 # bytes for the files in /etc
 
 
@@ -95,6 +97,7 @@ class Machine:
         self._check_release()
         self._review_settings(scratch)
         self._plan_services()
+        self._start_timeout = self._timeout + SORT_MARGIN * self._check_half_loaded()
 
     # -- checks ---------------------------------------------------------------------------------
     def _check_leftovers(self) -> None:
@@ -196,6 +199,24 @@ class Machine:
             if cluster and cluster.table:
                 warnings += node.ignored_by(cluster, self._bundle.files[NEO_CONF].decode())
         self.warnings = [text.replace(scratch, ETC) for text in dict.fromkeys(warnings)]
+
+    def _check_half_loaded(self) -> int:
+        """Refuse a table of NEO 2.5 that cannot be finished.  Return the seconds for the others."""
+        new = self._new_programs
+        version = new.release.version if new else self._version
+        if self.changes.is_first or order(version) < order('2.6.dev0'):
+            return 0
+        downtime = 0
+        for name in self._starting:
+            if name not in (MASTER, ADMIN, *JOBS):
+                finding = half_loaded.examine(self._directory + '/python', self._options[name])
+                if finding.text:
+                    self.changes.notes.append('%s: %s' % (name, finding.text))
+                downtime += finding.downtime
+        if downtime:
+            self.changes.losses.append('a storage of %s would be down for about %s'
+                                       % (self._host, duration(downtime)))
+        return downtime
 
     def _is_dropped(self, name: str, cluster: restarts.Description | None) -> bool:
         if cluster is None or not restarts.serves(cluster):
@@ -464,7 +485,7 @@ class Machine:
             if options.bind[1]:
                 self._await_node(name, _local(options.bind))
         returning = [name for name in self._starting if name not in self.changes.record['joining']]
-        until = time.monotonic() + self._timeout
+        until = time.monotonic() + self._start_timeout
         while returning:
             found = self._peers.describe(self._admin)
             why = restarts.absent(found, partial(self._members, returning))
@@ -476,11 +497,11 @@ class Machine:
                 logs = ['the %s last logged "%s"' % (name, self._manager.last_message(name))
                         for name in returning if name not in JOBS]
                 raise UsageError('%g s after the start, %s'
-                                 % (self._timeout, '; '.join([why, *logs])))
+                                 % (self._start_timeout, '; '.join([why, *logs])))
             time.sleep(.3)
 
     def _await_node(self, name: str, address: Address) -> None:
-        until = time.monotonic() + self._timeout
+        until = time.monotonic() + self._start_timeout
         while not self._peers.greets(address):
             if address in self._peers.refusals:
                 raise UsageError(self._peers.refusals[address])

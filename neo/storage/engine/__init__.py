@@ -48,9 +48,9 @@ def check(adapter: str | None, database: str, engine: str | None = None,
 
 
 def check_complete(adapter: str | None, database: str) -> None:
-    """Raise EngineError if the files of an SQLite database do not belong together."""
-    if adapter_of(adapter, database) == 'SQLite':
-        _module(adapter, database).check_complete(database)
+    """Raise EngineError if the files of an SQLite database do not belong together, or if a
+    half-loaded MariaDB table cannot be finished."""
+    _module(adapter, database).check_complete(database)
 
 
 def public(adapter: str | None, database: str) -> tuple[str, str | None]:

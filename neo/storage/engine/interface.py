@@ -365,10 +365,7 @@ class Engine(ABC):
         """Do the same for the objects that have a COLLECTED deletion, after `after`, an (oid,)."""
 
     # -- bulk loading (docs/design/bulk-loading.md) -----------------------------------------
-    smallest_load = 0           # bytes: a smaller load is faster without `defer_index`
     index_deferred = False      # as of the last commit
-    index_is_due = False        # a longer load would leave no space to build it; `space` sets this
-    index_obstacle = 'the disk is full'     # why `build_index` has returned None
     # Counts since the engine was opened; one that never defers the index need not keep them.
     rewrites = 0                # about how many records did not go to the end of the oid index
     lookups = 0                 # queries that were slower because the index was deferred
@@ -376,7 +373,7 @@ class Engine(ABC):
     def defer_index(self, rewrites, run_size):
         """Stop updating the oid index with the next commit, if that is possible, and worthwhile
         after a burst of so many rewrites; return whether it is.  Keys are sorted `run_size` at a
-        time.  Older releases cannot use the database until the index is built.
+        time.  NEO 2.2 cannot use the database until the index is built.
 
         All calls work as before, also after a crash.  But reads by oid are slower, a SnapshotReads
         finds nothing, and `measure` may count too few objects."""
@@ -384,7 +381,7 @@ class Engine(ABC):
 
     def build_index(self, amount):
         """Do the work for about `amount` keys.  Return True if more is left, False if the next
-        commit ends the build or a stage, and None if it must wait.  BrokenData: no progress."""
+        commit completes the index, and None if there is no space.  BrokenData: no progress."""
         return False
 
     # -- pruning --------------------------------------------------------------------------

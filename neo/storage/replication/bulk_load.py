@@ -32,7 +32,6 @@ class BulkLoad:
         self._served, self._on_built = served, on_built
         self._is_loading = node.engine.index_deferred   # or will be after this turn
         self.is_building = False
-        self.expected = 0               # the largest size of an ExpectLoad or a Fill
         self._is_ticking = False
         self._burst = 0                 # rewrites of bulk writers
         self._burst_at_tick = self._reads_at_tick = self._idle_ticks = 0
@@ -57,9 +56,6 @@ class BulkLoad:
         self._burst += rewrites
         run_size = node.amounts.bulk_run
         if self._is_loading or self._burst * BURST < run_size or self._is_read():
-            return
-        partitions = len(node.readable) + len(node.table.out_of_date.get(node.id, ()))
-        if self.expected * partitions / node.table.partitions < engine.smallest_load:
             return
         try:
             if engine.defer_index(self._burst, run_size):
@@ -89,7 +85,7 @@ class BulkLoad:
         run_size = self._node.amounts.bulk_run
         is_idle = (self._burst - self._burst_at_tick) * TRICKLE < run_size
         self._idle_ticks = self._idle_ticks + 1 if is_idle else 0
-        is_too_long = self._burst > MOST_RUNS * run_size or self._node.engine.index_is_due
+        is_too_long = self._burst > MOST_RUNS * run_size
         if self._idle_ticks >= IDLE_TICKS or self._is_read() or is_too_long:
             self.finish()
         else:
@@ -113,7 +109,7 @@ class BulkLoad:
                        ' one' % error)
             return
         if has_more is None:
-            self._wait(node.engine.index_obstacle)
+            self._wait('the disk is full')
             return
         self._conditions.update(NO_INDEX, '')
         if has_more:

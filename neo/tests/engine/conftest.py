@@ -9,7 +9,6 @@ from neo.storage.engine.sqlite import large_files, sqlite_large
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 from neo.tests.servers.mariadb import ROCKSDB
 
-from .mysql_loads import begin_mysql_load, end_mysql_load
 from .samples import build_index
 
 
@@ -104,46 +103,17 @@ def mysql_database(folder, server, engine=None, options=()):
     return Database(lambda: MysqlEngine(database, engine), reopen, lambda: mariadb.empty(database))
 
 
-class MysqlLoading(MysqlEngine):
-    """Counts exactly, like `Loading`."""
-
-    def measure(self):
-        objects, = self._server.execute(
-            'SELECT COUNT(DISTINCT oid) - (%s) FROM obj WHERE oid < %d'
-            % (self._sql.collected.text, CHUNKS)).fetchone()
-        return objects, self._size()
-
-
-def mysql_loading_database(folder, server):
-    name = server().new_database()
-
-    def reopen(engine):
-        engine.close()
-        engine = MysqlLoading(name)
-        engine._run_size = engine._run_end = 5
-        return engine
-
-    def verify():
-        with closing(MysqlLoading(name)) as engine:
-            assert not end_mysql_load(engine)
-            assert MysqlEngine.measure(engine)[0] == engine.measure()[0]
-    database = Database(lambda: MysqlLoading(name), reopen, verify)
-    begin_mysql_load(database.engine, 5)
-    return database
-
-
 def rocksdb_database(folder, server):
     return mysql_database(folder, server, 'RocksDB', ROCKSDB)
 
 
 MAKERS = dict(memory=memory_database, sqlite=sqlite_database, mysql=mysql_database,
-              rocksdb=rocksdb_database, loading=loading_database, files=files_database,
-              mysql_loading=mysql_loading_database)
+              rocksdb=rocksdb_database, loading=loading_database, files=files_database)
 # Where everything is tried; of RocksDB, see test_random.py.
 ALL = 'memory', 'mysql', 'sqlite', 'files'
 
 
-@pytest.fixture(params=[*ALL, 'loading', pytest.param('mysql_loading', marks=pytest.mark.release)])
+@pytest.fixture(params=[*ALL, 'loading'])
 def database(request, tmp_path, mariadb):
     database = MAKERS[request.param](tmp_path, mariadb)
     yield database

@@ -201,12 +201,12 @@ class Player:
 @pytest.mark.long
 @pytest.mark.parametrize('name, seed', [
     ('loading', 0), ('loading', 6), ('sqlite', 0), ('sqlite', 1), ('files', 2), ('files', 3),
-    ('mysql', 13), ('mysql_loading', 13), ('rocksdb', 17)])
+    ('mysql', 13), ('rocksdb', 17)])
 def test_engines_answer_alike(tmp_path, mariadb, name, seed):
     databases = [MAKERS[maker](tmp_path, mariadb) for maker in ('memory', name)]
     player = Player(seed, databases)
     # A comparison makes thousands of queries, which is slow with a server.
-    interval = 5 if name in ('mysql', 'mysql_loading', 'rocksdb') else 1
+    interval = 5 if name in ('mysql', 'rocksdb') else 1
     try:
         for number in range(1, 31):
             for _ in range(8):

@@ -14,6 +14,5 @@ def main() -> Any:
     def make(options: Any, address: Any) -> Any:
         storage = neostorage.make(options, address)
         storage.amounts = storage.amounts._replace(fill_rows=5, bulk_run=4)
-        storage.bulk.expected = 1 << 40
         return storage
     return run_daemon(STORAGE, __doc__, None, neostorage.check, make, readers=neostorage.readers)

@@ -2,10 +2,9 @@
 import pytest
 
 from neo.master.serving.copies.replication import ROUTING_GRACE
-from neo.protocol.packets import (DescribeIds, DiskUseChanged, Error, Fill, Filled, FillProgress,
-                                  Finish, Lock, Settle, TableChanged, TableInForce, TableTaken,
-                                  Tweak, WriteTable)
-from neo.protocol.types import CellState, ClusterState, DiskUse, ErrorCode, TableKey
+from neo.protocol.packets import (DescribeIds, Error, Fill, Filled, FillProgress, Finish, Lock,
+                                  Settle, TableChanged, TableInForce, TableTaken, Tweak, WriteTable)
+from neo.protocol.types import CellState, ClusterState, ErrorCode, TableKey
 
 from .conversation import (OUT, UP, Conversation, back, begin, finish, grant, grown, lock,
                            never_voted, running, write, write_all)
@@ -464,17 +463,3 @@ def test_progress_is_ignored_during_recovery() -> None:
     storage.heard.clear()
     storage.say(FillProgress(2, 1000, 250))
     assert talk.node.serving is None and storage.open and not storage.heard
-
-
-@pytest.mark.parametrize('order', [(1, 2), (2, 1)])
-def test_a_request_has_the_size_whichever_storage_joins_first(order) -> None:
-    table = behind()[0].node.tables.in_force.pack()
-    talk = Conversation(partitions=2, replicas=1)
-    storages = {number: talk.known(number, table=table) for number in order}
-    storages[1].say(DiskUseChanged(DiskUse(None, None, 2000)))
-    while not storages[2].hears(Fill):
-        assert any(write_all(*storages.values())) or storages[2].hears(Settle)
-        for storage in storages.values():
-            if storage.hears(Settle):
-                storage.reply(Settle, 0)
-    assert storages[2].take(Fill)[0].size == 1000

@@ -14,9 +14,6 @@ from ...local.ports import Port
 from ...local.process import ROOT
 from ...storage.engine.sql.schema import TABLES
 from ..daemons import Cluster, wait_for
-from ..forkserver import Fork
-from ..life import eager
-from ..needs import need
 from ..pages import text
 from ..servers.mariadb import PLUGINS, MariaDB
 from .copies import check_copies, stop, wait_complete
@@ -62,26 +59,6 @@ def test_a_server_is_lost(server, tmp_path, number, name):
         lost.start()
         wait_complete(cluster)
         assert add(cluster.client(), 1) == 2 * COMMITS + 1
-        stop(cluster)
-        check_copies(cluster)
-
-
-@pytest.mark.release
-def test_a_rebuild_is_a_bulk_load_while_clients_commit(server, tmp_path):
-    def spawn(module, *arguments, **more):
-        return Fork(eager.module_for(module), *arguments, **more)
-    databases = [server.new_database(), str(tmp_path / 'other.sqlite')]
-    with Cluster(2, 1, databases=databases, admin=True, spawn=spawn) as cluster:
-        cluster.wait_running()
-        empty = cluster.storages[0]
-        need('MariaDB instead of MySQL', 'MariaDB' in empty.log())
-        empty.kill()
-        add(cluster.client(), 200)
-        empty.start()
-        wait_for(lambda: add(cluster.client(), 1) and 'the oid index is complete' in empty.log(),
-                 'the bulk load')
-        wait_complete(cluster)
-        assert 'cannot be built' not in empty.log()
         stop(cluster)
         check_copies(cluster)
 

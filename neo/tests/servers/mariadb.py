@@ -146,9 +146,6 @@ class MariaDB:
         """Nobody needs what is there: another one gets it, which is faster than to make tables."""
         name = database.partition('@')[2].partition('/')[0]
         tables = [table for table, in self.execute('USE ' + name, 'SHOW TABLES')]
-        if 'config' in tables and self.execute(
-                "SELECT 1 FROM %s.config WHERE name = 'bulk load'" % name):
-            return      # its keys may differ
         self.execute('USE ' + name, *['DELETE FROM ' + table for table in tables])
         self._empty.append(database)
 

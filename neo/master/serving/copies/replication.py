@@ -17,8 +17,8 @@ from ....cluster.nodes.node import Node, Peer
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol import limits
 from ....protocol.packets import Fill, FillProgress
-from ....protocol.types import MAX_ID, TableKey
 from ....protocol.types import Filling as Progress
+from ....protocol.types import TableKey
 from ...tables import Tables
 from ..checks.checking import Checking
 from ..checks.departing_cells import Departures
@@ -165,15 +165,8 @@ class Replication:
                 else:
                     self._late[peer] = None
         for since, partitions in orders.items():
-            size = 0 if since else self._data_size()
             self._node.send(peer, Fill(self._tables.in_force.key, tuple(sorted(partitions)),
-                                       since, told, self._oids.reserved_up_to, size))
-
-    def _data_size(self) -> int:
-        """Estimate the bytes of all records.  They take up to twice as much in a database."""
-        table = self._tables.in_force
-        used = sum(peer.data.space.used or 0 for peer in self._tables.holders())
-        return min(MAX_ID, used * table.partitions // sum(map(len, table.readable)) // 2)
+                                       since, told, self._oids.reserved_up_to))
 
     def resume(self) -> None:
         """Continue with the storages that are no longer barred."""

@@ -6,21 +6,21 @@ process ends, and the next one finds what was committed (docs/design/databases.m
 """
 import logging
 import time
+from contextlib import closing
 from hashlib import sha256
 from json import dumps
 
 import msgpack
 
-from ....protocol.limits import BULK_RUN, MiB
+from ....protocol.limits import MiB
 from ....protocol.types import MAX_ID, Encoding, Loaded
 from ..guard import guard
 from ..interface import SMALL, EngineError
 from ..rows import parts
 from ..sql import schema
 from ..sql.sql import SqlEngine
-from . import mysql_probe, mysql_snapshots, mysql_space
+from . import half_loaded, mysql_probe, mysql_snapshots, mysql_space
 from .mysql_dialect import COMMENT, MysqlDialect
-from .mysql_loading import LOADING, Job, count_missed, kill_job, sort_by_oid, sort_by_tid
 from .mysql_server import LOCK_TIMEOUT, PART, ROWS, Server, describe, parse
 from .mysql_settings import check_kind, check_settings
 from .recent import Recent
@@ -37,11 +37,6 @@ IS_CURRENT = ('SET SESSION completion_type ='
               ' IF(EXISTS(SELECT 1 FROM lock_journal WHERE number = %s), 0, 99)')
 WRONG_VALUE = 1231
 CHECK_INTERVAL = 0.1    # seconds: a restore or a failover takes longer, and most commits skip it
-RUN = 'bulk load'       # named value: the current run; 0 while objects are counted; then None
-# For a bulk load: the table's size would be unknown, its old copy never freed, or it is large.
-UNSUITABLE = ('SELECT NOT @@innodb_stats_auto_recalc OR NOT @@innodb_file_per_table'
-              ' OR (SELECT 1 FROM obj LIMIT 1 OFFSET 250000)')
-RETRY = 30              # seconds after a failed job
 REPLACED = ('%s lacks the last commit of this storage: it was restored while in use, or a proxy has'
             ' switched to a server that lags')
 
@@ -54,14 +49,18 @@ class MysqlEngine(SqlEngine):
         super().__init__()
         self._average, self._fitted = AVERAGE, 100
         self._recent = Recent()
-        self._check_at = self._retry_at = 0.0
-        self._job = None
-        self._run_size = BULK_RUN
+        self._check_at = 0.0
         address = parse(database)
         self._server = server = Server(address, wait, lambda: self.gets_on())
         self.path, self.Error = server.name, server.Error
         try:
-            check_kind(server, _is_there(server))
+            is_there = _is_there(server)
+            check_kind(server, is_there)
+            is_half_loaded = is_there and half_loaded.is_unfinished(server)
+            if is_half_loaded:
+                server.close()          # it would be idle for too long
+                _sort(address, wait)
+                self._server = server = Server(address, wait, lambda: self.gets_on())
             lock = _lock(server)
             holder, = server.execute('SELECT IS_USED_LOCK(%s)', (lock,)).fetchone()
             self._source = (*address[:-1], tuple(address.settings.items())), lock, holder
@@ -73,19 +72,26 @@ class MysqlEngine(SqlEngine):
             if not is_there:
                 _create(server, engine)
             _check_rights(server)
-            self._start_job = lambda work: Job(work, address, (lock, holder))
-            self._use_run(_named(server, RUN))
+            self._sql = MysqlDialect(engine).statements()
             self._read_state()
             self._indexes_blobs = not self._execute(self._sql.unmarked)
-            # MySQL's online ALTER can lose rows (docs/design/bulk-loading.md).
-            self._may_load = (server.kind, engine) == ('MariaDB', 'InnoDB') and not self.last_tid()
-            if self._may_load:
-                self.smallest_load, = server.execute('SELECT @@innodb_buffer_pool_size').fetchone()
+            if half_loaded.is_unfinished(server):
+                if not is_half_loaded:
+                    raise EngineError('%s: NEO 2.5 began a bulk load while this storage waited for'
+                                      ' the database: start it again' % self.path)
+                self._recount()
         except BaseException as error:
             self.close()
             if isinstance(error, (self.Error, OSError)):
                 raise server.explain(error) from error
             raise
+
+    def _recount(self):
+        """Complete a bulk load of NEO 2.5, whose table is sorted."""
+        self._objects = half_loaded.count_objects(self._server)
+        self.put(half_loaded.STAGE, None)
+        self.commit()
+        LOGGER.warning('%s: the oid index is complete', self.path)
 
     def close(self):
         self._server.close()
@@ -116,8 +122,6 @@ class MysqlEngine(SqlEngine):
 
     # -- statements -------------------------------------------------------------------------
     def _execute(self, statement, values=()):
-        if self._run and statement is not self._sql.last_oid:
-            self.lookups += 'special <=>' in statement.text
         return self._server.execute(statement.text, statement.of(values))
 
     def _write(self, statement, values):
@@ -156,8 +160,6 @@ class MysqlEngine(SqlEngine):
     def _begin(self):
         self._space.make_room()         # files grow long before the commit
         self._server.write('BEGIN')
-        if self._run:   # a read lock that is upgraded later would deadlock with a waiting ALTER
-            self._server.write('DELETE FROM obj WHERE FALSE')
         self._check_current()
 
     def _check_current(self):
@@ -168,61 +170,13 @@ class MysqlEngine(SqlEngine):
             self._server.write(IS_CURRENT, (self._locks.number,))
 
     def _end(self):
-        if self._run and self.get(RUN) and self.rewrites >= self._run_end:
-            self.put(RUN, min(self._run + 1, 128))      # no more fit into the column `special`
         self._server.execute('COMMIT')
-        if self._values.get(RUN) != self._run:
-            if self._run is None:
-                self._job = self._start_job(sort_by_tid)
-            self._use_run(self.get(RUN))
 
     def _replaced(self, pending, keys):
         """With one question for many."""
         known = [key for key in keys if key[0] <= pending.top]
         return [row for part in parts(known) for row in self._execute(
             self._sql.pended_larges, (dumps(part), pending.number)).fetchall()]
-
-    # -- bulk loading (docs/design/bulk-loading.md) ---------------------------------------------
-    def _use_run(self, run):
-        self._run = run
-        self._run_end = self.rewrites + max(self._run_size, self.rewrites // 20)
-        self.index_deferred = run is not None
-        self._recounts = run == 0
-        self._sql = MysqlDialect(self._engine, run).statements()
-
-    def defer_index(self, rewrites, run_size):
-        may_load, self._may_load = self._may_load, False
-        if (not may_load or not mysql_space.can_sort(self._server, is_growing=True)
-                or self._server.execute(UNSUITABLE).fetchone()[0]):
-            return False
-        self._run_size = run_size
-        self.put(RUN, 1)
-        return True
-
-    def build_index(self, amount):
-        run = self._values.get(RUN)
-        if run is None or run != self._run:     # a commit is due
-            return run == 1
-        if run and self.free_space() == 0:      # what is left is promised to transactions
-            kill_job(self._server, self._source[1])
-            self.index_obstacle = SqlEngine.index_obstacle
-            return None
-        if time.monotonic() < self._retry_at:
-            return None
-        job = self._job = self._job or self._start_job(sort_by_oid if self._run else count_missed)
-        job.join(0.005)
-        if job.is_alive():
-            return True
-        self._job = None
-        if job.work is sort_by_tid:     # if it has failed, the load was only slower
-            return True
-        if job.error is not None:
-            self.index_obstacle = '%s: %s' % (self.path, job.error)
-            self._retry_at = time.monotonic() + RETRY
-            return None
-        self._objects += job.result or 0
-        self.put(RUN, 0 if self._run else None)
-        return False
 
     # -- large data -------------------------------------------------------------------------
     def _add_large(self, data):
@@ -240,8 +194,7 @@ class MysqlEngine(SqlEngine):
     def load(self, oid, before):
         found = self._recent.get(oid, before)
         if found is None:
-            # During a bulk load, the statement `older` would read every revision of the object.
-            found = self._load_visible(oid, before) if self._run else super().load(oid, before)
+            found = super().load(oid, before)
             if found is not None and found[1] is None:
                 self._recent.put(oid, found)
         return found
@@ -262,6 +215,15 @@ class MysqlEngine(SqlEngine):
                 if loaded.next_tid is None:
                     self._recent.put(loaded.oid, (*loaded[1:], None))
         return found
+
+    def _small_rows(self, oids, last):
+        # Here, the statement gives the newest tid in place of the next one.
+        rows = super()._small_rows(oids, last)
+        changed = tuple([oid for oid, _, newest, _, _, _ in rows if newest is not None])
+        if not changed:
+            return rows
+        next_tids = dict(self._execute(self._sql.next_tids, (changed, last)))
+        return [(oid, tid, next_tids.get(oid), *rest) for oid, tid, _, *rest in rows]
 
     def current(self, oid):
         found = self._recent.get(oid, MAX_ID + 1)
@@ -331,8 +293,6 @@ class MysqlEngine(SqlEngine):
         self._check_current()
         self._server.execute('DO 0')
         self._space.maintain()
-        if self._run:
-            self.index_is_due = not mysql_space.can_sort(self._server, is_growing=True)
         return super().space()
 
     def affordable(self, amount: int) -> int:
@@ -388,10 +348,14 @@ guard(MysqlEngine)
 
 
 # -- the database ---------------------------------------------------------------------------
+def _lock_name(server):
+    name, = server.execute('SELECT DATABASE()').fetchone()
+    return 'neo:' + sha256(name.encode()).hexdigest()[:32]
+
+
 def _lock(server):
     """Keep all others out, as long as the connection is there; return the lock's name."""
-    name, = server.execute('SELECT DATABASE()').fetchone()
-    name = 'neo:' + sha256(name.encode()).hexdigest()[:32]
+    name = _lock_name(server)
     longest = min(max(LOCK_TIMEOUT, server.wait), server.timeout // 2)
 
     def lock(seconds):
@@ -404,6 +368,19 @@ def _lock(server):
         if lock(longest - LOCK_TIMEOUT):
             return name
     raise EngineError(used)
+
+
+def _sort(address, wait):
+    """Sort a half-loaded table, on a connection without a timeout."""
+    settings = address.settings | dict(timeout=half_loaded.FOREVER)
+    with closing(Server(address._replace(settings=settings), wait)) as server:
+        # This comes first: the sort of a killed storage may hold both locks.
+        lock = _lock_name(server)
+        if not half_loaded.lock_job(server, lock, 0):
+            LOGGER.warning('%s: waiting for the server to finish an earlier sort', server.name)
+            half_loaded.lock_job(server, lock, half_loaded.FOREVER)
+        _lock(server)
+        half_loaded.sort(server)
 
 
 def _check_rights(server):
@@ -443,7 +420,8 @@ def _is_there(server):
     tables = _tables(server)
     version = _version_of(tables)
     if version is not None:
-        schema.check_version(server.name, schema.VERSION if version == LOADING else version)
+        if version != half_loaded.LOADING:
+            schema.check_version(server.name, version)
         lacking = schema.TABLES.keys() - tables.keys()
         if lacking:
             raise EngineError('%s is incomplete: the table %s is missing'
@@ -509,12 +487,27 @@ def check(database, engine, wait):
     return _with_server(database, wait, look)
 
 
+def preview_start(database):
+    """Return the Plan for a table that NEO 2.5 has left half-loaded, or None.  Raise CannotSort
+    if a storage could not finish it now."""
+    def preview(server):
+        if _is_there(server) and half_loaded.is_unfinished(server):
+            return half_loaded.preview(server, _lock_name(server))
+        return None
+    return _with_server(database, 0, preview)
+
+
+def check_complete(database):
+    if plan := preview_start(database):
+        LOGGER.warning('%s: %s', describe(parse(database)), plan.describe())
+
+
 def reset(database, dry_run=False):
     def drop(server):
         lock = _lock(server)
         exists = _version_of(_tables(server)) is not None or _is_there(server)
         if not dry_run:
-            kill_job(server, lock)
+            half_loaded.kill_job(server, lock)
             _drop(server, [*schema.TABLES, *SPACE_TABLES])
         return exists
     return _with_server(database, 0, drop)

@@ -11,6 +11,7 @@ from .mysql_server import PART
 COMMENT = 'NEO storage, schema '       # of our tables, followed by the version
 
 MARK = 'mark'           # kind of a column
+# A bulk load of NEO 2.5 has left negative marks, which mean the same as 0.
 WITH_DATA = f'WHEN {BLOB} THEN 3 ELSE 0 END'    # up to NEO 2.4, both are NULL
 SPECIAL = f'CASE WHEN {COLLECTED} THEN 2 WHEN {POINTING} THEN 1 {WITH_DATA}'
 
@@ -31,9 +32,6 @@ PLACEHOLDER = re.compile(r'\{(\d+)\}')
 # Servers use an index for two columns together only where these are compared one by one.
 PAIRS = re.compile(r'\((\w+), (\w+)\) ([<>])(=?) \((\{\d+\}), (\{\d+\})\)')
 ROW = re.compile(r'(.* VALUES) (.*)')
-LOOKUP = r'FROM obj (?:FORCE INDEX \(PRIMARY\) )?WHERE (?=\(data |\(?oid(?! = \S+ AND tid =))'
-EXTREME = re.compile(r'SELECT (MIN|MAX)\(\w+\)')
-FIRST_ROWS = re.compile(r'(?<!DISTINCT oid) FROM .*( ORDER BY [\w ,]+ LIMIT \S+)$')
 DELETION = re.compile(r'DELETE FROM (\w+) WHERE (\w+ = %s(?: AND \w+ = %s)*)')
 
 
@@ -44,10 +42,10 @@ class Statement:
 
     __slots__ = 'text', 'places', 'head', 'row', 'joined'
 
-    def __init__(self, text, run=None):
+    def __init__(self, text):
         *parts, end = text.replace('%', '%%').replace(' / ', ' DIV ').split('?')
         text = ''.join(['%s{%d}' % (part, place) for place, part in enumerate(parts)]) + end
-        text = PAIRS.sub(_one_by_one, _through_runs(text, run) if run else text)
+        text = PAIRS.sub(_one_by_one, text)
         places = [int(place) for place in PLACEHOLDER.findall(text)]
         self.places = None if places == list(range(len(places))) else places
         self.text = PLACEHOLDER.sub('%s', text)
@@ -59,29 +57,6 @@ class Statement:
     def of(self, values):
         """These values, as `text` wants them."""
         return values if self.places is None else [values[place] for place in self.places]
-
-
-def _through_runs(text, run):
-    """Return the statement for a bulk load, which works with either primary key.  Ordinary rows get
-    the negated number of their run as `special`, whose index then finds them by oid."""
-    marks = ['NULL', *map(str, range(-run, 4))]
-    text = text.replace('3 ELSE 0', f'3 ELSE {-run}').replace('{4}, 0)', '{4}, %d)' % -run)
-    text = text.replace('obj.oid = pending_obj.oid', 'TRUE')    # objects are counted at the end
-    text = text.replace('FORCE INDEX (obj_tid_oid)', 'IGNORE INDEX (obj_special_oid_tid)')
-    if text.count('SELECT') == 1 and re.search(LOOKUP, text):
-        # Descend each run once, however many rows match.
-        one = re.sub(LOOKUP, f'FROM {BY_MARK} WHERE special <=> RUN AND ', text)
-        runs = ' UNION ALL '.join(['(%s)' % one.replace('RUN', mark) for mark in marks])
-        if found := EXTREME.match(text):
-            return f'WITH runs (found) AS ({runs}) SELECT {found[1]}(found) FROM runs'
-        if found := FIRST_ROWS.search(text):
-            return runs + found[1]
-    # A server makes no ranges from the oid of an outer query, so such a lookup needs a join.
-    runs = ' UNION ALL '.join(['SELECT %s AS run' % mark for mark in marks])
-    text = re.sub(LOOKUP + '(?=oid = o )',
-                  f'FROM ({runs}) AS runs STRAIGHT_JOIN {BY_MARK} ON special <=> run WHERE ', text)
-    ranges = ' OR '.join(['special <=> ' + mark for mark in marks])
-    return re.sub(LOOKUP, f'FROM {BY_MARK} WHERE ({ranges}) AND ', text)
 
 
 def _joined(table, condition):
@@ -171,7 +146,11 @@ class MysqlDialect(schema.Dialect):
                  ' ORDER BY oid DESC, tid DESC LIMIT 1)'
                  " FROM JSON_TABLE(?, '$[*]' COLUMNS (o BIGINT PATH '$')) AS wanted",
         sizes=_by('obj_tid_oid', STATEMENTS['sizes']) + ', large',  # long GROUP_CONCATs are cut
-        small='SELECT o, tid, (SELECT MIN(tid) FROM obj WHERE oid = o AND tid > {0}), encoding,'
+        # A subquery would search for the next tid from the object's first revision on.  So `small`
+        # gives the newest tid, if that is a later one, and `next_tids` is asked for those objects.
+        next_tids=f'SELECT oid, MIN(tid) FROM {BY_OID} WHERE oid IN ? AND tid > ? GROUP BY oid',
+        small='SELECT o, tid, (SELECT IF(tid > {0}, tid, NULL) FROM %s WHERE oid = o' % BY_OID +
+              ' ORDER BY oid DESC, tid DESC LIMIT 1), encoding,'
               ' checksum, data FROM (SELECT o, (SELECT tid FROM %s WHERE oid = o' % BY_OID +
               ' AND tid <= {2} ORDER BY oid DESC, tid DESC LIMIT 1) AS last'
               "  FROM JSON_TABLE({1}, '$[*]' COLUMNS (o BIGINT PATH '$')) AS wanted) AS found"
@@ -186,12 +165,11 @@ class MysqlDialect(schema.Dialect):
                  ' STRAIGHT_JOIN obj FORCE INDEX (PRIMARY) ON oid = o AND tid = last',
     )
 
-    def __init__(self, engine, run=None):
+    def __init__(self, engine):
         self._engine = engine
-        self._run = run
 
     def adapt(self, statement):
-        return Statement(statement, self._run)
+        return Statement(statement)
 
     def create(self):
         """The table `config` comes last: with it, the database is complete."""

@@ -10,12 +10,10 @@ from ....protocol.types import Encoding
 from ..interface import EngineError
 from ..snapshot_reads import End, Row, SnapshotReads, followed
 from ..sql.sql_packs import OBJECTS
+from .mysql_dialect import BY_OID
 from .mysql_server import PART, Address, Server
 
 assert LARGEST_READ <= PART, 'ONE reads a single part'
-# During a bulk load, the second hint fails with NO_SUCH_KEY, which prevents a table scan.
-BY_OID = 'obj FORCE INDEX (PRIMARY) IGNORE INDEX (obj_tid_oid)'
-NO_SUCH_KEY = 1176
 _LAST = f'{BY_OID} WHERE oid = %s AND tid < %%s ORDER BY oid DESC, tid DESC LIMIT 1'
 # Only the server with the storage's lock may answer: a proxy could choose one that lags.
 _VALID = f'encoding <= {max(Encoding):d} AND LENGTH(checksum) = 16 AND IS_USED_LOCK(%s) = %s'
@@ -69,8 +67,6 @@ class MysqlSnapshots(SnapshotReads):
             try:
                 return list(server.execute(statement, values))
             except server.Error as error:
-                if error.args[:1] == (NO_SUCH_KEY,):
-                    return []
                 server.close()
                 self._server = None
                 if is_new:

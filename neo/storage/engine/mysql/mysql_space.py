@@ -53,9 +53,10 @@ FULL = KEPT + MARGIN + AHEAD
 TRIED = SPACE_BACK + AHEAD
 
 # A plugin of MariaDB reports this to users with the FILE privilege.
-DISK = ("SELECT 1024 * available, 1024 * total FROM information_schema.disks"
-        " WHERE @@datadir LIKE CONCAT(TRIM(TRAILING '/' FROM path), '/%%')"
-        ' ORDER BY LENGTH(path) DESC LIMIT 1')
+DISK_OF = ("SELECT 1024 * available, 1024 * total FROM information_schema.disks"
+           " WHERE {} LIKE CONCAT(TRIM(TRAILING '/' FROM path), '/%%')"
+           ' ORDER BY LENGTH(path) DESC LIMIT 1')
+DISK = DISK_OF.format('@@datadir')
 FRESH = 1.0             # seconds for which that is good enough, as long as SPACE_LOW is free
 
 # A probe looks for so much more than is needed: the next one comes after half of it was written.
@@ -324,23 +325,15 @@ def _reported(server: Server) -> Disk | None:
     return found and ReportedDisk(server, found)
 
 
-def can_sort(server: Server, is_growing: bool) -> bool:
-    """Return whether a copy of `obj` and two sort files are known to fit."""
-    host, data, temporary, size = server.execute(
-        "SELECT @@hostname, @@datadir, COALESCE(NULLIF(@@innodb_tmpdir, ''), @@tmpdir),"
-        ' data_length + index_length FROM information_schema.tables'
-        " WHERE table_schema = DATABASE() AND table_name = 'obj'").fetchone()
-    size = size or 0        # there is none under an ALTER
-    spare = size + SPACE_LOW if is_growing else 0   # the reported size lags by a tenth or more
-    for directory in data, *temporary.split(':'):
-        if host == socket.gethostname() and os.path.isdir(directory):
-            found: Any = _local(directory)
-        else:
-            found = _reported(server) and server.execute(
-                DISK.replace('@@datadir', 'BINARY %s'), (directory + '/',)).fetchone()
-        if not found or found[0] < 3 * size + FULL + spare:
-            return False
-    return True
+def free_space_in(server: Server, directory: str) -> int | None:
+    """Return the free bytes in a directory of the server, or None if that is unknown."""
+    host, = server.execute('SELECT @@hostname').fetchone()
+    if host == socket.gethostname() and os.path.isdir(directory):
+        return _local(directory)[0]
+    if _reported(server) is None:
+        return None
+    found = server.execute(DISK_OF.format('BINARY %s'), (directory + '/',)).fetchone()
+    return found[0] if found else None
 
 
 def _drop_substitutes(server: Server) -> None:

@@ -27,7 +27,6 @@ class SqlEngine(SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
 
     _changed = False
     _journals_every_commit = False
-    _recounts = False   # the deferred index is built, and the count is yet to be corrected
     _failed = None      # why this engine must not be used any more
     _cleanable = True   # false once that has met something broken
 

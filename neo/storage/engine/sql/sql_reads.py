@@ -114,8 +114,11 @@ class SqlReads(Engine):
             return [found for oid in oids if (found := self._small_visible(oid, before))]
         last = before - 1
         return [_new(Loaded, row) for part in parts(oids)
-                for row in self._execute(self._sql.small, (last, as_json(part), last)).fetchall()
+                for row in self._small_rows(part, last)
                 if type(row[5]) is bytes and matches(row[5], row[4]) and type(row[3]) is int]
+
+    def _small_rows(self, oids, last):
+        return self._execute(self._sql.small, (last, as_json(oids), last)).fetchall()
 
     def _small_visible(self, oid, before):
         try:

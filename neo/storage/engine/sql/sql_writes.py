@@ -194,7 +194,7 @@ class SqlWrites(Engine):
         self._objects += len(oids) - len(known)
         if known:
             self.rewrites += len(known)
-            if self._recounts or not self.index_deferred:   # else they are counted later
+            if not self.index_deferred:         # else they are counted when it is built
                 self._objects += self._missing(known)
         self._top_oid = max(top, *oids) if oids else top
 
