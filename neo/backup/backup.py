@@ -20,7 +20,7 @@ from .saving.repair import Repair, read_marked
 from .source.source import Source, State
 from .store.directory import Directory
 from .store.errors import BackupError
-from .verifying.report import divergence
+from .verifying.report import divergence, rejection
 
 # Intervals of --follow, in seconds:
 ROUND = .5                      # between two polls of the cluster
@@ -79,11 +79,13 @@ class Backup:
             try:
                 if written is not None:
                     self._directory.resume()
+                self._report_known_fork()
+                if self.copying.makes_default:
+                    self._decide()
                 state = self._catch_up_and_repair()
                 self._coordination.confirm()
                 self._report(state)
                 self._run_chores(state)
-                self._report_divergence()       # a new full backup may have ended it
                 if self._blob_problem:
                     raise ChoreFailed('the backup has all transactions, but may lack blobs')
                 if self.chores.pin_problem or self.copying.pinning.was_unpinned:
@@ -96,6 +98,20 @@ class Backup:
                     raise
                 written = self.copying.written
                 self._notify('trying again: %s' % reason(error))
+
+    def _decide(self) -> None:
+        """Save the cluster, and make its branch the default."""
+        state = self.copying.read_state()
+        if state.last and not state.incomplete:
+            state = self._catch_up()
+        branch = self.copying.own_branch(state)
+        if state.incomplete or not state.last or branch is None or not branch.complete:
+            if divergence(self._directory):
+                raise BackupError('the default has not changed: the cluster is empty or incomplete')
+        elif self._directory.decide(branch):
+            self._notify(rejection(self._directory))
+            if branch.is_marked or branch.copy != self._directory.branches[-1].number:
+                self.chores.request_full_backup()       # earlier releases follow only that
 
     def _run_chores(self, reported: State) -> None:
         try:
@@ -164,6 +180,7 @@ class Backup:
 
     def _follow(self, interval: float) -> None:
         report_at, file_at, was_sound = 0.0, 0.0, False
+        self._report_known_fork()
         with closing(self._chores_forever()) as chores:
             while True:
                 began, written = time.monotonic(), self.copying.written
@@ -247,6 +264,12 @@ class Backup:
         self._report_divergence()
         with suppress(NEOStorageError):     # the backup is complete, even if the cluster is lost
             self._warn_of_drill()
+
+    def _report_known_fork(self) -> None:
+        """Raise the alert before a backup that may take hours, or fail."""
+        if divergence(self._directory):
+            self.copying.read_state()   # it refuses the backup of another cluster
+            self._report_divergence()
 
     def _report_divergence(self) -> None:
         warning = divergence(self._directory)

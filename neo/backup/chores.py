@@ -51,6 +51,9 @@ class Chores:
         """Whether the operator's consent is still unused."""
         return self._clock is not None and self._clock.is_trusted
 
+    def request_full_backup(self) -> None:
+        self._outdated = self._current_copy()
+
     def postpone(self) -> None:
         """Try no full backup and no expiry for a while, after ChoreFailed."""
         self._retry_at = time.monotonic() + AFTER_FAILURE
@@ -58,8 +61,8 @@ class Chores:
     def run(self, copy: Callable[[], Iterator[None]]) -> Generator[None, None, None]:
         """Run the chores; `copy` makes a full backup.  New commits wait for each step, so a call
         that can take long belongs `in_thread`."""
-        is_diverged = self._directory.undecided and self._copying.is_diverged(
-            self._copying.read_state())
+        has_forked = any(branch.is_diverged for branch in self._directory.branches)
+        is_diverged = has_forked and self._copying.is_diverged(self._copying.read_state())
         if not is_diverged:
             yield from self._maintain_pins()
         if not self._coordination.has_other_expiry:
@@ -184,6 +187,8 @@ class Chores:
         # A chore may have found damage in the only file that had completed a backup.
         if current is None or current.copy == self._outdated:
             return True
+        if any(it.is_rejected and it.copy == current.copy for it in self._directory.branches):
+            return True                 # a rejected branch expires only with its full backup
         is_damaged = current.problem or not_diverged(self._directory.branches)[-1].problem
         # One that a pack or a truncation has overtaken starts again: until it has a successor, it
         # keeps the current backup from expiring.

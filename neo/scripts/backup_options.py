@@ -32,6 +32,7 @@ A backup in a bucket uses the AWS profile `neobackup` if there is one, and other
 default AWS credentials. To resume an interrupted backup or restore, run the same command again."""
 CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
 COMPARE, EXPIRE_WITH_CLUSTER = '--check with a cluster', '--expire with a cluster'
+DECISION = '--make-default with --branch'
 LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|s3//|[a-z][a-z0-9]*://', re.IGNORECASE)
 REPOZO_DATE = re.compile(r'(\d{4}-\d\d-\d\d)-(\d\d)(?:-(\d\d))?(?:-(\d\d))?')
@@ -42,6 +43,7 @@ TAKES = {
                  'make_default'),
     '--expire': ('expire', 'keep', 'trust_clock', 'dry_run'),
     EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'trust_clock', 'dry_run'),
+    DECISION: ('make_default', 'branch'),
     '--list': ('list',),
     '--check': ('check', *LOCATION),
     COMPARE: (*CLUSTER, 'check', 'branch', 'background_share', *LOCATION),
@@ -56,7 +58,7 @@ TAKES = {
                  'lost_blobs', 'lost_store', *LOCATION)}
 EXPIRED = 'with --keep, old points in time'
 DESTROYS = {'a backup': EXPIRED, '--expire': EXPIRED, EXPIRE_WITH_CLUSTER: EXPIRED,
-            '--list': HARMLESS, '--check': HARMLESS, COMPARE: HARMLESS,
+            '--list': HARMLESS, '--check': HARMLESS, COMPARE: HARMLESS, DECISION: HARMLESS,
             '--restore': HARMLESS, '--standby': HARMLESS, '--to-filestorage': HARMLESS,
             '--refresh': REFRESHED, '--object': "with --object, the object's current state"}
 
@@ -128,8 +130,8 @@ def parser() -> Parser:
         ' a tenth of their commits)')
     add('--full', action='store_true', help='read all records from the cluster again, into a new'
         ' full backup')
-    add('--make-default', action='store_true', help='after branches have diverged: make a full'
-        ' backup of this cluster, which restores then use by default')
+    add('--make-default', action='store_true', help='decide a fork: for this cluster, of which it'
+        ' makes a full backup, or for --branch, which needs no cluster')
     choose_one = result.add_mutually_exclusive_group().add_argument
     choose_one('--reference-blobs', action='store_true', help='leave the blobs that are in a bucket'
                ' there, and pin them; later backups into this directory do so too')
@@ -160,8 +162,8 @@ def parser() -> Parser:
     add('--at', metavar='WHEN', type=points, help='point in time to restore: a tid, or a time, in'
         ' UTC unless it has an offset; also `yyyy-mm-dd-hh[-mm[-ss]]`, as for repozo (default: the'
         ' latest)')
-    add('--branch', metavar='N', type=int, help='restore or compare this branch, as shown by --list'
-        ' (default: the newest one that covers the point in time)')
+    add('--branch', metavar='N', type=int, help='restore, compare or decide for this branch, as'
+        ' shown by --list (default: the newest one that covers the point in time)')
     add('--compress', metavar='HOW', help='compress restored data in the cluster: yes, no,'
         ' zlib[=LEVEL] or zstd[=LEVEL] (default: as it was stored)')
     add('--blob-store', metavar='URL', type=typed(parse_url), help='`s3://BUCKET/PREFIX` to which'
@@ -180,6 +182,9 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
     given = {name for name, value in vars(options).items()
              if value is not None and value is not False}
     job = next((job for job in reversed(TAKES) if job[2:].replace('-', '_') in given), 'a backup')
+    if job == 'a backup' and given >= {'make_default', 'branch'}:
+        job = DECISION
+        given -= {*CLUSTER}             # it has to work while the cluster is lost
     if given & {'file', 'masters', 'cluster'}:          # never by a default
         job = {'--check': COMPARE, '--expire': EXPIRE_WITH_CLUSTER}.get(job, job)
     if options.expire and options.keep is None:         # NEO_KEEP may be meant for another backup
@@ -245,11 +250,15 @@ def locate_buckets(options: argparse.Namespace) -> None:
 
 def with_point(words: list[str], point: int, branch: int) -> str:
     """Return these arguments for a shell, with another point in time."""
-    replaced = '--at', '--branch'
+    return with_options(words, {'--at': '%#018x' % point, '--branch': str(branch)})
+
+
+def with_options(words: list[str], replaced: dict[str, str]) -> str:
+    """Return these arguments for a shell, with other values of some options."""
     kept = [word for before, word in zip(['', *words], words)
             if before not in replaced and word.partition('=')[0] not in replaced]
     end = kept.index('--') if '--' in kept else len(kept)
-    kept[end:end] = '--at', '%#018x' % point, '--branch', str(branch)
+    kept[end:end] = [word for option in replaced.items() for word in option]
     return shlex.join(kept)
 
 

@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 
 from transaction.interfaces import TransientError
 from zc.lockfile import LockError
@@ -21,6 +21,7 @@ from ..backup.retention.clock import ClockGuard
 from ..backup.retention.expiry import expire, state_of_backup
 from ..backup.retention.preview import Preview, expiring
 from ..backup.saving.appending import Copying
+from ..backup.saving.ownership import check_owner
 from ..backup.source.source import Source, State
 from ..backup.store.branches import choose
 from ..backup.store.directory import Directory
@@ -43,8 +44,9 @@ from ..disk import precreate_as_owner
 from ..procedures.confirmation import Declined, guard
 from ..runtime.system import journal
 from .arguments import keep_private
-from .backup_options import (COMPARE, EXPIRE_WITH_CLUSTER, oid, parse, parser, show_config,
-                             time_to_keep)
+from .backup_forks import decide
+from .backup_options import (COMPARE, DECISION, EXPIRE_WITH_CLUSTER, oid, parse, parser,
+                             show_config, time_to_keep)
 from .neomigrate import INTERRUPTED, Stop, writing
 from .restore_job import RestoreJob
 
@@ -82,6 +84,8 @@ class Command:
         if job == 'a backup' and not self.options.dry_run:
             return self.write()
         directory = self.directory()
+        if job == DECISION:
+            return decide(directory, self.options.branch)
         if self.options.expire:
             return self.expire(directory, job == EXPIRE_WITH_CLUSTER)
         if job == 'a backup':
@@ -187,9 +191,8 @@ class Command:
 
     def back_up(self, directory: Directory) -> int:
         options = self.options
-        full = options.full or options.make_default and bool(directory.undecided)
         with closing(Backup(directory, self.connect, self.progress, self.notify, self.stop,
-                            options.keep, full, self.share, self.inform,
+                            options.keep, options.full, self.share, self.inform,
                             options.trust_clock)
                      ) as backup, self.closed_on_stop(backup):
             if options.keep and not (options.yes or options.follow or is_service()):
@@ -219,8 +222,8 @@ class Command:
                 state = backup.run()
             except Interrupted:
                 raise BackupError('interrupted. To resume, run the same command')
-            if directory.undecided:
-                self.explain_undecided(backup.copying, state)
+            if len(directory.sides) > 1:
+                self.explain_fork(backup.copying, state)
         self.progress.clear()
         for line in report.accepted_losses(directory):
             self.inform(line)
@@ -231,12 +234,10 @@ class Command:
             if state.last else 'cluster %s is empty: nothing to back up' % options.cluster)
         return 0
 
-    def explain_undecided(self, copying: Copying, state: State) -> None:
-        if self.options.make_default:
-            raise BackupError('the default has not changed: the cluster is empty or incomplete')
-        if copying.is_diverged(state) and (tip := copying.diverged_tip(state)):
+    def explain_fork(self, copying: Copying, state: State) -> None:
+        if copying.is_diverged(state) and (branch := copying.own_branch(state)):
             self.notify('this cluster is saved in branch %d, which is NOT the default%s'
-                        % (tip.branch, '. --full was ignored' * self.options.full))
+                        % (branch.number, '. --full was ignored' * self.options.full))
 
     def expire(self, directory: Directory, has_cluster: bool) -> int:
         keep, is_preview = self.options.keep, self.options.dry_run
@@ -340,15 +341,24 @@ class Command:
     def own_branch(self, directory: Directory, source: Source) -> int | None:
         """Return the branch with the cluster's present data, unless that is the default."""
         copying, state = Copying(directory, source, self.notify, self.stop), source.read_state()
-        if (tip := copying.diverged_tip(state)) and copying.is_diverged(state):
-            return tip.branch
+        own = copying.own_branch(state) if len(directory.sides) > 1 else None
+        if own and own.is_rejected:
+            raise BackupError('this cluster is saved in a rejected branch, so a restore would'
+                              ' return other data. To compare it anyway, add --branch %d'
+                              % own.number)
+        if own and own.is_diverged:
+            return own.number
         newest = directory.branches[-1]
         return newest.number if newest.is_incomplete and not newest.is_diverged else None
 
     def compare(self, directory: Directory) -> int:
         source = self.connect()
         with closing(source.storage):
-            source.read_state()         # before the long part
+            state = source.read_state()         # before the long part
+            if len(directory.sides) > 1:
+                check_owner(directory, state, source.name)
+                with suppress(RequestRefused):  # older releases have no alert
+                    source.report_divergence(self.medium, bool(report.divergence(directory)))
             is_damaged = bool(self.show(directory))
             number = self.options.branch
             if number is None:

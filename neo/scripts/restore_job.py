@@ -2,6 +2,7 @@
 import argparse
 import errno
 import os
+import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -11,6 +12,7 @@ from typing import Any
 
 from ..backup.restoring.blob_search import BlobSearch
 from ..backup.restoring.bucket_search import BucketSearch
+from ..backup.restoring.choice import Undecided, choose_point
 from ..backup.restoring.intact_points import latest_intact
 from ..backup.restoring.into_cluster import ClusterRestore
 from ..backup.restoring.objects import ObjectRestore
@@ -19,7 +21,7 @@ from ..backup.restoring.seeding import Seeding
 from ..backup.restoring.without_history import BackupHistory, StateRestore
 from ..backup.retention.merging import read_merged
 from ..backup.source.source import Source
-from ..backup.store.branches import Branch, candidates, choose
+from ..backup.store.branches import Branch, candidates
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError, Damaged, DamagedContent
 from ..backup.store.file_format import LOST_BLOB, LOST_METADATA, LOST_RECORD, Loss
@@ -40,7 +42,8 @@ from ..disk import make_directories
 from ..procedures.confirmation import guard
 from ..procedures.identity import outline
 from ..protocol.types import MAX_TID
-from .backup_options import with_point
+from .backup_forks import question
+from .backup_options import with_options, with_point
 from .neomigrate import Stop, writing
 from .refresh import Refresh, check_direction
 
@@ -63,9 +66,13 @@ class RestoreJob:
         options = self.options
         read_merged(directory)
         try:
-            branch, point = choose(directory.branches, options.at, options.branch)
+            branch, point = choose_point(directory, options.at, options.branch)
+        except Undecided:
+            for line in question(directory, options, self.advice_for):
+                print(printable(line), file=sys.stderr)
+            raise
         except BackupError as error:
-            if not any(branch.problem for branch in directory.branches):
+            if not any(it.problem for it in candidates(directory.branches, options.branch)):
                 raise
             raise BackupError('%s. %s' % (error, self.latest_intact(directory)))
         for warning in report.lost_settings(directory):
@@ -80,6 +87,10 @@ class RestoreJob:
                 raise BackupError(text + ': refresh from another one')
             self.notify(text)
         return self._refresh.run(partial(self.restore_with_retries, directory, branch, point))
+
+    def advice_for(self, branch: int) -> str:
+        arguments = with_options(self.options.words, {'--branch': str(branch)})
+        return 'To restore this branch, run `neobackup %s`' % arguments
 
     def restore_with_retries(self, directory: Directory, branch: Branch, point: int) -> int:
         restore = self.restore if self.options.object is None else self.restore_object
@@ -171,7 +182,7 @@ class RestoreJob:
                     self.notify('the restore will count as unfinished. ' + ACCEPT)
             elif directory.ends_incomplete:
                 self.notify('later backups have incomplete data: --list shows them')
-            elif len(directory.branches) > 1 and is_default and not directory.undecided:
+            elif len(directory.branches) > 1 and is_default and len(directory.sides) == 1:
                 self.notify('that is the newest of %d branches: --list shows the others'
                          % len(directory.branches))
             if not (self.options.no_blobs or self.options.standby) and (notice := copy_notice(
@@ -251,7 +262,7 @@ class RestoreJob:
                 except BucketRefused:   # read-only credentials
                     pass
                 except OSError as error:
-                    if error.errno not in (errno.EROFS, errno.EACCES):
+                    if error.errno not in (errno.EROFS, errno.EACCES, errno.EPERM):
                         raise
             yield side
 

@@ -268,8 +268,8 @@ def facts_at(directory: Directory, branch: Branch, point: int) -> Facts:
         if most > packed and (file.name.last > last or file.facts is None and file.level):
             packed = max(packed, min(most, _last_collection(directory, file, last)))
     newest = [other.files[-1] for other in directory.branches
-              if other.files and (other.copy == branch.copy
-                                  or not (other.is_incomplete or other.is_diverged))][-1:]
+              if other.files and other.side == branch.side
+              and (other.copy == branch.copy or not other.is_incomplete)][-1:]
     settings = [*[file for file, _, _ in files[-1:]], *newest]
     latest = next((file.facts for file in newest if file.facts), Facts())
     return Facts(packed, collected,

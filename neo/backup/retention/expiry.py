@@ -23,7 +23,8 @@ def state_of_backup(directory: Directory, keep: float) -> State:
         raise BackupError('nothing expires: %s has no complete backup' % directory.path)
     origin = current.origin
     state = State(time.time(), origin.cluster_id, origin.history, None, current.last, (), 0, 0)
-    last_branches = {branch.copy: branch for branch in expired_copies(directory, state, keep)}
+    last_branches = {branch.copy: branch for branch in expired_copies(directory, state, keep)
+                     if not branch.is_rejected}
     for copy, branch in last_branches.items():
         if current.packed_holes() and branch.origin and branch.origin.history != origin.history:
             raise BackupError('full backup %d is of an earlier timeline, and only the cluster knows'
@@ -36,12 +37,16 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
     """Work within `directory.expiring`.  Raises Interrupted or BackupError."""
     if not directory.may_remove:
         raise BackupError('nothing expires: these credentials cannot delete in %s' % directory.path)
+    in_dispute = _in_dispute(directory)
     try:
         with closing(_chores(directory, state, keep, clock, notify)) as steps:
             for _ in steps:
                 if stop():
                     raise Interrupted
                 directory.give_turn()
+                if _in_dispute(directory) != in_dispute:
+                    raise BackupError('the backup has just forked, or a rejected branch was'
+                                      ' continued, so nothing more expires: see --list')
     except LostObjects as error:
         raise BackupError('%s. Until then, no old backup is removed' % error)
     except Damaged as error:
@@ -55,6 +60,10 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
     directory.medium.coordination.confirm()
     if is_in_doubt(directory):
         raise BackupError('a file is damaged or missing, so no blob was removed. Run --check')
+
+
+def _in_dispute(directory: Directory) -> list[int]:
+    return [branch.number for branch in (*directory.undecided, *directory.continued)]
 
 
 def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,

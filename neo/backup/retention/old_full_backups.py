@@ -12,8 +12,27 @@ from .merging import remove_replaced
 
 
 def replaced_for(directory: Directory, copy: int, state: State) -> float | None:
-    """Return for how many seconds this full backup has had a complete and intact successor."""
+    """Return for how many seconds this full backup has had a complete and intact successor.  For
+    a rejected branch, that time begins with the decision."""
     own = [branch for branch in directory.branches if branch.copy == copy]
+    periods = [_rejected_for(directory, branch, state) for branch in own if branch.is_diverged]
+    if default := not_diverged(own):
+        periods.append(_succeeded_for(directory, default, state))
+    known = [seconds for seconds in periods if seconds is not None]
+    return min(known) if known == periods else None
+
+
+def _rejected_for(directory: Directory, branch: Branch, state: State) -> float | None:
+    current = directory.current
+    if current is None or current.problem or not_diverged(directory.branches)[-1].problem:
+        return None
+    if not branch.is_rejected or branch in directory.continued:
+        return None
+    decision = directory.decisions.latest
+    return age(state, decision.time, decision.last)
+
+
+def _succeeded_for(directory: Directory, own: list[Branch], state: State) -> float | None:
     since = max([age(state, file.time, file.name.last)
                  for _, file in _completions(directory) if file.name.branch > own[-1].number],
                 default=None)
@@ -44,8 +63,8 @@ def remove_expired(directory: Directory, state: State, keep: float,
     if not expired or current is None:
         return
     kept = [branch for branch, file in _completions(directory)
-            if age(state, file.time, file.name.last) >= keep][-1]
-    replacements = {file.name for file, _ in [*kept.chain, *current.chain]}
+            if age(state, file.time, file.name.last) >= keep][-1:]
+    replacements = {file.name for branch in [*kept, current] for file, _ in branch.chain}
     lost = directory.contents.lost.read()
     for name in sorted(replacements):
         for _ in directory.frames(name):
@@ -55,7 +74,7 @@ def remove_expired(directory: Directory, state: State, keep: float,
             if blob.included and directory.contents.name(blob.digest) not in lost:
                 for _ in directory.contents.read(blob.digest, blob.size):
                     yield
-    for branch in {branch.copy: branch for branch in expired}.values():
+    for branch in {branch.copy: branch for branch in not_diverged(expired)}.values():
         yield from check_no_loss(directory, branch, current, state)
     old = [name for branch in expired for name in branch.names]
     size = directory.size(old)

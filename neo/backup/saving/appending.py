@@ -1,4 +1,5 @@
 """Appending new transactions to a backup: choosing the branch, and writing file after file."""
+import socket
 import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
@@ -10,6 +11,7 @@ from ZODB.POSException import POSError
 
 from ...client.blobs.bucket.names import Reference
 from ...client.exception import BrokenData, BucketForgotten
+from ...cluster.addresses import readable
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
 from ...cluster.table.timelines import since
@@ -27,9 +29,10 @@ from ..store.entries import LOST, NO_DIGEST, REMOVED, STORED, STORED_BLOB, Entry
 from ..store.errors import ACCEPT_LOSS, FIND_COPY, BackupError
 from ..store.file_format import FORMAT, FORMAT_OF_2_2, LOST_METADATA, Loss, Name, Summary, Writer
 from ..store.overlap import refuse_blobs_of_cluster
+from ..store.sides import NEW_SIDE, Side, followed, head_of
 from ..store.tasks import in_thread
 from ..verifying.losses import set_uncompared
-from .divergence import has_diverged
+from .divergence import Lineage
 from .forgotten import Completion, ForgottenBlobs
 from .ownership import check_owner
 from .pinning import Pinning
@@ -58,6 +61,7 @@ class Tip(NamedTuple):
     pruned: int = 0
     incomplete_after: int | None = None
     diverged: bool = False
+    follows: tuple[int, ...] = ()
 
 
 class Copying:
@@ -75,7 +79,6 @@ class Copying:
         self._failures: dict[Reference, int] = {}       # see Downloads
         self.may_lack_blobs = False
         self.makes_default = False      # the operator has decided for this cluster
-        self._diverged: tuple[bytes, int] | None = None         # this timeline, from this branch
         self._pace_beside = PaceBeside(share, lambda: self.source.count_commits())
         self._beside: Tip | None = None         # of the file that another thread is writing
         self._file_beside: Generator[None, None, Summary | None] | None = None
@@ -159,17 +162,14 @@ class Copying:
 
     # -- to which branch ------------------------------------------------------------------------
     def _tip(self, state: State) -> Tip:
-        current = self._directory.current
-        if current and (tip := self._continued(current, state)):
+        if tip := self.own_tip(state):
             return tip
-        if self.is_diverged(state):
-            if self.makes_default:
-                return self.unfinished(state) or self._new_copy(state)
-            return self.diverged_tip(state) or self._new_copy(state)._replace(diverged=True)
-        if tip := self.unfinished(state):
+        side = self._side(state)
+        if tip := self._unfinished(side, state):
             return tip
-        if current is None:
-            return self._new_copy(state)
+        if not side or not head_of(side).complete:
+            return self._new_copy(state, side)
+        current = head_of(side)
         tip = self._forked(current, state)
         if tip:
             self._announce('the cluster was rolled back or promoted: branch %d continues from %s'
@@ -178,23 +178,40 @@ class Copying:
         self._announce('%s; starting a new full backup' % (
             current.problem or _overtaken(current, state)
             or 'the cluster was rolled back to an earlier state'))
-        return self._new_copy(state)
+        return self._new_copy(state, side)
+
+    def own_tip(self, state: State) -> Tip | None:
+        """Return the tip of the complete branch that the cluster continues, on any side.  One side
+        may be the beginning of another, so the longest counts."""
+        heads = [head for head in map(head_of, self._directory.sides) if head.complete]
+        heads.sort(key=lambda head: (head.last, not head.is_diverged), reverse=True)
+        return next(filter(None, (self._continued(head, state) for head in heads)), None)
+
+    def _side(self, state: State) -> Side:
+        """Return the side that the cluster is on.  An empty one means that the backup forks."""
+        sides = self._directory.sides
+        if len(sides) == 1 and not head_of(sides[0]).complete:
+            return sides[0]
+        if tip := self.own_tip(state):
+            return next(side for side in sides if head_of(side).number == tip.branch)
+        lineage = Lineage(self._directory, self.source, state,
+                          lambda tid: self._has(tid, state, state.pruned))
+        # The first files of a new side prove nothing yet, but it must not begin over and over.
+        begun = (side for side in reversed(sides)
+                 if not head_of(side).complete and self._unfinished(side, state))
+        return lineage.side() or next(begun, [])
 
     def is_diverged(self, state: State) -> bool:
-        current = self._directory.current
-        if current is None or not state.last or self._continued(current, state):
+        """Return whether the cluster is not on the default side."""
+        if not (state.last and self._directory.branches):
             return False
-        pair = state.history, current.number
-        if pair != self._diverged and has_diverged(
-                self._directory, self.source, state,
-                lambda tid: self._has(tid, state, state.pruned)):
-            self._diverged = pair
-        return pair == self._diverged
+        side = self._side(state)
+        return not side or side[0].is_diverged
 
-    def diverged_tip(self, state: State) -> Tip | None:
-        """Return the tip of a diverged branch that the cluster can continue."""
-        tips = (self._continued(branch, state) for branch in reversed(self._directory.undecided))
-        return next(filter(None, tips), None)
+    def own_branch(self, state: State) -> Branch | None:
+        """Return the newest complete branch of the cluster's side, or else its newest one."""
+        side = self._side(state)
+        return head_of(side) if side else None
 
     def _announce(self, text: str) -> None:
         """Notify once until the next file is written: a full backup may have to wait."""
@@ -203,10 +220,13 @@ class Copying:
             self._notify(text)
 
     def unfinished(self, state: State) -> Tip | None:
-        """Return the tip of the newest branch if that is unfinished and can be continued."""
-        branches = self._directory.branches
-        if branches and not (branches[-1].complete or branches[-1].is_diverged):
-            return self._continued(branches[-1], state)
+        """Return the tip of the default side's newest branch, if that is unfinished and can be
+        continued."""
+        return self._unfinished(not_diverged(self._directory.branches), state)
+
+    def _unfinished(self, side: Side, state: State) -> Tip | None:
+        if side and not side[-1].complete:
+            return self._continued(side[-1], state)
         return None
 
     def can_continue(self, branch: Branch) -> bool:
@@ -232,7 +252,7 @@ class Copying:
             return None
         return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
                    max([hole.stop for hole in branch.holes], default=0), branch.complete,
-                   origin.pruned, branch.incomplete_after, branch.is_diverged)
+                   origin.pruned, branch.incomplete_after, branch.is_marked, branch.follows)
 
     def _forked(self, branch: Branch, state: State) -> Tip | None:
         history = branch.origin.history if branch.origin else b''
@@ -242,7 +262,8 @@ class Copying:
         fork = min(branch.last, *[cut.tid for cut in cuts])
         if not branch.best((fork, fork)) or not self._has(fork, state):
             return None
-        return Tip(branch.copy, self._directory.next_number(), branch.number, fork, fork)
+        return Tip(branch.copy, self._directory.next_number(), branch.number, fork, fork,
+                   diverged=branch.is_marked or branch.is_diverged)
 
     def _has(self, tid: int, state: State, pruned: int = 0) -> bool:
         """Return whether the cluster has had this transaction, and still has the later ones that
@@ -255,14 +276,22 @@ class Copying:
     def _accepted(self) -> set[Loss]:
         return {loss for file in self._directory.intact.values() for loss in file.losses}
 
-    def _new_copy(self, state: State) -> Tip:
-        newest = next(reversed(self._directory.branches), None)
+    def _new_copy(self, state: State, side: Side | None = None) -> Tip:
+        """Return the tip of a new full backup on this side, or else on the default one."""
+        if side is None:
+            side = not_diverged(self._directory.branches)
+        forks = not side and bool(self._directory.branches)
+        newest = next(reversed(side), None)
+        # NEO 2.5 takes an unmarked full backup for a decision, and lets all others expire.
+        is_marked = forks or bool(self._directory.undecided or newest and newest.is_rejected)
         if newest and not newest.complete and (reason := _overtaken(newest, state)):
             self._announce('%s; starting the full backup again' % reason)
-            if not newest.spans():
+            if not (newest.spans() or newest.is_rejected):
                 self._directory.remove(newest.names)
         number = self._directory.next_number()
-        return Tip(number, number, pruned=state.pruned)
+        return Tip(number, number, pruned=state.pruned,
+                   diverged=is_marked and not self.makes_default,
+                   follows=NEW_SIDE if forks else followed(side))
 
     # -- one file ---------------------------------------------------------------------------------
     def _advance(self, tip: Tip, state: State, seconds: float) -> bool:
@@ -308,8 +337,7 @@ class Copying:
                  pace: Pace) -> Callable[[], Summary | None]:
         """Return a function that writes the file as `_write_file` does, in any thread."""
         refuse_blobs_of_cluster(self._directory.medium, state.buckets)
-        holes = Holes(state, self._previous(tip),
-                      [branch.last for branch in self._directory.branches])
+        holes = Holes(state, self._previous(tip), self._abandoned_ends(tip))
         known = Reuse(self._directory, writer, tip.copy)
         consent = Consent(self._accepted(), self.may_lack_blobs)
         self.completion.mark(state)
@@ -337,12 +365,21 @@ class Copying:
                 raise
         return write
 
+    def _abandoned_ends(self, tip: Tip) -> list[int]:
+        """Return the last tids of the branches that the cluster may have been on.  While it has
+        continued a branch, the commits of other sides were those of other clusters."""
+        branches = self._directory.branches
+        own = {branch.side for branch in branches if branch.number == tip.branch}
+        return [branch.last for branch in branches if branch.side in own or not tip.complete]
+
     def _add(self, writer: Writer, summary: Summary | None) -> bool:
         """Add the file if it has a summary.  Return whether it completes the backup."""
         if summary is None:
             return False
         current = self._directory.current
-        is_default = summary.complete and not summary.diverged
+        default = {branch.number for branch in not_diverged(self._directory.branches)}
+        is_default = summary.complete and not default.isdisjoint(
+            [summary.name.branch, *summary.follows[-1:]])
         if is_default and current and current.copy != summary.name.copy:
             set_uncompared(self._directory, current, True)
         self._directory.add(writer, summary)
@@ -425,7 +462,8 @@ class Copying:
             Name(tip.copy, tip.branch, tip.after, last), self.source.name, state.cluster_id,
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
-            losses=tuple(consent.found), diverged=tip.diverged,
+            losses=tuple(consent.found), diverged=tip.diverged, follows=tip.follows,
+            hosts=(socket.gethostname(), *map(readable, self.source.masters)),
             upto=last, began=state.time, time=state.time, level=0, facts=facts, pruned=tip.pruned)
         return _marked(summary, tip, state)
 

@@ -1,69 +1,118 @@
-"""Whether a cluster still has the history of the default branch (docs/design/backups.md,
-"Diverged branches").  A clone of its disks has the same cluster id and the same timeline."""
+"""Which side of the backup a cluster is on, if it cannot simply continue a branch
+(docs/design/backups.md, "Forks").  A clone of its disks has the same cluster id and timeline."""
 from bisect import bisect_left
 from collections.abc import Callable
+from contextlib import suppress
+from typing import NamedTuple
 
 from ...cluster.table.timelines import REFRESHED, since
+from ...protocol.types import Cut
 from ..source.source import Source, State
 from ..store.branches import Branch
+from ..store.commits import last_tid
 from ..store.directory import Directory
-from ..store.entries import METADATA
 from ..store.errors import Damaged
+from ..store.sides import Side, head_of
 
 UNPROVEN = 1                    # in place of a tid: the cluster may have had a part of the branch
 
 
-def has_diverged(directory: Directory, source: Source, state: State,
-                 has: Callable[[int], bool]) -> bool:
-    """Return whether the cluster was emptied, or has left the default branch without a recorded
-    branch point.  `has(tid)` returns whether it has that transaction, or may have pruned it."""
-    default = directory.current
-    if default is None or default.origin is None:
-        return False
-    emptied = [cut for cut in since(state.cuts, default.origin.history) if not cut.tid]
-    if any(cut.history.endswith(REFRESHED) for cut in emptied):
-        return True
-    if emptied:
-        # Only restored transactions have tids that were issued before.
-        return not source.has_transactions(0, emptied[-1].last)
-    shared = _shared(directory, default, source, state, has)
-    if not shared:
-        return True
-    proven = shared if shared > state.pruned else UNPROVEN
-    return any(_shared(directory, other, source, state, has) >= proven
-               for other in directory.undecided)
+class Evidence(NamedTuple):
+    """That a cluster is on a side; the strongest kind comes first."""
+    shared: int                 # the last tid that both have
+    timeline: int               # the position of the side's timeline among those of the cluster
+    left_at_end: bool           # the side's last tid was the cluster's last on that timeline
+    is_in_use: bool             # the side was not rejected, or has been continued since
 
 
-def _shared(directory: Directory, branch: Branch, source: Source, state: State,
-            has: Callable[[int], bool]) -> int:
-    """Return the tid up to which the cluster should have this branch, or 0 if it does not."""
-    assert branch.origin is not None
-    cuts = since(state.cuts, branch.origin.history)
-    if not cuts and branch.origin.history != state.history:
-        return 0
-    if cuts and not cuts[0].kept and cuts[0].last < branch.end:
-        return 0                        # another cluster has issued the last tid
-    fork = min([branch.end, *[cut.tid for cut in cuts]])
-    if fork == branch.end:
-        if has(fork):
-            return fork
-        if not any(cut.kept for cut in cuts):
+class Lineage:
+    """`has(tid)` returns whether the cluster has that transaction, or may have pruned it."""
+
+    def __init__(self, directory: Directory, source: Source, state: State,
+                 has: Callable[[int], bool]) -> None:
+        self._directory = directory
+        self._source = source
+        self._state = state
+        self._has = has
+
+    def side(self) -> Side:
+        """Return the side from which recorded operations lead to the cluster's data.  Return an
+        empty one if there is none, or if two are equally likely."""
+        found = [(evidence, side) for side in self._directory.sides
+                 if (evidence := self._evidence(side))]
+        strongest = max((evidence for evidence, _ in found), default=None)
+        sides = [side for evidence, side in found if evidence == strongest]
+        return sides[0] if len(sides) == 1 else []
+
+    def _evidence(self, side: Side) -> Evidence | None:
+        head = head_of(side)
+        if head.origin is None:
+            return None
+        cuts = since(self._state.cuts, head.origin.history)
+        is_known = bool(cuts) or head.origin.history == self._state.history
+        emptied = [cut for cut in (cuts if is_known else self._own_cuts()) if not cut.tid]
+        if emptied:
+            shared = self._restored(side, emptied)
+            if shared == UNPROVEN and not is_known:
+                return None
+        else:
+            shared = self._shared(head, cuts) if is_known else 0
+            if 0 < shared <= self._state.pruned:
+                shared = UNPROVEN
+        if not shared:
+            return None
+        return Evidence(shared, len(self._state.cuts) - len(cuts) if is_known else -1,
+                        left_at_end=bool(cuts) and cuts[0].last == head.end,
+                        is_in_use=not head.is_rejected or head in self._directory.continued)
+
+    def _own_cuts(self) -> list[Cut]:
+        """Return the branch points since the cluster's last backup, if the backup has forked.  A
+        restore may have taken the cluster to a side whose timeline it has never been on."""
+        if len(self._directory.sides) == 1:
+            return []
+        saved = {branch.origin.history for branch in self._directory.branches if branch.origin}
+        cuts: list[Cut] = []
+        for cut in self._state.cuts:
+            cuts = [] if cut.history in saved else [*cuts, cut]
+        return cuts
+
+    def _restored(self, side: Side, emptied: list[Cut]) -> int:
+        """Return the tid up to which an emptied cluster has this side again, or 0 if it was not
+        restored at all."""
+        if any(cut.history.endswith(REFRESHED) for cut in emptied):
             return 0
-        # A forced start may not know what it loses, so find the last tid that is left.
-        fork = bisect_left(range(branch.end), True, UNPROVEN,
-                           key=lambda tid: not source.has_transactions(tid, branch.end))
-    if not max(branch.absent, state.pruned) < fork <= branch.last:
-        return fork                     # one side has nothing to compare
-    try:
-        saved = _last_tid(directory, branch, fork)
-    except Damaged:
-        return fork
-    has_other_commit = saved != fork and has(fork)
-    return fork if has(saved) and not has_other_commit else 0
+        # Only restored transactions have tids that were issued before.
+        if not self._source.has_transactions(0, emptied[-1].last):
+            return 0
+        if len(self._directory.sides) > 1:
+            for limit in sorted([emptied[-1].last, head_of(side).end], reverse=True):
+                tid = self._last_of_cluster(limit)
+                with suppress(Damaged):
+                    if tid and any(last_tid(self._directory, it, tid) == tid for it in side):
+                        return tid
+        return UNPROVEN
 
+    def _last_of_cluster(self, limit: int) -> int:
+        return bisect_left(range(limit), True,
+                           key=lambda tid: not self._source.has_transactions(tid, limit))
 
-def _last_tid(directory: Directory, branch: Branch, point: int) -> int:
-    """Return the last transaction of a branch up to this point.  Raises Damaged."""
-    file, last = next(link for link in branch.chain if link[1] >= point)
-    entries = directory.stored_entries([(file, last)], point)
-    return max((entry[1] for entry in entries if entry[0] == METADATA), default=file.name.after)
+    def _shared(self, branch: Branch, cuts: tuple[Cut, ...]) -> int:
+        """Return the tid up to which the cluster should have this branch, or 0 if it does not."""
+        truncations = [cut for cut in cuts if not cut.kept]
+        if truncations and truncations[0].last < branch.end:
+            return 0                    # another cluster has issued the last tid
+        fork = branch.end
+        for cut in cuts:
+            if cut.kept and cut.tid < fork and self._source.metadata(fork) is None:
+                return 0                # a forced start has dropped it
+            fork = min(fork, cut.tid)
+        if fork == branch.end:
+            return fork if self._has(fork) else 0
+        if not max(branch.absent, self._state.pruned) < fork <= branch.last:
+            return fork                 # one of the two has nothing to compare
+        try:
+            saved = last_tid(self._directory, branch, fork)
+        except Damaged:
+            return fork
+        has_other_commit = saved != fork and self._has(fork)
+        return fork if self._has(saved) and not has_other_commit else 0

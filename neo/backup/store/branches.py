@@ -37,7 +37,13 @@ class Branch:
         found = [intact[name] for name in names if name in intact]
         self.origin = found[0] if found else None       # every file records the branch point
         self.complete = any(file.complete or file.incomplete_after for file in found)
-        self.is_diverged = any(file.diverged for file in found)
+        self.is_marked = any(file.diverged for file in found)
+        parents = (self.origin.parent,) if self.origin and self.origin.parent else ()
+        self.follows = next((file.follows for file in found if file.follows), parents)
+        # These depend on the other branches, and on the operator's decision: see sides.py.
+        self.side = self.number
+        self.is_diverged = self.is_marked       # it is not on the default side
+        self.is_rejected = False
         self.files: list[Summary] = []
         self.chain: list[tuple[Summary, int]] = []
         self.last = 0
@@ -185,6 +191,10 @@ def choose(branches: list[Branch], wanted: Span | None, number: int | None = Non
     if not branches:
         raise BackupError('there is no %s: see --list' % (
             'default branch' if number is None else 'branch %d' % number))
+    return choose_among(branches, wanted)
+
+
+def choose_among(branches: list[Branch], wanted: Span | None) -> tuple[Branch, int]:
     if isinstance(wanted, OrLatest) and all(branch.end < wanted.first for branch in branches):
         wanted = None
     if wanted is None:

@@ -1,4 +1,5 @@
 """A backup directory: its files, and the locks for reading, adding and removing them."""
+import time
 from bisect import bisect_left
 from collections.abc import Collection, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
@@ -14,11 +15,13 @@ from ..medium.read_ahead import ReadAhead
 from .branches import Branch, branches_of, not_diverged
 from .catalog import Catalog, Stamp
 from .contents import Contents
+from .decisions import Decisions
 from .entries import METADATA, Entry, stored
 from .errors import BackupError, Damaged
 from .file_format import (DISCARDED, FORMAT, FORMAT_OF_2_2, Extent, IndexedBlob, Name, Summary,
                           Writer, blobs_in, entries_in, read_entries, read_frames, read_index,
                           read_summary)
+from .sides import Side, assign_sides, decision_for, head_of, sides_of
 
 T = TypeVar('T')
 UNSWEPT = UNFINISHED + 'sweep'  # an empty file: there may be contents that no file names
@@ -39,6 +42,7 @@ class Directory:
         self.medium, self.key = as_medium(path), key
         self.path, self.location = self.medium.path, self.medium.location
         self.contents = Contents(self.medium, key)
+        self.decisions = Decisions(self.medium)
         self.intact: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
         self.damaged_indexes: set[Name] = set()         # a reader has done without them
@@ -157,8 +161,11 @@ class Directory:
             self._catalog.load()
         listing = self._list()
         self.claims = {name.removesuffix(CLAIM) for name in listing if name.endswith(CLAIM)}
-        extents = set(filter(None, map(Extent.parse, listing[:bisect_left(listing, '0001')])))
-        if extents != self.extents:
+        records = listing[:bisect_left(listing, '0001')]
+        extents = set(filter(None, map(Extent.parse, records)))
+        decision = self.decisions.latest
+        self.decisions.refresh(records)
+        if extents != self.extents or decision != self.decisions.latest:
             self.extents, self._branches = extents, None
         self.covered = {}
         # A reader lists again, because the writer adds an extent after the files that it counts.
@@ -260,7 +267,12 @@ class Directory:
         """All branches, oldest first."""
         if self._branches is None:
             self._branches = branches_of([*self.intact, *self.damaged], self.extents, self.intact)
+            assign_sides(self._branches, self.decisions.latest)
         return self._branches
+
+    @property
+    def sides(self) -> list[Side]:
+        return sides_of(self.branches)
 
     @property
     def current(self) -> Branch | None:
@@ -270,16 +282,22 @@ class Directory:
 
     @property
     def undecided(self) -> list[Branch]:
-        """The branches that have diverged since the current full backup.  They stop the expiry."""
-        current = self.current
-        return [branch for branch in self.branches
-                if branch.is_diverged and (current is None or branch.number > current.copy)]
+        """The diverged branches that await the operator's decision.  They stop the expiry."""
+        return [branch for branch in self.branches if branch.is_diverged and not branch.is_rejected]
+
+    @property
+    def continued(self) -> list[Branch]:
+        """The branches of the rejected sides that have grown since.  They do not expire."""
+        ends = self.decisions.latest.rejected
+        sides = {branch.side for branch in self.branches
+                 if branch.is_rejected and branch.end > ends.get(branch.number, 0)}
+        return [branch for branch in self.branches if branch.side in sides]
 
     @property
     def ends_incomplete(self) -> bool:
         """Whether the cluster's data was incomplete at the last backup.  Nothing expires then."""
         current = self.current
-        return any(branch.incomplete_after is not None for branch in self.branches
+        return any(branch.incomplete_after is not None for branch in not_diverged(self.branches)
                    if current is None or branch.number >= current.number)
 
     @property
@@ -399,8 +417,21 @@ class Directory:
         """Make durable which files exist, contents aside."""
         self.medium.publish(folders=[''])
 
+    def decide(self, branch: Branch) -> bool:
+        """Make this branch the default, as the writer.  Return False if nothing was to decide."""
+        current = self.current
+        if current and current.number == branch.number and not (self.undecided or self.continued):
+            return False
+        decision = decision_for(branch, self.branches, time.time())
+        self.decisions.add(decision)
+        self.refresh()
+        if self.decisions.latest != decision:
+            raise BackupError('the decision just written to %s cannot be read back' % self.path)
+        return True
+
     def record_extent(self) -> None:
-        for branch in self.current, *self.undecided:
+        others = sides_of([*self.undecided, *self.continued])
+        for branch in self.current, *map(head_of, others):
             if branch is not None and not branch.problem:
                 self._add_extent(Extent(branch.copy, branch.number, branch.last))
 
@@ -413,7 +444,8 @@ class Directory:
     def next_number(self) -> int:
         """Return a number that no branch has had, not even a discarded one."""
         return max([0, *[branch.number for branch in self.branches],
-                    *[extent.branch for extent in self.extents]]) + 1
+                    *[extent.branch for extent in self.extents],
+                    *self.decisions.latest.chosen, *self.decisions.latest.rejected]) + 1
 
     def remove_extents(self, extents: Iterable[Extent]) -> None:
         for extent in list(extents):

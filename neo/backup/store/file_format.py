@@ -151,7 +151,9 @@ class Summary(NamedTuple):
     losses: tuple[Loss, ...] = ()
     format: int = FORMAT        # from the header: `Writer.finish` ignores it
     incomplete_after: int | None = None     # later points of the branch have only part of the data
-    diverged: bool = False      # its branch never becomes the default: saving/divergence.py
+    diverged: bool = False      # earlier releases must neither prefer its branch nor expire any
+    follows: tuple[int, ...] = ()       # the last branches of its side before its own: sides.py
+    hosts: tuple[str, ...] = ()         # the one that has made the backup, and then the masters
     erasure: Erasure | None = None          # the last one that has rewritten any part of it
 
 
@@ -603,6 +605,8 @@ def summary_of(packed: bytes, format: int) -> Summary:
     erasure = found.get('erasure')
     found['erasure'] = erasure and Erasure(*erasure[:len(Erasure._fields)])
     found.setdefault('pruned', 0)
+    found.setdefault('follows', ())
+    found.setdefault('hosts', ())
     found.setdefault('incomplete_after', None)
     if 'diverged' in found:
         found['complete'], found['incomplete_after'] = found['diverged']

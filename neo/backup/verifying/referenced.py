@@ -18,6 +18,7 @@ from ...protocol.types import NO_BUCKETS, BlobSettings, Bucket
 from ..source.downloads import read_object
 from ..source.source import State
 from ..store import flags
+from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged
 from ..store.file_format import IndexedBlob, Name
@@ -36,9 +37,14 @@ def pin_names(directory: Directory) -> list[str]:
                   and flags.is_set(directory, name))
 
 
+def _default_last(directory: Directory) -> list[Branch]:
+    """Return the branches in the order in which their settings override each other."""
+    return sorted(directory.branches, key=lambda branch: not branch.is_diverged)
+
+
 def buckets_of(directory: Directory) -> dict[bytes, Bucket]:
     """Return the last location that the directory has recorded for each bucket, by its id."""
-    return {bucket.id: bucket for branch in directory.branches for file in branch.files
+    return {bucket.id: bucket for branch in _default_last(directory) for file in branch.files
             if file.facts and file.facts.policies for bucket in file.facts.policies.blobs.buckets}
 
 
@@ -75,7 +81,7 @@ class ReferencedBlobs:
         return {**self._recorded, **{bucket.id: bucket for bucket in known}, **self._given}
 
     def _last_settings(self) -> BlobSettings:
-        recorded = [file.facts.policies.blobs for branch in self._directory.branches
+        recorded = [file.facts.policies.blobs for branch in _default_last(self._directory)
                     for file in branch.files if file.facts and file.facts.policies]
         return recorded[-1] if recorded else NO_BUCKETS
 

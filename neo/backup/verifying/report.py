@@ -9,10 +9,14 @@ from ...cluster.table.policies import POLICIES
 from ...copying.progress import MB
 from ...protocol.types import NO_POLICIES
 from ..store.branches import Branch, not_diverged
+from ..store.commits import last_commit
 from ..store.directory import Directory
+from ..store.errors import Damaged
 from ..store.file_format import Name
 from .checking import contents_size
 from .losses import NAMED
+
+QUOTED = 200                    # characters of a transaction's user or description
 
 
 def lines(directory: Directory, now: float) -> Iterator[str]:
@@ -21,9 +25,11 @@ def lines(directory: Directory, now: float) -> Iterator[str]:
         yield 'backup of cluster %s%s' % (
             directory.any_file.cluster, '' if directory.key is None else ', encrypted')
     for branch in directory.branches:
-        if not (branch.problem or branch.spans()) and any(name.rewrite for name in branch.names):
-            continue                    # it has expired, and only later branches use its files
-        yield 'branch %d: %s' % (branch.number, ', '.join(_facts(directory, branch, now)))
+        if has_expired(branch):
+            continue
+        yield title(directory, branch, now)
+        if len(directory.sides) > 1:
+            yield from provenance(directory, branch)
         for first, last in branch.spans():
             yield '  from %s to %s' % (tid_text(first), tid_text(last))
         if not branch.spans():
@@ -35,13 +41,42 @@ def lines(directory: Directory, now: float) -> Iterator[str]:
             (directory.size([*directory.intact, *directory.damaged]) + blobs) / MB)
 
 
+def has_expired(branch: Branch) -> bool:
+    """Return whether only later branches use its files."""
+    return not (branch.problem or branch.spans()) and any(name.rewrite for name in branch.names)
+
+
+def title(directory: Directory, branch: Branch, now: float) -> str:
+    return 'branch %d: %s' % (branch.number, ', '.join(_facts(directory, branch, now)))
+
+
+def provenance(directory: Directory, branch: Branch) -> Iterator[str]:
+    """Yield the lines by which a person can tell whose branch this is."""
+    if branch.files and branch.files[-1].hosts:
+        writer, *masters = branch.files[-1].hosts
+        yield '  hosts: masters at %s; backed up on %s' % (' '.join(masters), writer)
+    else:
+        yield '  hosts: not recorded'
+    try:
+        commit = last_commit(directory, branch, branch.latest() or branch.last)
+    except Damaged as error:
+        yield '  last commit: unknown, because %s' % error
+        return
+    if commit:
+        yield '  last commit: %s, user "%s", description "%s"' % (
+            tid_text(commit.tid), commit.user.decode(errors='replace')[:QUOTED],
+            commit.description.decode(errors='replace')[:QUOTED])
+
+
 def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
     if branch.origin is not None and branch.origin.parent:
         yield 'continues from branch %d at %#018x' % (branch.origin.parent, branch.origin.fork)
     else:
         yield ('full backup' if branch.number == branch.copy
                else 'based on full backup %d' % branch.copy)
-    if branch.is_diverged:
+    if branch.is_rejected:
+        yield 'REJECTED'
+    elif branch.is_diverged:
         yield 'DIVERGED'
     if branch.has_placeholders:
         yield 'COPY WITHOUT BLOBS'
@@ -64,13 +99,28 @@ def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
 
 
 def divergence(directory: Directory) -> str:
-    """Return the warning of undecided branches, or ''."""
-    if not directory.undecided or directory.current is None:
-        return ''
-    others = ' and '.join('branch %d' % branch.number for branch in directory.undecided)
-    return ('%s diverged from branch %d: %s. A restore without --branch still uses branch %d, and'
-            ' nothing expires. %s' % (others, directory.current.number, WHY_DIVERGED,
-                                      directory.current.number, DECIDE))
+    """Return the warning of an undecided fork or of a continued rejected branch, or ''."""
+    if directory.undecided:
+        default = directory.current or not_diverged(directory.branches)[-1]
+        return ('%s diverged from branch %d: %s. Until you decide, nothing expires, and a restore'
+                ' of a later point needs --branch. %s'
+                % (_named(directory.undecided), default.number, WHY_DIVERGED, DECIDE))
+    if directory.continued:
+        return ('branch %d is rejected, but a cluster has continued it, so it does not expire.'
+                ' Restores still follow the decision. %s'
+                % (directory.continued[-1].number, DECIDE))
+    return ''
+
+
+def rejection(directory: Directory) -> str:
+    """Return the consequence of a new decision."""
+    rejected = [branch for branch in directory.branches if branch.is_rejected]
+    return ('rejected %s, which --branch can still restore for one retention period'
+            % _named(rejected))
+
+
+def _named(branches: list[Branch]) -> str:
+    return ' and '.join('branch %d' % branch.number for branch in branches)
 
 
 def accepted_losses(directory: Directory) -> Iterator[str]:
@@ -93,8 +143,11 @@ def suspensions(facts: Facts) -> Iterator[str]:
 
 
 def problems(directory: Directory) -> list[str]:
-    return [*[text for _, text in sorted(directory.damaged.items())],
-            *[branch.problem for branch in directory.branches if branch.problem]]
+    found = [text for _, text in sorted(directory.damaged.items())]
+    found += [branch.problem for branch in directory.branches if branch.problem]
+    if directory.decisions.problem and directory.undecided:
+        found.append(directory.decisions.problem)
+    return found
 
 
 def lost_settings(directory: Directory) -> Iterator[str]:

@@ -18,9 +18,9 @@ MIGRATION_IN_USE = ('a migration did not finish, and applications have committed
                     ' be missing: this warning ends with the next backup')
 BACKUP_CHECK, MIGRATION, COPY = 'backup check', 'migration', 'copy'       # jobs
 DIVERGED = 'diverged backup'            # a job too
-WHY_DIVERGED = 'the cluster was emptied, cloned, or started from an old copy of its disks'
+WHY_DIVERGED = 'the cluster was emptied, cloned, force-started, or started from old disks'
 DECIDE = ('Stop the backup job of any clone. Then run `neobackup --make-default` once, with this'
-          ' backup and the cluster that has the right data. If none has, restore the backup.')
+          ' backup and either the cluster that has the right data, or a --branch from --list.')
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'

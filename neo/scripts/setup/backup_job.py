@@ -16,8 +16,8 @@ from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
 from ...backup.medium.bucket import BucketMedium
+from ...backup.restoring.choice import Undecided, choose_point
 from ...backup.restoring.restore import facts_at
-from ...backup.store.branches import choose
 from ...backup.store.directory import Directory
 from ...backup.store.errors import BackupError
 from ...client.blobs.bucket.prefix import BucketClient
@@ -41,6 +41,8 @@ from ...setup.backups.recovery import Recovery, check_is_latest
 from ...setup.bundles.backup_secrets import KEY
 from ...setup.install.bucket_backup import NEEDS_OPERATOR, RESULT, restore_advice
 from .. import neobackup, neoctl
+from ..backup_forks import question
+from ..backup_options import with_options
 from ..neomigrate import INTERRUPTED
 
 NO_CLUSTER = UsageError, NoAnswer, Nothing
@@ -132,7 +134,12 @@ class Job:
         _, wanted = neobackup.parse(command)
         with source.reading(self._key) as directory:
             try:
-                branch, point = choose(directory.branches, wanted.at, wanted.branch)
+                branch, point = choose_point(directory, wanted.at, wanted.branch)
+            except Undecided as error:
+                for line in question(directory, wanted, self._advice_for):
+                    print(printable(line))
+                raise UsageError("%s: %s. Repeat any --dir, and decide on the backup's machine"
+                                 % (source.url, error))
             except BackupError as error:
                 raise UsageError('%s: %s' % (source.url, str(error).replace('--list', '--dry-run')))
             # All points have the latest policies, and this one needs no file that may be damaged.
@@ -161,6 +168,13 @@ class Job:
                   % (recovery.own.url, source.url))
         print('Next, start the applications')
         return 0
+
+    def _advice_for(self, branch: int) -> str:
+        chosen = {'--branch': str(branch)}
+        if self._options.source:
+            chosen['--from'] = self._options.source
+        arguments = with_options(self._arguments, chosen)
+        return 'To restore this branch, run `neoctl restore %s`' % arguments
 
     def _source(self) -> Generation:
         """Return the generation of --from, or else the last one whose first backup has finished."""

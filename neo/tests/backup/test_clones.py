@@ -1,6 +1,7 @@
-"""A clone of the disks, or an emptied cluster, does not take over the backup."""
+"""A clone of the disks, or an emptied cluster, forks the backup, and a person decides."""
 import shutil
 import signal
+import socket
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -11,9 +12,10 @@ from ZODB.FileStorage import FileStorage
 
 from neo.backup.saving.appending import Copying
 from neo.backup.source.source import Source
+from neo.cluster.ids import tid_text
 from neo.cluster.monitoring import health
 from neo.protocol.types import Cut
-from neo.protocol.versions import NEO_2_4
+from neo.protocol.versions import NEO_2_4, NEO_2_5
 
 from .. import former
 from ..advice import advised
@@ -80,6 +82,126 @@ def decide_for(site: Site) -> None:
     assert not has_alert(site)
 
 
+def sides(site: Site) -> list[list[int]]:
+    with site.open().reading() as folder:
+        return [[branch.number for branch in side] for side in folder.sides]
+
+
+def is_undecided(site: Site, *options: object) -> bool:
+    return 'this restore depends on the branch' in site.refused(*options)
+
+
+@on_both_media
+def test_a_restore_asks_and_the_answer_needs_no_cluster(single: Site, clone: Site) -> None:
+    shared = single.contents()
+    night(single, clone)
+    rejected = single.contents()
+    chosen = clone.contents()
+    path, blobs = single.directory / 'no.fs', single.directory / 'no.blobs'
+    said = single.refused()
+    assert not (path.exists() or blobs.exists())
+    for site, text in zip([single, clone], said.split('\nbranch ')[1:], strict=True):
+        assert 'at %s; backed up on %s' % (site.cluster.masters, socket.gethostname()) in text
+        assert '%s, user "anna", description "a change"' % tid_text(site.contents()[0][0]) in text
+        assert ' MB' in text
+    assert single.restored('--at', hex(shared[0][0])) == shared
+    clone.cluster.stop()
+
+    succeeds(*advised(text, 'To restore this branch, run `neobackup %s`'))
+    with closing(FileStorage(str(path), blob_dir=str(blobs), read_only=True)) as storage:
+        assert contents(storage, Site.OIDS) == chosen
+    assert is_undecided(single)
+    assert 'no branch 3' in fails(single.folder, '--make-default', '--branch', 3)
+    decision = advised(text, 'To decide for it, run `neobackup --make-default --branch %d %s`')
+    assert 'rejected branch 1' in succeeds(*decision)
+    assert 'rejected' not in succeeds(*decision, *address(clone.cluster))
+    assert single.restored() == chosen
+    assert 'only a rejected branch' in single.refused('--at', hex(rejected[0][0]))
+    assert single.restored('--branch', 1) == rejected
+    assert 'branch 1: full backup, REJECTED' in succeeds('--list', single.folder)
+    assert 'in a rejected branch' in fails('--check', single.folder, *address(single.cluster))
+
+
+@pytest.mark.release
+def test_no_kind_of_restore_changes_a_cluster_first(single: Site, clone: Site) -> None:
+    with Cluster() as staging:
+        command = '--restore', single.folder, *address(staging), '-y'
+        succeeds(*command, '--refresh')
+        before = single.contents()
+        night(single, clone)
+        at = '--at', hex(single.contents()[0][0])
+        for options in (), ('--refresh',), ('--standby',), ('--object', '0x0', *at):
+            assert 'depends on the branch' in fails(*command, *options)
+        assert contents(staging.client(), Site.OIDS) == before
+        staging.close_clients()
+        succeeds(single.folder, '--make-default', '--branch', 2)
+        succeeds(*command, '--refresh')
+        assert contents(staging.client(), Site.OIDS) == clone.contents()
+
+
+@pytest.mark.release
+@on_both_media
+def test_a_rejected_branch_is_continued(single: Site, clone: Site) -> None:
+    night(clone, single)
+    succeeds(single.folder, '--make-default', '--branch', 2)
+    single.back_up()
+    assert not has_alert(single)
+    before = single.contents()
+    night(clone, single)
+    assert single.restored('--at', hex(clone.contents()[0][0])) == before
+    assert 'branch 1 is rejected, but' in single.back_up()
+    assert has_alert(single) and single.restored() == single.contents()
+    assert single.restored('--branch', 1) == clone.contents()
+    kept = clone.contents()[0][0]
+    night(clone)
+    clone.truncate(kept)
+    night(clone)
+    single.back_up('--full')
+    night(single)
+    assert sides(single) == [[1, 3], [4]] and single.restored() == single.contents()
+    decide_for(single)
+    night(single)
+    assert branches(single) == [4]
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('operation', ['truncation', 'restore'])
+def test_the_branch_that_was_left_is_continued(single: Site, clone: Site, operation: str) -> None:
+    shared = clone.contents()[0][0]
+    clone.commit({0: b'removed'})
+    if operation == 'truncation':
+        clone.truncate(shared)
+    else:
+        clone.truncate(0)
+        succeeds('--restore', clone.folder, *address(clone.cluster))
+    clone.commit({0: b'clone'})
+    clone.back_up()
+    assert single.restored() == clone.contents()
+    night(single)
+    assert is_undecided(single) and has_alert(single) and sides(single) == [[1, 2], [3]]
+    decide_for(single)
+    assert single.restored() == single.contents()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('restores_rejected', [False, True])
+def test_a_restore_in_place_joins_its_side(single: Site, clone: Site,
+                                           restores_rejected: bool) -> None:
+    night(single, clone)
+    own = clone.contents()[0][0]
+    night(clone)
+    clone.truncate(own)                 # a timeline that `single` has never been on
+    night(clone)
+    succeeds(single.folder, '--make-default', '--branch', 3)
+    single.truncate(0)
+    succeeds('--restore', single.folder, *address(single.cluster),
+             *['--branch', 1] * restores_rejected)
+    single.commit({0: b'restored'})
+    single.back_up()
+    assert has_alert(single) == restores_rejected
+    assert single.restored() == (clone if restores_rejected else single).contents()
+
+
 @on_both_media
 def test_both_are_saved_night_after_night(single: Site, clone: Site) -> None:
     for _ in range(3):
@@ -88,7 +210,8 @@ def test_both_are_saved_night_after_night(single: Site, clone: Site) -> None:
     clone.back_up_with(lambda: False, full=True, inform=clone.said.append)
     assert 'making a new full backup' not in clone.said
     assert branches(single) == [1, 2]
-    assert single.restored() == single.restored('--at', '2100-01-01-00') == single.contents()
+    assert is_undecided(single) and is_undecided(single, '--at', '2100-01-01-00')
+    assert single.restored('--branch', 1) == single.contents()
     assert single.restored('--branch', 2) == clone.contents()
     assert 'branch 2: full backup, DIVERGED' in succeeds('--list', single.folder)
     for number, site in enumerate([single, clone], 1):
@@ -97,37 +220,48 @@ def test_both_are_saved_night_after_night(single: Site, clone: Site) -> None:
         alert = dict(health.problems(described(site.cluster)))[health.DIVERGED]
         assert 'the backup in %s has' % site.open().path in alert
 
+    single.back_up('--full')
+    night(single)
+    assert is_undecided(single) and sides(single) == [[1, 3], [2]]
     decide_for(single)
     night(single)
-    assert branches(single) == [3]
-    night(clone, single)                # its job was not stopped
-    assert has_alert(single) and single.restored() == single.contents()
+    assert branches(single) == [4] and single.restored() == single.contents()
 
 
 @pytest.mark.release
-def test_production_is_alerted_if_the_clone_comes_first(single: Site, clone: Site) -> None:
-    night(clone, single)
-    assert single.restored('--branch', 2) == single.contents()
-    decide_for(single)
+def test_a_decision_before_the_first_backup_of_a_side(single: Site, clone: Site) -> None:
     night(clone)
-    assert single.restored() == single.contents()
+    single.commit({0: b'production'})
+    assert 'rejected branch 1' in single.back_up('--make-default')
+    night(clone)
+    assert sides(single) == [[1], [2]] and single.restored() == single.contents()
 
 
 @pytest.mark.release
-def test_only_the_truncation_of_production_counts(single: Site, clone: Site) -> None:
+def test_a_truncation_stays_on_its_side(single: Site, clone: Site) -> None:
     shared = single.contents()[0][0]
     own = clone.commit({0: b'clone'})
     kept = single.commit({0: b'kept'})
     night(single)
-    for tid in own, shared:
-        clone.commit({0: b'removed'})
-        clone.truncate(tid)
-        night(clone)
-        assert single.restored() == single.contents()
-        assert single.restored('--branch', branches(single)[-1]) == clone.contents()
-    single.truncate(kept)
+    for site, tid in (clone, own), (clone, shared), (single, kept):
+        site.commit({0: b'removed'})
+        site.truncate(tid)
+        night(site)
+        assert is_undecided(single)
+        assert single.restored('--branch', branches(single)[-1]) == site.contents()
+    assert sides(single) == [[1, 4], [2, 3]]
+
+
+@pytest.mark.release
+def test_a_cluster_that_fits_both_sides_begins_a_third(
+        single: Site, clone: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr('neo.backup.saving.appending.FILE_SIZE', 1)
+    shared = single.contents()[0][0]
     night(single, clone)
-    assert single.restored() == single.contents()
+    clone.commit({0: b'removed'})
+    clone.truncate(shared)
+    night(clone)
+    assert sides(single) == [[1], [2], [3]]
 
 
 @pytest.mark.release
@@ -137,13 +271,12 @@ def test_a_clone_that_is_rolled_back_before_its_first_backup(single: Site, clone
     night(single)
     clone.truncate(shared)
     night(clone)
-    assert single.restored() == single.contents()
+    assert is_undecided(single)
 
 
 @pytest.mark.release
-@pytest.mark.parametrize('is_clone', [False, True])
-def test_a_forced_start_from_a_copy_of_one_disk(tmp_path: Path, is_clone: bool) -> None:
-    """Only a clone commits while the original still does."""
+@pytest.mark.parametrize('drops_commits', [False, True])
+def test_a_forced_start_from_a_copy_of_one_disk(tmp_path: Path, drops_commits: bool) -> None:
     with Cluster(storages=2, replicas=1, admin=True, mysql=()) as cluster, Cluster(
             admin=True, mysql=(), start=False) as other:
         original = Site(cluster, tmp_path)
@@ -151,10 +284,11 @@ def test_a_forced_start_from_a_copy_of_one_disk(tmp_path: Path, is_clone: bool) 
         copy_disks(original, other, 'storage1.sqlite*')
         wait_for(lambda: not other.ctl('start', '--force')[1], 'the start is forced')
         forced = Site(other, tmp_path)
-        if is_clone:
-            forced.commit({0: b'clone'})
+        if not drops_commits:
+            night(forced)
+            assert original.restored() == forced.contents()
         night(original, forced, forced)
-        assert original.restored() == (original if is_clone else forced).contents()
+        assert is_undecided(original) and has_alert(forced)
 
 
 @pytest.mark.release
@@ -183,14 +317,15 @@ def test_an_emptied_cluster(single: Site, is_restored: bool) -> None:
     before = single.contents()
     single.truncate(0)
     night(single, single)
-    assert has_alert(single) and single.restored() == before
+    assert has_alert(single) and is_undecided(single)
     if is_restored:
         single.truncate(0)
         assert 'has not changed' in fails(single.folder, *address(single.cluster), '--make-default')
-        assert 'branch 2 diverged' in succeeds('--restore', single.folder, *address(single.cluster))
+        succeeds('--restore', single.folder, *address(single.cluster), '--branch', 1)
         assert single.contents() == before
-    else:
-        decide_for(single)
+        night(single)
+        assert is_undecided(single) and sides(single) == [[1, 3], [2]]
+    decide_for(single)
     night(single)
     assert not has_alert(single) and single.restored() == single.contents()
 
@@ -205,7 +340,7 @@ def test_a_clone_with_a_continuous_backup(single: Site, clone: Site) -> None:
     wait_for(lambda: list(clone.folder.glob('0002-*-%016x.*' % tid)), 'the file')
     follower.signal(signal.SIGTERM)
     assert follower.wait() == 0
-    assert branches(single) == [1, 2] and single.restored() == single.contents()
+    assert branches(single) == [1, 2] and is_undecided(single)
 
 
 @pytest.mark.release
@@ -225,6 +360,47 @@ def test_neo_2_4_keeps_the_default_too(single: Site, clone: Site, tmp_path: Path
         old_neobackup('--restore', '--to-filestorage', path, '-b', blobs, *options)
         with closing(FileStorage(path, blob_dir=blobs, read_only=True)) as storage:
             assert contents(storage, Site.OIDS) == site.contents()
+
+
+def neo_2_5(site: Site, *arguments: object) -> str:
+    status, said = old_programs.run(former.Releases(NEO_2_5), site.cluster,
+                                    'neo.scripts.neobackup', site.folder, *arguments)
+    assert status == 0, said
+    return str(said)
+
+
+@pytest.mark.release
+def test_neo_2_5_expires_neither_side(single: Site, clone: Site) -> None:
+    expiry = '--expire', '--keep', '1h', '-y'
+    night(single, clone)
+    for options in (), ('--full',):
+        single.back_up(*options)
+        assert 'nothing expires until you decide' in neo_2_5(single, *expiry)
+    succeeds(single.folder, '--make-default', '--branch', 1)
+    assert 'nothing expires until you decide' in neo_2_5(single, *expiry)
+    clone.back_up('--make-default')
+    assert 'full backup 1 expires on' in neo_2_5(single, *expiry, '-n')
+    path = single.directory / 'old.fs'
+    assert 'from branch 4' in neo_2_5(single, '--restore', '--to-filestorage', path, '-b',
+                                      path.with_suffix('.blobs'))
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('options', [(), ('--full',), ('--make-default',)])
+def test_a_fork_of_neo_2_5_is_undecided(single: Site, clone: Site, options: tuple[str]) -> None:
+    for site in single, clone:
+        site.commit({0: site.cluster.masters.encode()})
+        neo_2_5(site, *address(site.cluster))
+    neo_2_5(single, *address(single.cluster), *options)
+    before = branches(single)
+    assert is_undecided(single) and 'hosts: not recorded' in single.refused()
+    succeeds('--check', single.folder, *address(single.cluster))
+    assert has_alert(single)
+    night(single)
+    assert branches(single) == before
+    succeeds(single.folder, '--make-default', '--branch', 2)
+    night(clone)
+    assert branches(single) == [2] and single.restored() == clone.contents()
 
 
 def test_a_backup_does_not_start_among_live_data(single: Site, tmp_path: Path) -> None:

@@ -139,13 +139,9 @@ def test_a_mark_of_incomplete_data_counts_until_a_backup_is_completed(folder: Di
     assert folder.ends_incomplete
 
 
-def test_a_diverged_branch_is_undecided_until_the_next_full_backup(folder: Directory) -> None:
-    add(folder, summary(0, 1, diverged=True))
-    assert folder.current is None and folder.undecided == folder.branches
+def test_each_side_of_a_fork_gets_an_extent(folder: Directory) -> None:
     add(folder, summary(0, 1, 2, 2))
-    assert not folder.undecided
     add(folder, summary(0, 1, 3, 3, diverged=True))
     add(folder, summary(1, 2, 4, 2, parent=2, fork=1))
-    assert [branch.number for branch in folder.undecided] == [3]
     folder.record_extent()
     assert {extent.branch for extent in folder.extents} == {3, 4}

@@ -225,9 +225,10 @@ def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
         wait_for(lambda: not cluster.ctl('start', '--force')[1], 'the start is forced')
         site.storage = cluster.client(cache_size=0)
         site.commit({1: b'later'})
-        assert 'rolled back' in site.back_up()
+        assert 'branch 2 diverged' in site.back_up() and 'has forked' in site.refused()
+        succeeds(site.folder, '--make-default', '--branch', 2)
         assert site.restored() == site.contents() and site.contents()[0][1] == b'kept'
-        assert site.restored('--branch', 1) == site.restored('--at', hex(lost)) == then
+        assert site.restored('--branch', 1) == site.restored('--at', hex(lost), '--branch', 1) == then
 
 
 def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
@@ -260,10 +261,10 @@ def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
     assert 'a different database' in fails('--restore', site.folder, *address(cluster),
                                        '-y', '--object', hex(oid), '--at', hex(lost))
     assert 'branch 2 diverged' in site.back_up()
-    assert site.restored() == then
+    assert 'has forked' in site.refused()
     site.back_up('--make-default')
     assert site.restored() == site.contents()
-    assert site.restored('--at', hex(lost)) == then
+    assert site.restored('--at', hex(lost), '--branch', 1) == then
 
 
 @pytest.mark.release

@@ -72,7 +72,8 @@ def test_only_the_first_oids_are_named(folder: Directory) -> None:
 
 def test_unfinished_and_diverged_backups_are_no_predecessors(folder: Directory) -> None:
     for copy in range(1, 5):
-        add(folder, summary(0, 1, copy, copy, complete=copy != 2, diverged=copy == 3))
+        add(folder, summary(0, 1, copy, copy, complete=copy != 2, diverged=copy == 3,
+                            follows=(1, 2) if copy == 4 else ()))
     assert predecessors(folder) == folder.branches[:1]
 
 

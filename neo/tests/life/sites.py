@@ -30,6 +30,8 @@ class Site:
     handed out by it, or by the clusters whose history it continues.  `packed` is the version up to
     which it was packed while it served, `imported` the last one of a restore or a migration."""
 
+    was_forced = False                  # so its backups may fork
+
     def __init__(self, name: str, directory: Path, true: Clock, zones: int = 0,
                  **shape: Any) -> None:
         self.name, self.clock = name, Clock(true)
@@ -82,6 +84,7 @@ class Site:
             self.connect()
 
     def force_start(self) -> None:
+        self.was_forced = True
         if not poll(lambda: not self.ctl('start', '--force', '-y')[1], DEADLINE, .1):
             self.must('start', '--force', '-y')
         self.cluster.wait_running()

@@ -389,3 +389,26 @@ def test_a_killed_restore(machines: Machines) -> None:
         machines.restore()
         machines.job()
         assert machines.contents() == expected and machines.backups() == [last, last]
+
+
+@pytest.mark.release
+def test_a_fork_is_met_before_the_cluster_is_emptied(machines: Machines) -> None:
+    site = machines.application()
+    site.commit({0: b'production'})
+    wanted = site.contents()
+    machines.job()
+    site.truncate(0)
+    site.commit({0: b'emptied by mistake'})
+    machines.job()
+    machines.replace()
+    machines.application().commit({0: b'started too early'})
+    before = machines.contents()
+    said = machines.restore('-y', status=1).partition('branch 2:')[0]
+    assert machines.contents() == before
+    _, *words = advised(said, 'To restore this branch, run `neoctl restore %s`')
+    machines.restore(*words, '-y')
+    assert machines.contents() == wanted
+    assert not run(*advised(said, 'run `neobackup --make-default --branch %d %s`'))[0]
+    machines.replace()
+    machines.restore()
+    assert machines.contents() == wanted

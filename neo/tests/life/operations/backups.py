@@ -12,6 +12,7 @@ from ....backup.medium.interface import Medium
 from ....backup.medium.local import LocalMedium
 from ....backup.store.directory import Directory
 from ....backup.store.errors import BackupError
+from ....backup.store.sides import head_of
 from ....cluster.table.blob_settings import arguments_of
 from ....local.process import poll
 from ....protocol.types import Bucket
@@ -92,6 +93,21 @@ def _interrupt(life: Life, *arguments: object) -> None:
     life.say('neobackup is killed -> %d' % process.kill())
 
 
+def _decide(life: Life, site: Site, backup: Backup) -> None:
+    """End a fork as an operator would.  All operations except a forced start explain themselves."""
+    with backup.medium() as medium, Directory(medium).reading() as folder:
+        disputed = folder.undecided or folder.continued
+    if not disputed:
+        return
+    if not site.was_forced:
+        raise Violation('needless fork', life.command('neobackup', '--list', *backup.place)[0])
+    own = [branch for branch in disputed if branch.complete and branch.last == site.head.tid]
+    if own and (life.damaged or life.rnd.random() < .5):
+        life.must('neobackup', *backup.place, '--make-default', '--branch', own[-1].number)
+    else:
+        life.must('neobackup', *backup.place, '--make-default', *site.address)
+
+
 def _back_up(life: Life, site: Site, *options: str, off_site: bool = False,
              excuses: tuple[str, ...] = ()) -> None:
     """It may fail with a message that has one of the `excuses`."""
@@ -115,6 +131,7 @@ def _back_up(life: Life, site: Site, *options: str, off_site: bool = False,
         raise Violation('refused', said)
     life.backups[key] = backup
     backup.oids |= site.oids
+    _decide(life, site, backup)
     found = restored(life, backup)
     backup.heads += [before, found]
     if not site.upstream and found.state != before.state:
@@ -197,7 +214,8 @@ def stop_continuous_backup(life: Life) -> None:
 
     def has_all() -> bool:
         with suppress(BackupError, FileNotFoundError), Directory(str(path)).reading() as folder:
-            return bool(folder.current and folder.current.last == site.head.tid)
+            return any(head.complete and head.last == site.head.tid
+                       for head in map(head_of, folder.sides))
         return False
     if not poll(lambda: has_all() or not process.runs, DEADLINE, .05):
         raise Violation('backup is stuck', 'it lacks %s: %s' % (site.head, process.tail()))
@@ -205,10 +223,11 @@ def stop_continuous_backup(life: Life) -> None:
     if process.wait():
         if 'neoctl check' not in process.log():         # it has met a lost record
             raise Violation('crash', process.tail(20))
-    elif (found := restored(life, backup)).state != site.head.state:
+        return
+    _decide(life, site, backup)
+    if (found := restored(life, backup)).state != site.head.state:
         raise Violation('wrong state', 'the backup ends with %s, not %s' % (found, site.head))
-    else:
-        life.backups[path.name, 0] = backup
+    life.backups[path.name, 0] = backup
 
 
 @operation(2, when=lambda life: backup_of(life, life.live),
