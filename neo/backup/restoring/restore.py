@@ -108,9 +108,6 @@ class BackupSide(Side):
                         yield metadata, own
                         self.read_bytes = start + (stop - start) * number // file.transactions
 
-    def data_size(self) -> int:
-        return self.bytes_up_to(self.point)
-
     def bytes_up_to(self, tid: int) -> int:
         """Estimate the size of the transactions up to this one, with their blobs."""
         for (file, end), (start, stop) in zip(self._chain, pairwise(self._offsets)):
