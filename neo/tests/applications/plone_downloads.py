@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -53,6 +53,7 @@ ADD_ON_ZCML = '''<page xmlns="http://namespaces.zope.org/browser" name="hex" for
     class="add_on.Hex" permission="zope2.View" />
 <adapter factory="add_on.LinkedFile" for="plone.app.contenttypes.interfaces.ILink"
     provides="plone.rfc822.interfaces.IPrimaryFieldInfo" />'''
+VIRTUAL_HOST = 'rewrite ^(.*)$ /VirtualHostBase/http/$http_host/VirtualHostRoot$1 break;\n'
 NGINX = '''
 user nobody nogroup;
 daemon off;
@@ -70,7 +71,6 @@ http {
     server {
         listen %s;
         proxy_cache $http_x_cache_zone;
-        rewrite ^(.*)$ /VirtualHostBase/http/$http_host/VirtualHostRoot$1 break;
         %s
     }
 }
@@ -121,8 +121,13 @@ def add_file(plone: Plone, folder: str, id: str, data: bytes, type: str = 'image
 
 @pytest.fixture(scope='module')
 def nginx(plone: Plone, tmp_path_factory: Any) -> Iterator[str]:
-    directory = tmp_path_factory.mktemp('nginx')
-    locations = (EXAMPLE / 'nginx.conf').read_text()
+    locations = VIRTUAL_HOST + (EXAMPLE / 'nginx.conf').read_text()
+    with running_nginx(plone, tmp_path_factory.mktemp('nginx'), locations) as host:
+        yield host
+
+
+@contextmanager
+def running_nginx(plone: Plone, directory: Path, locations: str) -> Iterator[str]:
     locations = locations.replace('http://127.0.0.1:8080', plone.process.up)
 
     def answers() -> bool:
@@ -194,6 +199,32 @@ def test_a_private_file_needs_a_login(browser: Browser) -> None:
         response = fetch(browser.site + path)
         assert 'require_login' in response.headers['Location']
         assert b'X-Amz' not in response.headers.as_bytes() + response.body
+
+
+@pytest.mark.parametrize('is_redirected', [True, False])
+def test_downloads_are_routed_past_volto(plone: Plone, tmp_path: Path, is_redirected: bool) -> None:
+    locations = (EXAMPLE / 'volto.conf').read_text().replace('/Plone/', '/%s/' % SITE)
+    locations += 'location ~ / { return 200 frontend; }\n'
+    if not is_redirected:
+        streaming = (EXAMPLE / 'nginx.conf').read_text()
+        locations = locations.replace('# proxy_set_header', 'proxy_set_header')
+        locations += streaming[streaming.index('location @neo_blob'):]
+    plone.ask('POST', SITE + '/@addons/plone.restapi/install')
+    token = plone.ask('POST', SITE + '/@login', login=USER[0], password=USER[1])['token']
+    with running_nginx(plone, tmp_path, locations) as host:
+        browser = Browser(host, is_redirected)
+        browser.site = host + '/'
+        assert fetch(host + '/public').body == b'frontend'
+        assert fetch(host + '/small/@@download/file').body == b'small'
+        assert browser.download('++api++/public/@@download').body == DATA
+        named = browser.download('public/@@download/file/%C3%A9%20%3F.svg')
+        assert named.headers.get_filename() == 'é ?.svg'
+        secret = 'private/secret/@@download/file'
+        for login in {'Cookie': 'auth_token=' + token}, LOGIN:
+            assert browser.download(secret, login).body == DATA[1:]
+        for stranger in {}, {'Cookie': 'auth_token=expired'}:
+            assert fetch(browser.site + secret, stranger).status == 401
+        assert fetch(browser.site + secret, LOGIN, 'DELETE').status == 403
 
 
 def test_zope_answers_the_rest(browser: Browser) -> None:

@@ -44,6 +44,7 @@ def test_a_store_sends_an_attachment(cluster: Cluster, kind: Any) -> None:
         response = fetch(storage.blob_url(*place, **options))
         assert (response.status, response.body) == (200, DATA)
         assert response.headers.get_content_disposition() == 'attachment'
+        assert response.headers.get_all('Cache-Control') == ['private, no-store']
         assert 'X-Injected' not in response.headers
         return response.headers
     assert headers()['Content-Type'] == BINARY
@@ -60,6 +61,9 @@ def test_a_store_sends_an_attachment(cluster: Cluster, kind: Any) -> None:
     part = fetch(url, {'Range': 'bytes=100-131'})
     assert (part.status, part.body) == (206, DATA[100:132])
     assert fetch(url.replace('attachment', 'inline')).status == 403
+    if kind.__name__ != 'Garage':       # it sends a range without the signed headers
+        assert part.headers['Cache-Control'] == 'private, no-store'
+    assert fetch(url.replace('private', 'public')).status == 403
     assert fetch(url.partition('?')[0]).status == 403
     assert fetch(url, method='HEAD').status == 403
     brief = storage.blob_url(*place, expires=1)
@@ -75,6 +79,23 @@ def test_signing_does_not_contact_the_store(cluster: Cluster, tmp_path: Path) ->
         assert not files(tmp_path)
         assert fetch(url).body == DATA
         assert store.count('GET', '/blobs/') == 1
+
+
+@pytest.mark.parametrize('region, name, endpoint, expected', [
+    ('eu-central-2', 'media', '', 'https://media.s3.eu-central-2.amazonaws.com'),
+    ('eu-west-1', 'media', '', 'https://media.s3.eu-west-1.amazonaws.com'),
+    ('eu-south-1', 'my.media', '', 'https://s3.eu-south-1.amazonaws.com/my.media'),
+    ('eu-central-2', 'media', 'https://store.example', 'https://store.example/media')])
+def test_a_url_names_the_host_of_its_region(region: str, name: str, endpoint: str, expected: str,
+                                            monkeypatch: Any) -> None:
+    """These URLs are only signed, never fetched."""
+    bucket = new_prefix()._replace(name=name, prefix='main', endpoint=endpoint)
+    monkeypatch.setenv('AWS_DEFAULT_REGION', region)
+    monkeypatch.setenv('AWS_IGNORE_CONFIGURED_ENDPOINT_URLS', 'true')
+    with closing(BucketClient(bucket)) as client:
+        address, _, query = client.signed_url('file', 60, {}).partition('?')
+    assert address == expected + '/main/file'
+    assert parse_qs(query)['X-Amz-Credential'][0].endswith('/%s/s3/aws4_request' % region)
 
 
 def test_revisions_without_a_url(cluster: Cluster) -> None:

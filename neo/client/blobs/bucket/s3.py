@@ -143,6 +143,7 @@ class S3:
         self._used_endpoint = client.meta.endpoint_url
         client.meta.events.register('before-call.s3.DeleteObjects', _add_md5)
         client.meta.events.register_first('choose-signer.s3.GetObject', _choose_url_signer)
+        client.meta.events.register('before-parameter-build.s3.GetObject', _use_regional_host)
         client.meta.events.register('before-sign.s3', _send_at_once)
         client.meta.events.register('after-call.s3', self._note_answer)
         if self.fence is not None:
@@ -366,6 +367,12 @@ def content_md5(data: bytes) -> str:
 def _choose_url_signer(signature_version: object, **_: Any) -> str | None:
     """Sign URLs with version 4.  In older regions, botocore would use the obsolete version 2."""
     return 's3v4-query' if signature_version in ('v4-query', 's3v4-query') else None
+
+
+def _use_regional_host(context: dict[str, Any], **_: Any) -> None:
+    """Sign URLs for the host that requests use.  botocore would name Amazon's global one, which
+    does not serve the regions that were opened since 2019."""
+    context['use_global_endpoint'] = False
 
 
 def _send_at_once(request: Any, **_: Any) -> None:
