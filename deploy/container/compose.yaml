@@ -9,6 +9,8 @@ name: ${COMPOSE_PROJECT_NAME:?write COMPOSE_PROJECT_NAME=NAME into the file .env
 x-cluster: &cluster
   NEO_CLUSTER: test
   NEO_MASTERS: master:10000
+  # The admin node warns unless there is a backup of at most this age.
+  NEO_BACKUP_MAX_AGE: ${BACKUP_MAX_AGE-26h}
   # Only containers on the same network can reach the nodes.
   NEO_INSECURE: "yes"
   TMPDIR: /var/lib/neo

@@ -10,6 +10,14 @@ data:
   BACKUP_KEY_FILE: /run/secrets/neo-backup/backup.key
   AWS_CONFIG_FILE: /run/secrets/neo-backup/backup-aws.conf
 ---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: neo-backup-age
+data:
+  # The admin nodes warn unless there is a backup of at most this age.
+  NEO_BACKUP_MAX_AGE: 26h
+---
 apiVersion: batch/v1
 kind: CronJob
 metadata:

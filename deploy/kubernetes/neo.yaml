@@ -71,6 +71,8 @@ spec:
           image: registry.example.com/neo
           command: [neoadmin]
           envFrom:
+            # It comes with backup.yaml.  A value in the next ConfigMap takes precedence.
+            - configMapRef: {name: neo-backup-age, optional: true}
             - configMapRef: {name: neo}
             # The credentials of the bucket, if blobs are in S3.
             - secretRef: {name: neo-s3, optional: true}

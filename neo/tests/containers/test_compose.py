@@ -89,6 +89,11 @@ def test_checkouts_share_no_volumes_and_no_images() -> None:
             assert service['image'].endswith(':${COMPOSE_PROJECT_NAME}')
 
 
+def test_a_stopped_backup_job_is_noticed() -> None:
+    settings = load('compose.yaml')['services']['admin']['environment']
+    assert settings['NEO_BACKUP_MAX_AGE'] == '${BACKUP_MAX_AGE-26h}'    # `:-` could not be emptied
+
+
 def test_the_blob_cache_stays_out_of_the_original_blobs() -> None:
     settings = dict(line.split('=') for line in instructions(PLONE, 'ENV'))
     cache, originals = Path(settings['NEO_BLOB_DIR']), Path('/data/blobstorage')

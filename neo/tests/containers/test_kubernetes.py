@@ -66,6 +66,15 @@ def test_no_node_is_restarted_because_others_are_down() -> None:
     assert {it['livenessProbe']['httpGet']['path'] for it in pod['containers']} == {'/live'}
 
 
+def test_a_stopped_backup_job_is_noticed() -> None:
+    found = resources(DEPLOY)
+    admin = found['StatefulSet']['spec']['template']['spec']['containers'][0]
+    assert found['ConfigMap/neo-backup-age']['data'] == {'NEO_BACKUP_MAX_AGE': '26h'}
+    # The later source wins, so a site keeps the age that it has put into `neo`.
+    assert [source['configMapRef'] for source in admin['envFrom'][:2]] == [
+        {'name': 'neo-backup-age', 'optional': True}, {'name': 'neo'}]
+
+
 def test_the_nodes_require_a_secret() -> None:
     assert resources(DEPLOY)['ConfigMap']['data']['NEO_SECRET_FILE']
 

@@ -45,9 +45,12 @@ class Compose:
         self.lab.say('the health check says ' + expected)
 
     def expect_ok(self) -> None:
+        self.expect_status('"status": "OK"')
+
+    def expect_status(self, text: str) -> None:
         def check() -> None:
             status = self.run('curl --silent http://127.0.0.1:9998/status')
-            expect('"status": "OK"' in status, status)
+            expect(text in status, status)
         wait_until(check)
         self.expect_health('healthy')
 

@@ -42,7 +42,7 @@ def _try_a_cluster(compose: Compose) -> None:
     refusal = compose.run('podman-compose down -v 2>&1 || true')
     expect('into the file .env' in refusal, 'a checkout without a project name says ' + refusal)
     compose.type(*compose.lab.adapt([name], {'neo$(date +%s)': 'container'}), start)
-    compose.expect_ok()
+    compose.expect_status('"why": "no backup is known"')
     summary = compose.type(show)
     expect('RUNNING' in summary and 'any 1 storage, no machine' in summary, summary)
     for node in NODES:

@@ -95,6 +95,9 @@ class Pods:
                                   'the cluster would not survive the loss of a pod'))
         for container in kubelet.containers:
             kubelet.podman.expect_confined('neo-0-' + container['name'])
+        expect('none is known' in self._exec(show), 'the summary does not miss the backup')
+        back_up = self._lab.manual.quoted(PAGE, BACKUP, 'kubectl create job')
+        self._run_job(back_up, 0, 'has cluster main up to')
 
     def refuse_a_stranger(self) -> None:
         command = ['env', 'NEO_SECRET_FILE=', 'NEO_WAIT_TIMEOUT=1s', *COMMITTER]
