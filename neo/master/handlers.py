@@ -8,7 +8,7 @@ from ..protocol.packets import (AlertsSent, BackupKept, ConflictsMet, DescribeAc
                                 DescribeConflicts, DescribeVitals, DiskFull, ExpectLoad,
                                 ForgetAdmin, KeepNotes, ReportBackup, ReportBackupCheck,
                                 ReportDivergence, ReportMigration, TidsAcknowledged)
-from ..protocol.types import Backup, ClusterState, HoldKind, NodeKind
+from ..protocol.types import Backup, ClusterState, NodeKind
 from .serving.parts import MasterWithServing
 
 ADMIN = NodeKind.ADMIN
@@ -53,8 +53,9 @@ def report_backup(master: MasterWithServing, peer: Peer, packet: ReportBackup,
     last = master.serving.transactions.last_told
     if packet.tid > last:
         raise refused('the backup ends after the last transaction, %s', tid_text(last))
-    if is_partial(master.serving.completeness.reason):      # that backup must not end a warning
-        master.answer(peer, request_id, ReportBackup.Answer())
+    is_extra = master.serving.holds.is_exporting(peer) and master.serving.registry.has_directory()
+    if is_extra or is_partial(master.serving.completeness.reason):
+        master.answer(peer, request_id, ReportBackup.Answer())      # it must not end a warning
         return
     backup = Backup(packet.tid, max(0.0, float(master.now - packet.age)))
     master.backups.report(peer, request_id, backup)
@@ -64,8 +65,9 @@ def report_backup(master: MasterWithServing, peer: Peer, packet: ReportBackup,
 @handles(ReportBackupCheck, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def report_check(master: MasterWithServing, peer: Peer, packet: ReportBackupCheck,
                  request_id: int) -> None:
-    known = [entry.path for entry in master.serving.registry.of_kind(HoldKind.BACKUP)]
-    if not packet.is_missing or packet.directory in known:
+    if not packet.is_missing:
+        master.backups.set_found(packet.directory, True)
+    if master.serving.registry.has_had_backup(packet.directory):
         master.backups.checked(packet.directory, packet.passed)
     answer_when_durable(master, peer, request_id, ReportBackupCheck.Answer())
 

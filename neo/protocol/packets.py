@@ -1166,8 +1166,8 @@ class BackupKept:
 class ReportBackupCheck:
     """Report the result of `neobackup --check`.  A failure is a problem of the cluster until a
     check of that directory has passed, or for 30 days.  Read-only clients may send this.  Answered
-    once storages have recorded it.  A backup that `is_missing` counts only if the cluster knows its
-    directory: the path may be mistyped."""
+    once storages have recorded it.  A backup that `is_missing` counts only if the cluster knows
+    that its directory had one: the path may be mistyped, or the first backup still to come."""
     directory: Label
     passed: Bool
     is_missing: New(Bool, False, since=6)

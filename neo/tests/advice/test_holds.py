@@ -130,6 +130,7 @@ def test_namesakes_are_retired_by_id_and_the_last_ends_the_failed_check():
     for name in '00000001', NIGHTLY:
         assert desk.talk.node.backups.failed_check()
         neoctl('retire', name, '--force')
+    desk.talk.client().say(ReportBackupCheck('/srv/backup', False, is_missing=True))
     assert not holds(neoctl) and not desk.talk.node.backups.failed_check()
 
 
@@ -161,7 +162,7 @@ def test_a_directory_beyond_the_limit_is_listed_too():
     assert len(neoctl('print', 'holds').splitlines()) == key
 
 
-@pytest.mark.parametrize('key, name', [(0, 'last-backup'), (2, 'db1:/2')], ids=['export', 'new'])
+@pytest.mark.parametrize('key, name', [(0, 'last-backup'), (2, 'db1:/2')], ids=['tool', 'new'])
 def test_retire_leaves_a_later_backup_of_the_same_transaction(key, name):
     desk = settled()
     back_up(desk, 1, NIGHTLY)
@@ -169,7 +170,7 @@ def test_retire_leaves_a_later_backup_of_the_same_transaction(key, name):
     if key:
         back_up_once(desk, key)
     else:
-        back_up(desk, 0, '')
+        report(desk, HoldHistory(HoldKind.BACKUP, None, 0))
     neoctl = Stepped(desk.talk, desk.storages)
     neoctl('retire', NIGHTLY)
     assert holding(neoctl) == [name]

@@ -1,5 +1,6 @@
 """Monitoring says whether the present data has a backup, and reports failed jobs."""
 import json
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ from ZODB.utils import p64
 
 from neo.admin import alert_problems, prometheus
 from neo.cluster.monitoring import health
+from neo.copying.migration import Interrupted
 
 from ..advice import advised
 from ..daemons import Cluster, wait_for
@@ -148,7 +150,9 @@ def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
     fails(*check)                       # there is nothing to back up yet
     assert not problems(cluster)
     site.commit({1: b'data'})
+    fails(*check)                       # nothing is damaged or lost: the backup is still empty
     site.back_up()
+    assert not problems(cluster)
     file = site.files()[0]
     intact = file.read_bytes()
     file.write_bytes(intact[:-1])
@@ -179,6 +183,50 @@ def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
     succeeds(*check)
     text = problems(cluster)[health.BACKUP_CHECK]
     assert 'not mounted' in text and str(site.folder) + ' failed' not in text
+
+
+@pytest.mark.release
+def test_a_vanished_mirror_is_reported(watched: Site) -> None:
+    site, cluster = watched, watched.cluster
+    site.commit({1: b'data'})
+    site.back_up()
+    mirror = shutil.copytree(site.folder, site.directory / 'mirror')
+    succeeds('--check', mirror, *address(cluster))
+    assert_lasts(cluster)
+    shutil.rmtree(mirror)
+    fails('--check', mirror, *address(cluster))
+    site.back_up()
+    assert str(mirror) in problems(cluster)[health.BACKUP_CHECK]
+    shutil.copytree(site.folder, mirror)
+    succeeds('--check', mirror, *address(cluster))
+    assert not problems(cluster)
+
+
+@pytest.mark.release
+def test_the_check_of_an_unfinished_first_backup_leaves_no_alert(watched: Site) -> None:
+    site, cluster = watched, watched.cluster
+    for oid in range(5):
+        site.commit({oid: b'data'})
+    calls = iter([False] * 2)
+    with pytest.raises(Interrupted):
+        site.back_up_with(lambda: next(calls, True))
+    assert site.files()
+    assert 'no backup was completed' in fails('--check', site.folder, *address(cluster))
+    site.back_up()
+    assert not problems(cluster)
+
+
+@pytest.mark.release
+def test_an_export_does_not_hide_the_age_of_the_backup(watched: Site) -> None:
+    site, cluster = watched, watched.cluster
+    saved = site.commit({1: b'one'})
+    site.back_up()
+    site.commit({1: b'two'})
+    for _ in 'a new file', 'nothing to add':
+        export = cluster.process('export', 'neo.scripts.neomigrate', '-s', cluster.masters, '-c',
+                                 cluster.name, '-d', site.directory / 'Data.fs')
+        assert export.wait() == 0
+        assert described(cluster).backup.last.tid == saved
 
 
 def test_the_backup_of_another_cluster_raises_no_alert(watched: Site) -> None:

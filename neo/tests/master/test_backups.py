@@ -3,8 +3,11 @@ from typing import Any
 
 from pytest import approx
 
-from neo.protocol.packets import BackupKept, DescribeIds, Error, KeepBackup, ReportBackup
-from neo.protocol.types import MAX_ID, Backup, ErrorCode
+from neo.protocol.limits import HoldLimits
+from neo.protocol.packets import (BackupKept, DescribeIds, Error, HoldHistory, KeepBackup,
+                                  ReportBackup)
+from neo.protocol.types import MAX_ID, Backup, ErrorCode, HoldKind
+from neo.protocol.versions import NEO_2_2
 
 from .conversation import running
 
@@ -51,3 +54,38 @@ def test_a_report_counts_although_its_client_has_left() -> None:
     other.say(ReportBackup(0, 0))
     storage.reply(KeepBackup)
     assert other.hears(ReportBackup.Answer)
+
+
+def test_an_export_counts_only_without_a_backup_directory() -> None:
+    talk, (storage,) = running()
+    export = HoldHistory(HoldKind.BACKUP, 0, 0)
+    first_run = HoldHistory(HoldKind.BACKUP, 0, 0, new_key=1)
+    later_run = HoldHistory(HoldKind.BACKUP, 0, 1)
+    long_ago = int(HoldLimits().backup) + 1000
+
+    def counts(hold: HoldHistory | None, age: int, **claims: Any) -> bool:
+        client = talk.client(**claims)
+        if hold:
+            client.say(hold)
+        client.say(ReportBackup(0, age))
+        if storage.hears(KeepBackup):
+            storage.reply(KeepBackup)
+        client.take(ReportBackup.Answer)
+        return bool(talk.node.backups.age()[1] == approx(age, abs=2))
+
+    assert counts(export, long_ago)
+    assert counts(later_run, long_ago - 10)
+    assert not counts(export, 0)        # however long ago that job has stopped
+    assert counts(None, 100)            # the site has moved to a tool of its own
+    assert counts(export, 90)
+    assert counts(first_run, 80)
+    assert not counts(export, 0)
+    assert counts(None, 70)
+    assert counts(export, 60)
+    assert counts(later_run, 50)
+    assert counts(None, 40)
+    assert not counts(export, 0)
+    assert counts(export, 30, version=NEO_2_2)      # its neobackup looks the same
+    registry = talk.node.serving.registry
+    registry.retire(registry.get(HoldKind.BACKUP, 1))
+    assert counts(export, 20)

@@ -18,6 +18,15 @@ def test_failures_are_bounded_and_expire() -> None:
     assert '/weekly' in text and '/retired' not in text
 
 
+def test_the_mirror_that_was_checked_longest_ago_is_forgotten() -> None:
+    backups = Simulation(storages=1).start().primary().backups
+    for number in range(last_backup.MAX_FOUND):
+        backups.set_found('/weekly', True)
+        backups.set_found('/once/%d' % number, True)
+    assert backups.was_found('/weekly') and backups.was_found('/once/1')
+    assert not backups.was_found('/once/0')
+
+
 def test_invalid_notes_are_ignored() -> None:
     master = Simulation(storages=1).start().primary()
     master.notes.put(last_backup.FAILED_CHECK, 1 << 62, texts=('/x',))

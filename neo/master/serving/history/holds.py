@@ -214,6 +214,12 @@ class Holds:
         else:
             self._importers[peer] = None
 
+    def is_exporting(self, peer: Peer) -> bool:
+        """Return whether this client copies the history, but into no backup directory.  NEO 2.2
+        names no directory in its first run."""
+        entry = self.running.get(peer)
+        return entry is not None and not entry.key and peer.version >= FINALIZED
+
     def backed_up(self, peer: Peer, backup: Backup) -> None:
         """Hold the history for the directory in which this client has completed a backup."""
         entry, now = self.running.get(peer), self.now()

@@ -125,6 +125,18 @@ class Registry:
         kept = self._tables.in_force.policies.keep_history or 0
         return self._now() < entry.time + kept + self.limit(entry)
 
+    def has_directory(self) -> bool:
+        """Return whether neobackup backs this cluster up: it has made the last backup, however long
+        ago, or one of its directories still holds packs back."""
+        if self._keys_of_last_backup():
+            return True
+        return any(self.is_holding(entry) for entry in self.of_kind(BACKUP) if not entry.is_one_off)
+
+    def has_had_backup(self, path: str) -> bool:
+        """Return whether data was saved there, or a check has found some."""
+        written = [entry.path for entry in self.of_kind(BACKUP) if entry.copied]
+        return path in written or self._backups.was_found(path)
+
     def not_upgraded(self, kind: int) -> list[Dependent]:
         """Return those that still hold packs back, and need the previous release's formats."""
         return sorted([entry for entry in self.of_kind(kind)
@@ -191,6 +203,7 @@ class Registry:
         # Checks are reported by path, which another host may use too.
         if entry.path not in [other.path for other in self.of_kind(BACKUP)]:
             self._backups.checked(entry.path, passed=True)
+            self._backups.set_found(entry.path, False)
             self._backups.set_diverged(entry.path, is_undecided=False)
 
     def release(self, holder: str) -> str:
