@@ -18,7 +18,7 @@ from ZODB.utils import p64
 from ... import __version__
 from ...cluster.ids import tid_at
 from ...cluster.table.cluster_version import TOO_OLD
-from ...protocol.versions import NEO_2_2, NEO_2_3, NEO_2_4, PREAMBLE_SIZE, PRESENT
+from ...protocol.versions import NEO_2_2, NEO_2_3, PREAMBLE_SIZE, PRESENT
 from ...setup.deploy.agent import older_applications
 from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, PREVIOUS, Releases
@@ -177,7 +177,7 @@ def check_version(cluster: Cluster, is_finalized: bool) -> Any:
 ], ids=['upgraded', 'older admin', 'older primary'])
 @pytest.mark.long
 def test_the_summary_shows_the_oldest_release(upgraded: list[str], text: str) -> None:
-    releases = Releases(NEO_2_4)
+    releases = Releases(PREVIOUS)
     releases.upgraded.update(upgraded, COMMANDS)
     with Cluster(admin=True, spawn=releases) as cluster:
         wait_complete(cluster)

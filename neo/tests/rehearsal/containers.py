@@ -61,7 +61,7 @@ def _try_a_cluster(compose: Compose) -> None:
 def _start_previous_release(compose: Compose) -> None:
     lab = compose.lab
     plone_image.provide(compose.podman)
-    compose.run('rm .env; git reset --hard ' + PREVIOUS_COMMIT)
+    compose.run('echo COMPOSE_PROJECT_NAME=container > .env; git reset --hard ' + PREVIOUS_COMMIT)
     compose.follow('Plone')
     compose.run("sed -i '1i # The operator has changed this file.' compose.yaml")
     compose.expect_release(PREVIOUS_RELEASE)

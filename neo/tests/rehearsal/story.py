@@ -173,7 +173,7 @@ def _install_previous_release(site: Site) -> None:
     *prepare, deploy = manual.block(*INSTALLATION)
     site.type(prepare)
     site.lab.substitute('cluster-version leaves a new cluster unfinalized, instead of an upgrade')
-    setting = manual.quoted('upgrades', 'New clusters', 'cluster-version')
+    setting = 'cluster-version = 2.2'
     site.on('zope', r"printf '[master]\n%s\n' >> %s" % (setting, SETTINGS))
     site.type([deploy])
     site.on('zope', 'sed -i /^cluster-version/d ' + SETTINGS)
