@@ -105,8 +105,7 @@ def report_migration(master: MasterWithServing, peer: Peer, packet: ReportMigrat
 
 @handles(ExpectLoad, sender=NodeKind.CLIENT)
 def expect_load(master: MasterWithServing, peer: Peer, packet: ExpectLoad, request_id: int) -> None:
-    for storage in master.members.storages.values():
-        master.send(storage, packet)
+    """Ignore this hint from a client of NEO 2.5."""
 
 
 @handles(KeepNotes, sender=NodeKind.STORAGE)
