@@ -7,7 +7,7 @@ from neo.protocol.limits import HoldLimits
 from neo.protocol.packets import (BackupKept, DescribeIds, Error, HoldHistory, KeepBackup,
                                   ReportBackup)
 from neo.protocol.types import MAX_ID, Backup, ErrorCode, HoldKind
-from neo.protocol.versions import NEO_2_2
+from neo.protocol.versions import NEO_2_2, NEO_2_3
 
 from .conversation import running
 
@@ -83,6 +83,8 @@ def test_an_export_counts_only_without_a_backup_directory() -> None:
     assert counts(None, 70)
     assert counts(export, 60)
     assert counts(later_run, 50)
+    assert counts(later_run, 45)
+    assert not counts(export, 0, version=NEO_2_3)
     assert counts(None, 40)
     assert not counts(export, 0)
     assert counts(export, 30, version=NEO_2_2)      # its neobackup looks the same
