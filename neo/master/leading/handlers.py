@@ -2,16 +2,20 @@
 import logging
 
 from ...cluster.nodes.master_list import addresses_in
-from ...cluster.nodes.node import Peer, Refused, handles, refused
+from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
 from ...cluster.nodes.quorum import grants_term
 from ...cluster.table.cluster_version import TOO_OLD, is_too_old
 from ...protocol.packets import (Canvass, ChangeMasters, ClusterStateChanged, CompareMasters,
                                  ConfirmTerm, DescribeMaster, MasterListKnown, RequestTerm,
                                  SetPrimary, TableInForce, TakeOver, WriteTable)
 from ...protocol.types import ClusterState, Copies, ErrorCode, NodeKind, TableKey
+from ..cluster import Cluster
+from ..members import Members
 from ..serving.parts import MasterWithServing
+from ..tables import Tables
 from .add_and_drop import Change
 from .candidate import Ballot
+from .state import State
 from .still_primary import ConfirmationRound
 
 RECOVERING = ClusterState.RECOVERING
@@ -169,7 +173,7 @@ def write_table(master: MasterWithServing, peer: Peer, packet: WriteTable, reque
     master.voter.written[key] = table
     master.voter.elected()
     former = master.reason
-    _follow_cluster(master)
+    _follow_cluster(master, master.state, master.cluster, master.members, master.tables)
     members.part_with_misnamed()
     master.status.change(ClusterState.RECOVERING, master.redirection.text(), logging.DEBUG)
     if master.reason != former:
@@ -179,19 +183,18 @@ def write_table(master: MasterWithServing, peer: Peer, packet: WriteTable, reque
     master.answer(peer, request_id, WriteTable.Answer(key))
 
 
-def _follow_cluster(master: MasterWithServing) -> None:
+def _follow_cluster(node: Node, state: State, cluster: Cluster, members: Members,
+                    tables: Tables) -> None:
     """Adopt the cluster of the primary's table.  Nothing may remain of another one, such as a
     cluster whose creation was abandoned: this master would mix the two if it became the primary."""
-    state = master.state
-    members = master.members
-    if master.cluster.id not in (None, state.cluster_id):
-        master.tables.forget()
+    if cluster.id not in (None, state.cluster_id):
+        tables.forget()
     members.adopt(state.members)
     members.name_masters()
-    master.cluster.follow(state)
+    cluster.follow(state)
     for storage in list(members.storages.values()):
         if storage.data.cluster_id not in (None, state.cluster_id):
-            master.part(storage, 'it belongs to another cluster than the primary')
+            node.part(storage, 'it belongs to another cluster than the primary')
 
 
 @handles(TableInForce, sender=MASTER)
@@ -206,7 +209,7 @@ def table_in_force(master: MasterWithServing, peer: Peer, packet: TableInForce,
         master.state.put(in_force=table)
         # As after a restart: a storage of another cluster can no longer displace this one.
         if master.cluster.id != master.state.cluster_id:
-            _follow_cluster(master)
+            _follow_cluster(master, master.state, master.cluster, master.members, master.tables)
         master.cluster.certain = True
         master.durable()
         master.membership.table_committed()
