@@ -24,6 +24,7 @@ from .survey import Survey
 
 GAIN = .1                       # of its size: files are rewritten if that frees at least so much
 AT_ONCE = .15                   # of the expired files: no more is written before some are removed
+AT_LEAST = MiB                  # bytes that may always be written at once
 OF_FREE_SPACE = .5              # an erasure may write so much instead
 
 Group = list[Summary]           # consecutive files of one branch
@@ -47,7 +48,7 @@ def consolidate(directory: Directory, state: State, keep: float,
     survey = Survey(directory, horizon)
     yield from survey.read()
     groups, count = plan(survey, horizon, erasure), 0
-    room = max(MiB, AT_ONCE * directory.size(survey.findings))
+    room = max(AT_LEAST, AT_ONCE * directory.size(survey.findings))
     if erasure:
         room = max(room, OF_FREE_SPACE * _free_space(directory))
     for files in groups:
@@ -79,7 +80,8 @@ def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None) -> li
     """Return the groups to rewrite, each into one file, the most rewarding first.  The file at the
     horizon always comes last: its rewrite records that the work is done."""
     findings = survey.findings
-    limit = min(LARGE, max(MiB, AT_ONCE / 3 * sum(found.left for found in findings.values())))
+    total = sum(found.left for found in findings.values())
+    limit = min(LARGE, max(AT_LEAST, AT_ONCE / 3 * total))
     groups: list[Group] = []
     left = 0.0
     for file, _ in horizon.chain:

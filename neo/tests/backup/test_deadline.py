@@ -42,7 +42,7 @@ LARGE = 20_000                  # bytes that stay, so that no rewrite pays
 @pytest.fixture(autouse=True)
 def small_portions(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make each LARGE file a group and a portion of its own."""
-    monkeypatch.setattr(consolidation, 'MiB', LARGE // 2)
+    monkeypatch.setattr(consolidation, 'AT_LEAST', LARGE // 2)
 
 
 @pytest.fixture(params=['directory', 'bucket'])
@@ -123,6 +123,16 @@ def test_each_pack_meets_its_deadline_with_one_rewrite_per_period(folder: Direct
     assert list(versions.values()) == [1, *expected]
 
 
+def test_between_two_erasures_only_the_gain_counts(folder: Directory) -> None:
+    night(folder, 1, {1: LARGE, 2: b'old', 3: b'old'})
+    night(folder, 11, {2: b'new'}, packed=11, after=1)
+    run(folder, 21)
+    erased = first_file(folder)
+    night(folder, 12, {3: LARGE}, packed=12)
+    assert run(folder, 22)
+    assert first_file(folder) == erased
+
+
 def test_a_file_without_removed_data_is_not_rewritten(folder: Directory) -> None:
     first = night(folder, 1, {1: LARGE})
     night(folder, 2, {2: LARGE}, packed=2)
@@ -175,7 +185,7 @@ def test_a_clock_that_was_ahead_does_not_extend_the_deadline(folder: Directory) 
 
 def test_without_room_an_erasure_says_so_and_ends_despite_new_packs(
         folder: Directory, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(consolidation, 'OF_FREE_SPACE', 0)
+    monkeypatch.setattr(consolidation, 'OF_FREE_SPACE', 1e-15)
     messages: list[str] = []
     folder.medium.coordination.notify = messages.append
     with_three_secrets(folder)
@@ -184,7 +194,7 @@ def test_without_room_an_erasure_says_so_and_ends_despite_new_packs(
     list(sweep(folder, print))
     assert 'lacks the room' in messages[0]
     assert confirmation(folder) is None
-    assert 'idle' in warning(folder, 24, 4)
+    assert 'idle' in warning(folder, 23, 4)
     current, = folder.branches
     earlier = find_horizon(folder, current, state_on(22), 2 * KEEP)
     assert due_erasure(folder, current, earlier, state_on(22), 2 * KEEP) is None
@@ -282,9 +292,9 @@ def test_a_merged_or_rewritten_first_file_may_predate_its_pack(folder: Directory
 
 
 def test_a_rewrite_does_not_make_its_pack_seem_overdue(folder: Directory) -> None:
-    night(folder, 1, {1: LARGE})
-    night(folder, 11, {}, packed=1, after=1)
-    run(folder, 21)
+    night(folder, 2, {1: LARGE, 2: LARGE}, after=0)
+    night(folder, 11, {}, packed=1, after=2)
+    run(folder, 22)
     assert not warning(folder, 40, 11)
     night(folder, 12, {1: LARGE}, packed=12)
     run(folder, 22)
@@ -296,6 +306,11 @@ def test_damage_postpones_the_erasure(folder: Directory) -> None:
     lose(folder, night(folder, 3, {}))
     assert not run(folder, 22)
     assert 'damaged or missing' in warning(folder, 22)
+
+
+def test_a_backup_without_any_intact_file_has_no_deadline(folder: Directory) -> None:
+    damage(folder, night(folder, 1, {}))
+    assert not warning(folder, 30)
 
 
 def test_an_older_full_backup_postpones_the_erasure(folder: Directory) -> None:
