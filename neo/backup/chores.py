@@ -61,8 +61,7 @@ class Chores:
     def run(self, copy: Callable[[], Iterator[None]]) -> Generator[None, None, None]:
         """Run the chores; `copy` makes a full backup.  New commits wait for each step, so a call
         that can take long belongs `in_thread`."""
-        has_forked = any(branch.is_diverged for branch in self._directory.branches)
-        is_diverged = has_forked and self._copying.is_diverged(self._copying.read_state())
+        is_diverged = self._is_diverged()
         if not is_diverged:
             yield from self._maintain_pins()
         if not self._coordination.has_other_expiry:
@@ -88,6 +87,10 @@ class Chores:
         if warning and warning != self._postponement:
             self._notify(warning)
         self._postponement = warning
+
+    def _is_diverged(self) -> bool:
+        has_forked = any(branch.is_diverged for branch in self._directory.branches)
+        return has_forked and self._copying.is_diverged(self._copying.read_state())
 
     def _complete(self) -> Iterator[None]:
         state = self._copying.read_state()
@@ -234,6 +237,8 @@ class Chores:
             return
         state = self._copying.read_state()
         if state.incomplete or self._directory.ends_incomplete or self._directory.undecided:
+            return
+        if self._is_diverged():         # a rejected clone may have another `--keep`, or clock
             return
         if self._clock and self._directory.current and not self._clock.allows(
                 state.time, self._notify):

@@ -23,8 +23,8 @@ def question(directory: Directory, options: Namespace,
         yield from report.provenance(directory, branch)
         try:
             choose(directory.branches, options.at, branch.number)
-        except BackupError as error:
-            yield '  In this branch, %s' % error
+        except BackupError:
+            yield '  This branch lacks the requested point in time: see --list'
         else:
             yield '  ' + advice(branch.number)
         if branch.complete:

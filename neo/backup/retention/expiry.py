@@ -37,6 +37,7 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
     """Work within `directory.expiring`.  Raises Interrupted or BackupError."""
     if not directory.may_remove:
         raise BackupError('nothing expires: these credentials cannot delete in %s' % directory.path)
+    branches = directory.branches
     in_dispute = _in_dispute(directory)
     try:
         with closing(_chores(directory, state, keep, clock, notify)) as steps:
@@ -44,6 +45,9 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
                 if stop():
                     raise Interrupted
                 directory.give_turn()
+                if directory.branches is branches:
+                    continue
+                branches = directory.branches
                 if _in_dispute(directory) != in_dispute:
                     raise BackupError('the backup has just forked, or a rejected branch was'
                                       ' continued, so nothing more expires: see --list')

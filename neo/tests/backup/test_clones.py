@@ -157,6 +157,8 @@ def test_a_rejected_branch_is_continued(single: Site, clone: Site) -> None:
     clone.truncate(kept)
     night(clone)
     single.back_up('--full')
+    night(clone)
+    assert sides(single) == [[1, 3], [2, 4]]
     night(single)
     assert sides(single) == [[1, 3], [4]] and single.restored() == single.contents()
     decide_for(single)

@@ -38,7 +38,8 @@ def test_a_refreshed_clone_does_not_become_the_default(single: Site, clone: Site
     assert status == 0, said
     staging.edit()
     said = clone.back_up()
-    assert single.restored() == single.contents()
+    assert 'has forked' in single.refused()
+    assert single.restored('--branch', 1) == single.contents()
     assert 'NOT the default' in said
 
 

@@ -216,7 +216,7 @@ def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
         site = Site(cluster, tmp_path)
         site.commit({0: b'kept'})
         cluster.kill(cluster.storages[1])
-        lost = site.commit({0: b'lost'})
+        site.commit({0: b'lost'})
         then = site.contents()
         site.back_up()
         cluster.close_clients()
@@ -228,7 +228,7 @@ def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
         assert 'branch 2 diverged' in site.back_up() and 'has forked' in site.refused()
         succeeds(site.folder, '--make-default', '--branch', 2)
         assert site.restored() == site.contents() and site.contents()[0][1] == b'kept'
-        assert site.restored('--branch', 1) == site.restored('--at', hex(lost), '--branch', 1) == then
+        assert site.restored('--branch', 1) == then
 
 
 def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:

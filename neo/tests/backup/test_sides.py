@@ -6,6 +6,8 @@ import pytest
 
 from neo.backup.restoring.choice import Undecided, choose_point
 from neo.backup.restoring.restore import facts_at
+from neo.backup.retention.clock import ClockGuard
+from neo.backup.retention.expiry import expire, state_of_backup
 from neo.backup.retention.old_full_backups import expired_copies, remove_expired
 from neo.backup.source.source import State
 from neo.backup.store.directory import Directory
@@ -167,6 +169,26 @@ def test_only_a_continued_side_is_kept(folder: Directory, by_new_branch: bool) -
         add(folder, summary(45, 46, 2, 2, diverged=True))
     assert expired(folder) == [3] and chosen(folder) == 1
     assert decide(folder, 1) and 2 in expired(folder)
+
+
+def test_a_side_that_is_continued_during_an_expiry_stays(folder: Directory) -> None:
+    def continue_once() -> bool:
+        if not folder.continued:
+            add(folder, summary(45, 46, 2, 2, diverged=True))
+        return False
+
+    fork(folder)
+    decide(folder, 1)
+    with pytest.raises(BackupError, match='nothing more expires'):
+        expire(folder, later(), KEEP, ClockGuard(folder, KEEP, True), print, continue_once)
+    assert chosen(folder, 46, 2) == 2
+
+
+def test_the_expiry_of_a_rejected_timeline_needs_no_cluster(folder: Directory) -> None:
+    full(folder, 1, 10, history=b'other')
+    full(folder, 2, 20, diverged=True, holes=(Hole(1, 20, True),))
+    decide(folder, 2)
+    assert expired_copies(folder, state_of_backup(folder, 0), 0)
 
 
 def test_a_decision_for_an_earlier_branch_of_a_side(folder: Directory) -> None:
