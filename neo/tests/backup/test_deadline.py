@@ -297,7 +297,8 @@ def test_a_rewrite_does_not_make_its_pack_seem_overdue(folder: Directory) -> Non
     run(folder, 22)
     assert not warning(folder, 40, 11)
     night(folder, 12, {1: LARGE}, packed=12)
-    run(folder, 22)
+    assert run(folder, 22) and run(folder, 22)      # two portions
+    assert first_file(folder).rewrite
     assert not warning(folder, 30, 12, incomplete=Incomplete.RESTORE)
 
 

@@ -71,10 +71,11 @@ def test_a_recent_pack_gets_its_dates(folder: Directory) -> None:
         LATER_STAY, frees(0)]
 
 
-def test_an_old_pack_frees_superseded_records_and_blobs(folder: Directory) -> None:
+@pytest.mark.parametrize('day', [12, 30], ids=['for the gain', 'for the deadline'])
+def test_an_old_pack_frees_superseded_records_and_blobs(folder: Directory, day: int) -> None:
     with_pack(folder)
-    assert named(folder) == [points_before(2)]
-    assert preview(folder) == ['would remove ' + points_before(2), LATER_STAY, frees(.2)]
+    assert named(folder, day) == [points_before(2)]
+    assert preview(folder, day) == ['would remove ' + points_before(2), LATER_STAY, frees(.2)]
 
 
 def test_nothing_expires_in_a_damaged_backup(folder: Directory) -> None:

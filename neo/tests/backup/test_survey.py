@@ -146,6 +146,13 @@ def test_only_pruning_frees_an_emptied_transaction(folder: Directory, pruned: in
     assert found.gain / folder.size([FILE.name]) == pytest.approx(emptied / total if pruned else 0)
 
 
+def test_a_pruned_deletion_that_may_be_needed_is_no_gain(folder: Directory) -> None:
+    add(folder, FILE, [begun(1), DELETION, begun(2), OTHER])
+    found = surveyed(folder, Facts(2, pruned=2)).findings[FILE.name]
+    assert found.has_remains
+    assert found.gain == 0
+
+
 def test_other_work_runs_during_both_passes_over_a_file(
         folder: Directory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr('neo.backup.retention.survey.STEP', 3)
