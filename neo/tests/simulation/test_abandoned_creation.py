@@ -83,3 +83,17 @@ def test_the_storage_with_data_wins(masters, empty, has_state, mishap):
         assert not sim.world.exits
         assert not sim.world.violations
     assert step > 10
+
+
+def test_masters_that_have_met_a_stray_storage_create_a_cluster_after_a_restart():
+    sim = starting(1, masters=3, empty=1, has_state=True)
+    sim.restart('S1')
+    assert sim.run_for(5, partial(is_decided, sim))
+    sim.kill('S1')
+    assert not sim.run_for(10, sim.running)
+    assert 'which belongs to a cluster' in sim.world.node('M1').reason
+    for name in sim.master_names:
+        sim.kill(name)
+        sim.restart(name)
+        sim.run_for(2)
+    assert sim.run_for(30, sim.running)
