@@ -25,6 +25,8 @@ def choose_point(directory: Directory, wanted: Span | None, number: int | None) 
     sides = [side for side in directory.sides if not side[0].is_rejected]
     if number is not None or not sides:
         return choose(branches, wanted, number)
+    if directory.has_lost_decision:
+        raise Undecided
     if len(sides) == 1:
         return _on_side(directory, sides[0], wanted)
     if wanted and not isinstance(wanted, OrLatest) and not any(it.problem for it in branches):

@@ -39,6 +39,7 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
         raise BackupError('nothing expires: these credentials cannot delete in %s' % directory.path)
     branches = directory.branches
     in_dispute = _in_dispute(directory)
+    decision = directory.decisions.latest
     try:
         with closing(_chores(directory, state, keep, clock, notify)) as steps:
             for _ in steps:
@@ -48,6 +49,9 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
                 if directory.branches is branches:
                     continue
                 branches = directory.branches
+                if directory.decisions.latest != decision:
+                    raise BackupError('the default branch has just been decided again, so nothing'
+                                      ' more expires: see --list')
                 if _in_dispute(directory) != in_dispute:
                     raise BackupError('the backup has just forked, or a rejected branch was'
                                       ' continued, so nothing more expires: see --list')

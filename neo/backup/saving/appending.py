@@ -184,8 +184,14 @@ class Copying:
         """Return the tip of the complete branch that the cluster continues, on any side.  One side
         may be the beginning of another, so the longest counts."""
         heads = [head for head in map(head_of, self._directory.sides) if head.complete]
-        heads.sort(key=lambda head: (head.last, not head.is_diverged), reverse=True)
-        return next(filter(None, (self._continued(head, state) for head in heads)), None)
+        heads.sort(key=lambda head: (head.end, not head.is_diverged), reverse=True)
+        for head in heads:
+            if tip := self._continued(head, state):
+                return tip
+            is_on_timeline = head.origin and head.origin.history == state.history
+            if head.problem and is_on_timeline and self._has(head.end, state):
+                break                   # its own side needs a new full backup
+        return None
 
     def _side(self, state: State) -> Side:
         """Return the side that the cluster is on.  An empty one means that the backup forks."""

@@ -20,6 +20,7 @@ UNPROVEN = 1                    # in place of a tid: the cluster may have had a 
 class Evidence(NamedTuple):
     """That a cluster is on a side; the strongest kind comes first."""
     shared: int                 # the last tid that both have
+    is_restored: bool           # a restore without --branch may have brought that tid back
     timeline: int               # the position of the side's timeline among those of the cluster
     left_at_end: bool           # the side's last tid was the cluster's last on that timeline
     is_in_use: bool             # the side was not rejected, or has been continued since
@@ -61,7 +62,9 @@ class Lineage:
                 shared = UNPROVEN
         if not shared:
             return None
-        return Evidence(shared, len(self._state.cuts) - len(cuts) if is_known else -1,
+        return Evidence(shared,
+                        is_restored=bool(emptied) and shared > UNPROVEN and not head.is_rejected,
+                        timeline=len(self._state.cuts) - len(cuts) if is_known else -1,
                         left_at_end=bool(cuts) and cuts[0].last == head.end,
                         is_in_use=not head.is_rejected or head in self._directory.continued)
 
@@ -84,6 +87,8 @@ class Lineage:
         # Only restored transactions have tids that were issued before.
         if not self._source.has_transactions(0, emptied[-1].last):
             return 0
+        if self._was_continued_elsewhere(head_of(side)):
+            return 0
         if len(self._directory.sides) > 1:
             for limit in sorted([emptied[-1].last, head_of(side).end], reverse=True):
                 tid = self._last_of_cluster(limit)
@@ -91,6 +96,15 @@ class Lineage:
                     if tid and any(last_tid(self._directory, it, tid) == tid for it in side):
                         return tid
         return UNPROVEN
+
+    def _was_continued_elsewhere(self, branch: Branch) -> bool:
+        """Return whether the branch ends with a commit that the emptied cluster has neither issued
+        nor restored, and that is newer than the last decision."""
+        if self._state.incomplete:      # the restore may still get there
+            return False
+        issued = max(cut.last for cut in self._state.cuts)
+        decided = self._directory.decisions.latest.last
+        return branch.end > max(issued, decided) and not self._has(branch.end)
 
     def _last_of_cluster(self, limit: int) -> int:
         return bisect_left(range(limit), True,

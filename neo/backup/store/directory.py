@@ -286,6 +286,11 @@ class Directory:
         return [branch for branch in self.branches if branch.is_diverged and not branch.is_rejected]
 
     @property
+    def has_lost_decision(self) -> bool:
+        """Whether a damaged decision may have rejected a branch, even within a single side."""
+        return bool(self.decisions.problem) and len(self.branches) > 1
+
+    @property
     def continued(self) -> list[Branch]:
         """The branches of the rejected sides that have grown since.  They do not expire."""
         ends = self.decisions.latest.rejected
@@ -420,7 +425,8 @@ class Directory:
     def decide(self, branch: Branch) -> bool:
         """Make this branch the default, as the writer.  Return False if nothing was to decide."""
         current = self.current
-        if current and current.number == branch.number and not (self.undecided or self.continued):
+        is_open = self.undecided or self.continued or self.has_lost_decision
+        if current and current.number == branch.number and not is_open:
             return False
         decision = decision_for(branch, self.branches, time.time())
         self.decisions.add(decision)

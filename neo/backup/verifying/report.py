@@ -105,6 +105,8 @@ def divergence(directory: Directory) -> str:
         return ('%s diverged from branch %d: %s. Until you decide, nothing expires, and a restore'
                 ' of a later point needs --branch. %s'
                 % (_named(directory.undecided), default.number, WHY_DIVERGED, DECIDE))
+    if directory.has_lost_decision:
+        return '%s. %s' % (directory.decisions.problem, DECIDE)
     if directory.continued:
         return ('branch %d is rejected, but a cluster has continued it, so it does not expire.'
                 ' Restores still follow the decision. %s'
@@ -115,6 +117,8 @@ def divergence(directory: Directory) -> str:
 def rejection(directory: Directory) -> str:
     """Return the consequence of a new decision."""
     rejected = [branch for branch in directory.branches if branch.is_rejected]
+    if not rejected:
+        return 'no branch is rejected'
     return ('rejected %s, which --branch can still restore for one retention period'
             % _named(rejected))
 
@@ -145,7 +149,7 @@ def suspensions(facts: Facts) -> Iterator[str]:
 def problems(directory: Directory) -> list[str]:
     found = [text for _, text in sorted(directory.damaged.items())]
     found += [branch.problem for branch in directory.branches if branch.problem]
-    if directory.decisions.problem and directory.undecided:
+    if directory.has_lost_decision:
         found.append(directory.decisions.problem)
     return found
 

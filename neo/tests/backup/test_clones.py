@@ -204,6 +204,50 @@ def test_a_restore_in_place_joins_its_side(single: Site, clone: Site,
     assert single.restored() == (clone if restores_rejected else single).contents()
 
 
+def restore_in_place(site: Site, *options: object) -> None:
+    site.truncate(0)
+    succeeds('--restore', site.folder, *address(site.cluster), *options)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('is_continued', [False, True])
+def test_production_goes_on_before_a_restored_clone_is_saved(single: Site, clone: Site,
+                                                             is_continued: bool) -> None:
+    night(single)
+    restore_in_place(clone)
+    if is_continued:
+        night(single)
+    night(clone)
+    if is_continued:
+        assert is_undecided(single)
+    else:
+        assert single.restored() == clone.contents()
+
+
+@pytest.mark.release
+def test_a_restore_of_a_common_point_leaves_the_rejected_side(single: Site, clone: Site) -> None:
+    shared = single.contents()[0][0]
+    clone.commit({0: b'rejected'})
+    night(single)
+    clone.back_up()
+    succeeds(single.folder, '--make-default', '--branch', 1)
+    restore_in_place(clone, '--at', hex(shared))
+    night(clone)
+    assert not has_alert(clone) and clone.restored() == clone.contents()
+
+
+@pytest.mark.release
+def test_damage_does_not_move_production_to_an_idle_clone(single: Site, clone: Site) -> None:
+    night(single)
+    clone.back_up()
+    succeeds(single.folder, '--make-default', '--branch', 1)
+    with single.open().reading() as folder:
+        last = folder.branches[0].files[-1].name
+    (single.folder / str(last)).unlink()
+    single.back_up()
+    assert not has_alert(single) and single.restored() == single.contents()
+
+
 @on_both_media
 def test_both_are_saved_night_after_night(single: Site, clone: Site) -> None:
     for _ in range(3):
@@ -385,6 +429,18 @@ def test_neo_2_5_expires_neither_side(single: Site, clone: Site) -> None:
     path = single.directory / 'old.fs'
     assert 'from branch 4' in neo_2_5(single, '--restore', '--to-filestorage', path, '-b',
                                       path.with_suffix('.blobs'))
+
+
+@pytest.mark.release
+def test_neo_2_5_does_not_prefer_a_truncated_clone(single: Site, clone: Site) -> None:
+    night(single, clone)
+    kept = clone.contents()[0][0]
+    clone.commit({0: b'removed'})
+    clone.truncate(kept)
+    night(clone)
+    path = single.directory / 'old.fs'
+    assert 'UTC) from branch 1' in neo_2_5(single, '--restore', '--to-filestorage', path, '-b',
+                                           path.with_suffix('.blobs'))
 
 
 @pytest.mark.release

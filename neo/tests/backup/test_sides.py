@@ -184,6 +184,18 @@ def test_a_side_that_is_continued_during_an_expiry_stays(folder: Directory) -> N
     assert chosen(folder, 46, 2) == 2
 
 
+def test_a_side_that_is_chosen_during_an_expiry_stays(folder: Directory) -> None:
+    def decide_again() -> bool:
+        decide(folder, 2)
+        return False
+
+    fork(folder)
+    decide(folder, 1)
+    with pytest.raises(BackupError, match='nothing more expires'):
+        expire(folder, later(), KEEP, ClockGuard(folder, KEEP, True), print, decide_again)
+    assert chosen(folder) == 2
+
+
 def test_the_expiry_of_a_rejected_timeline_needs_no_cluster(folder: Directory) -> None:
     full(folder, 1, 10, history=b'other')
     full(folder, 2, 20, diverged=True, holes=(Hole(1, 20, True),))
@@ -199,6 +211,22 @@ def test_a_decision_for_an_earlier_branch_of_a_side(folder: Directory) -> None:
     assert sides(folder) == [[1], [2, 3]] and expired(folder) == [3]
     assert decide(folder, 2)
     assert chosen(folder) == 2 and expired(folder) == [3]
+
+
+def test_a_damaged_decision_may_have_divided_a_side(folder: Directory) -> None:
+    first = full(folder, 1, 10, 20)
+    full(folder, 2, 10, 30, follows=(1,))
+    decide(folder, 1)
+    destroy(folder, '0000-0001.decision')
+    with Directory(folder.path).reading() as again:
+        with pytest.raises(Undecided):
+            chosen(again)
+        assert report.divergence(again) and report.problems(again) and not expired(again)
+        assert decide(again, 2) and chosen(again) == 2
+        assert report.rejection(again) == 'no branch is rejected'
+    destroy(folder, '0000-0002.decision')
+    folder.remove([first])
+    assert chosen(folder) == 2
 
 
 def test_a_later_fork_is_undecided_again(folder: Directory) -> None:
