@@ -18,7 +18,8 @@ from ..store.entries import BLOB, STARTS, STORED_BLOB, Entry
 from ..store.file_format import Erasure, Hole, Omitted, Summary
 from ..store.tasks import in_thread
 from .deadline import due_erasure, latest_erasure
-from .horizon import Horizon, expired_branches, facts_of, find_horizon, is_due, rolling_branch
+from .horizon import (Horizon, expired_branches, facts_of, find_horizon, is_due, rolling_branch,
+                      without_rejected_copies)
 from .merging import LARGE, SOME, doubled
 from .survey import Survey
 
@@ -137,7 +138,7 @@ def _summary(files: Group, survey: Survey, horizon: Horizon, is_last: bool) -> S
 def _with_erasure(directory: Directory, summary: Summary, files: Group, erasure: Erasure,
                   is_last: bool) -> Summary:
     if is_last:
-        chain = [file for file, _ in directory.branches[-1].chain]
+        chain = [file for file, _ in without_rejected_copies(directory)[-1].chain]
         earlier = [file for file in chain if file.name.after < files[0].name.after]
         erasure = erasure._replace(is_finished=True, omitted=sum(by_survey([*earlier, summary])))
     return summary._replace(erasure=erasure)
@@ -192,7 +193,7 @@ def _cut(directory: Directory, files: Group, hole: Hole) -> Generator[None, None
     losses = tuple([loss for loss in first.losses if loss.tid < hole.start])
     summary = first._replace(holes=(*earlier, hole), losses=losses,
                              omitted=first.omitted._replace(records=_omitted(files)))
-    return _write(directory, directory.branches[-1].number, summary, files,
+    return _write(directory, without_rejected_copies(directory)[-1].number, summary, files,
                   before(hole, directory.file_entries(first.name)))
 
 
@@ -210,7 +211,7 @@ def _write(directory: Directory, newest: int, summary: Summary, files: Group,
                 blobs += entry[0] == BLOB or entry[0] >= STORED_BLOB
             yield
         yield from in_thread(writer.sync)
-        if directory.branches[-1].number != newest:
+        if without_rejected_copies(directory)[-1].number != newest:
             return False
         latest = max(name.rewrite for branch in directory.branches for name in branch.names)
         name = files[0].name._replace(last=files[-1].name.last, rewrite=latest + 1)

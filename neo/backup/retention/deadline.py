@@ -68,7 +68,7 @@ def confirmation(directory: Directory) -> str | None:
     current = rolling_branch(directory)
     if current is None or is_in_doubt(directory) or _has_replaced_files(directory):
         return None
-    if UNSWEPT in directory.medium.names():
+    if len(directory.sides) > 1 or UNSWEPT in directory.medium.names():
         return None
     last = last_erasure(current)
     if not (last.number and last.is_finished):
@@ -79,7 +79,10 @@ def confirmation(directory: Directory) -> str | None:
 def postponement(directory: Directory, state: State, keep: float,
                  doubts_clock: bool = False) -> str | None:
     """Return a warning if the deadline has passed, and a guard keeps the data in the backup."""
-    last_by_then = _overdue(directory, state, keep)
+    rejected = [branch for branch in directory.branches if branch.is_rejected]
+    others = [branch for branch in directory.branches if not branch.is_rejected]
+    in_rejected = _overdue(rejected + others, state, keep) if rejected else None
+    last_by_then = in_rejected or _overdue(others, state, keep)
     if last_by_then is None:
         return None
     current = rolling_branch(directory)
@@ -91,6 +94,8 @@ def postponement(directory: Directory, state: State, keep: float,
         reason = 'the clock may be wrong: see --trust-clock'
     elif is_in_doubt(directory):
         reason = 'a file is damaged or missing. Run --check'
+    elif in_rejected:
+        reason = 'a rejected branch has not expired yet: see --list'
     elif current is None:
         reason = 'another full backup or an unfinished branch is still kept: see --list'
     elif age(state, 0, last_by_then) < keep:
@@ -107,9 +112,9 @@ def postponement(directory: Directory, state: State, keep: float,
     return 'the erasure of what packs have removed is postponed, because ' + reason
 
 
-def _overdue(directory: Directory, state: State, keep: float) -> int | None:
+def _overdue(branches: list[Branch], state: State, keep: float) -> int | None:
     """Return the last tid at the time of a pack whose deadline has passed, if there is one."""
-    branches = [branch for branch in directory.branches if branch.chain]
+    branches = [branch for branch in branches if branch.chain]
     if not branches:
         return None
     oldest_copy = [branch for branch in branches if branch.copy == branches[0].copy]

@@ -35,12 +35,20 @@ def facts_of(file: Summary) -> Facts:
     return file.facts or Facts(file.packed)
 
 
+def without_rejected_copies(directory: Directory) -> list[Branch]:
+    """Leave out the full backups that have only rejected branches.  They share no file with the
+    others, and expire on their own."""
+    copies = {branch.copy for branch in directory.branches if not branch.is_rejected}
+    return [branch for branch in directory.branches if branch.copy in copies]
+
+
 def rolling_branch(directory: Directory) -> Branch | None:
     """Return the current branch if its files may be rewritten.  An older full backup would still
     have to be compared with all that this one has."""
     current = directory.current
-    if (current is None or current.problem or current is not directory.branches[-1]
-            or any(branch.copy != current.copy for branch in directory.branches)):
+    branches = without_rejected_copies(directory)
+    if (current is None or current.problem or current is not branches[-1]
+            or any(branch.copy != current.copy or branch.is_rejected for branch in branches)):
         return None
     return current
 
@@ -49,7 +57,7 @@ def expired_branches(directory: Directory, current: Branch, state: State,
                      keep: float) -> list[Branch]:
     """Return the branches that ended, and were succeeded, before the retention period."""
     old = _old_links(current, state, keep)
-    return [branch for branch in directory.branches if old
+    return [branch for branch in directory.branches if old and not branch.is_rejected
             and branch.number < old[-1][0].name.branch and age(state, 0, branch.end) >= keep]
 
 

@@ -13,7 +13,7 @@ from ..verifying.losses import check_no_loss
 from .consolidation import before, dead_ends, plan
 from .deadline import confirmation, due_erasure, postponement
 from .horizon import (age, consolidated, facts_of, find_horizon, is_due, longest_wait, newly_packed,
-                      rolling_branch)
+                      rolling_branch, without_rejected_copies)
 from .merging import doubled
 from .old_full_backups import expired_copies, replaced_for
 from .survey import Survey
@@ -28,7 +28,7 @@ def expiring(directory: Directory, state: State, keep: float) -> list[str]:
     expired = expired_copies(directory, state, keep)
     lost = ['full backup %d' % copy for copy in sorted({branch.copy for branch in expired})]
     if not current.problem and all(branch in expired or branch.copy == current.copy
-                                   for branch in directory.branches):
+                                   for branch in without_rejected_copies(directory)):
         for files, _ in dead_ends(directory, current, state, keep):
             if files[0].name.branch not in [branch.number for branch in expired]:
                 lost.append('the end of branch %d' % files[0].name.branch)
@@ -82,6 +82,8 @@ class Preview:
                 deque(check_no_loss(directory, branch, current, self._state), 0)
                 yield 'would remove full backup %d, which ends with %s' % (
                     copy, tid_text(branch.last))
+            elif branch in directory.continued:
+                yield 'full backup %d stays, because it was continued after its rejection' % copy
             elif seconds is None:
                 yield 'full backup %d stays until a later one is complete and intact' % copy
             else:

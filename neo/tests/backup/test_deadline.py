@@ -15,7 +15,7 @@ from neo.backup.retention import consolidation
 from neo.backup.retention.clock import ClockGuard
 from neo.backup.retention.deadline import confirmation, due_erasure, postponement
 from neo.backup.retention.expiry import expire
-from neo.backup.retention.horizon import find_horizon
+from neo.backup.retention.horizon import find_horizon, rolling_branch
 from neo.backup.retention.merging import remove_merged
 from neo.backup.retention.preview import Preview, expiring
 from neo.backup.retention.unused_contents import sweep
@@ -333,6 +333,34 @@ def test_an_undecided_fork_is_reported(folder: Directory) -> None:
     with_secret(folder)
     night(folder, 20, {}, after=0, history=b'clone', diverged=True, **SECOND)
     assert 'has forked' in warning(folder, 22)
+
+
+@pytest.mark.parametrize('own, other', [(1, 2), (2, 1)])
+def test_a_continued_rejected_branch_keeps_only_its_own_data(folder: Directory, own: int,
+                                                             other: int) -> None:
+    for number in 1, 2:
+        night(folder, 1, {1: LARGE, 2: SECRET}, packed=1, branch=number, copy=number,
+              diverged=number == 2)
+    night(folder, 2, {2: b'anonymous'}, packed=2, branch=own, copy=own)
+    folder.decide(folder.branches[own - 1])
+    night(folder, 3, {}, after=1, branch=other, copy=other)
+    rejected = folder.branches[other - 1].names
+    assert expiring(folder, state_on(22), KEEP)
+    assert 'continued after' in ''.join(Preview(folder, state_on(22), KEEP).lines())
+    run(folder, 22)
+    list(sweep(folder, print))
+    assert folder.branches[other - 1].names == rejected
+    assert 'a rejected branch' in warning(folder, 22) and not confirmation(folder)
+    folder.remove(rejected)
+    assert not holds(folder)
+
+
+def test_no_file_of_a_rejected_branch_is_rewritten(folder: Directory) -> None:
+    night(folder, 1, {1: SECRET})
+    night(folder, 2, {1: b'anonymous'}, packed=2, **FORK)
+    for index in 0, 1:
+        folder.decide(folder.branches[index])
+        assert rolling_branch(folder) is None
 
 
 def test_incomplete_data_is_reported(folder: Directory) -> None:

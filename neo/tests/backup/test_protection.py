@@ -141,7 +141,8 @@ def test_a_full_backup_of_another_timeline_expires_only_with_the_cluster(single:
     single.commit({0: b'root'})
     single.back_up()
     single.truncate(0)
-    two_full_backups(single, single.folder, '--make-default')
+    succeeds('--restore', single.folder, *address(single.cluster))
+    two_full_backups(single, single.folder)
     command = *EXPIRE, single.folder, '--trust-clock'
     assert 'Name the cluster' in later(*command, status=1)
     assert 'removed 3 old files' in later(*command, *address(single.cluster))

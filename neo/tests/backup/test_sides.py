@@ -13,7 +13,7 @@ from neo.backup.source.source import State
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import BackupError
 from neo.backup.store.file_format import Hole, Name
-from neo.backup.store.sides import NEW_SIDE, followed
+from neo.backup.store.sides import NEW_SIDE, followed, head_of
 from neo.backup.verifying import report
 from neo.cluster.ids import tid_at
 from neo.cluster.table.facts import Facts
@@ -101,6 +101,29 @@ def test_full_backups_that_do_not_name_their_side(folder: Directory) -> None:
     assert sides(folder) == [[3, 4], [5]]
 
 
+def test_an_unfinished_backup_neither_leads_a_side_nor_makes_it_current(folder: Directory) -> None:
+    full(folder, 1, 10)
+    full(folder, 2, 10, complete=False)
+    full(folder, 3, 20, complete=False, follows=NEW_SIDE)
+    assert [head_of(side).number for side in folder.sides] == [1, 3]
+    assert folder.current is folder.branches[0]
+
+
+def test_a_decision_that_does_not_count_is_no_success(folder: Directory) -> None:
+    fork(folder)
+    path_of(folder, '0000-0009.decision').touch()
+    with pytest.raises(BackupError, match='cannot be read back'):
+        decide(folder, 1)
+
+
+def test_an_unchanged_backup_keeps_its_branches(folder: Directory) -> None:
+    fork(folder)
+    decide(folder, 1)
+    branches = folder.branches
+    folder.refresh()
+    assert folder.branches is branches
+
+
 def test_a_side_outlives_its_first_branch(folder: Directory) -> None:
     full(folder, 1, 10)
     second = full(folder, 2, 20, diverged=True)
@@ -150,12 +173,14 @@ def test_the_rejected_side_stays_without_an_intact_default(folder: Directory) ->
     first, _ = fork(folder)
     last = add(folder, summary(40, 41))
     decide(folder, 1)
+    unfinished = full(folder, 3, 10, complete=False, follows=(1,))
     destroy(folder, last)
     assert not expired(folder)
-    folder.remove([first, last])
+    folder.remove([first, last, unfinished])
     assert not expired(folder)
     with pytest.raises(BackupError, match='no default branch'):
         chosen(folder)
+    assert decide(folder, 2) and chosen(folder) == 2
 
 
 @pytest.mark.parametrize('by_new_branch', [False, True])
