@@ -133,6 +133,18 @@ def test_between_two_erasures_only_the_gain_counts(folder: Directory) -> None:
     assert first_file(folder) == erased
 
 
+def test_a_rewrite_for_gain_keeps_the_record_of_the_erasure(folder: Directory) -> None:
+    night(folder, 1, {1: LARGE, 2: SECRET})
+    night(folder, 11, {2: b'anonymous', 3: LARGE}, packed=11, after=1)
+    run(folder, 21)
+    list(sweep(folder, print))
+    confirmed = confirmation(folder)
+    night(folder, 12, {3: LARGE}, packed=12)
+    assert run(folder, 22)
+    list(sweep(folder, print))
+    assert confirmed and confirmation(folder) == confirmed
+
+
 def test_a_file_without_removed_data_is_not_rewritten(folder: Directory) -> None:
     first = night(folder, 1, {1: LARGE})
     night(folder, 2, {2: LARGE}, packed=2)
