@@ -30,6 +30,9 @@ CHORES = 60.0                   # … the end of all chores, and their next begi
 REPAIRS = 3600.0                # … two searches for missing blobs, unless a check finds damage
 AFTER_REFUSAL = 2.0             # … a refused connection, and the next attempt
 LAST_FILE = 15.0                # seconds after a stop in which the waiting commits are saved
+REJECTED = ('this cluster is on a rejected branch, so a restore would return other data. If it is a'
+            ' clone, stop its backup job. If it has the wrong data, it needs a restore. If it has'
+            ' the right data, back it up once with --make-default')
 
 
 class Backup:
@@ -261,18 +264,20 @@ class Backup:
         if warning and warning != self._warning:
             self._notify(warning)
         self._warning = warning
-        self._report_divergence()
         with suppress(NEOStorageError):     # the backup is complete, even if the cluster is lost
+            self._report_divergence(state)
             self._warn_of_drill()
 
     def _report_known_fork(self) -> None:
         """Raise the alert before a backup that may take hours, or fail."""
         if divergence(self._directory):
-            self.copying.read_state()   # it refuses the backup of another cluster
-            self._report_divergence()
+            state = self.copying.read_state()   # it refuses the backup of another cluster
+            self._report_divergence(state)
 
-    def _report_divergence(self) -> None:
+    def _report_divergence(self, state: State) -> None:
         warning = divergence(self._directory)
+        if not warning and self.copying.is_rejected(state):
+            warning = REJECTED
         if warning and warning != self._divergence and not self.copying.makes_default:
             self._notify(warning)
         if warning or warning != self._divergence:

@@ -131,7 +131,7 @@ def parser() -> Parser:
     add('--full', action='store_true', help='read all records from the cluster again, into a new'
         ' full backup')
     add('--make-default', action='store_true', help='decide a fork: for this cluster, of which it'
-        ' makes a full backup, or for --branch, which needs no cluster')
+        ' may make a full backup, or for --branch, which needs no cluster')
     choose_one = result.add_mutually_exclusive_group().add_argument
     choose_one('--reference-blobs', action='store_true', help='leave the blobs that are in a bucket'
                ' there, and pin them; later backups into this directory do so too')
@@ -196,6 +196,9 @@ def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
     except UsageError as error:
         reader.error(str(error))
     if 'masters' in TAKES[job] and (options.masters is None or options.cluster is None):
+        if options.make_default:
+            reader.error('--make-default needs a --branch from --list, or a cluster: -m and -c,'
+                         ' or -f')
         reader.error('%s needs a cluster: specify -m and -c, or -f' % job)
     is_preview = job == 'a backup' and options.dry_run
     has_blob_option = options.reference_blobs or options.include_blobs or options.lost_blobs

@@ -23,7 +23,7 @@ from ..backup.retention.preview import Preview, expiring
 from ..backup.saving.appending import Copying
 from ..backup.saving.ownership import check_owner
 from ..backup.source.source import Source, State
-from ..backup.store.branches import choose
+from ..backup.store.branches import Branch, choose
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError
 from ..backup.store.keys import key_for
@@ -37,6 +37,7 @@ from ..cluster.addresses import parse_list, readable
 from ..cluster.durations import period_words
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
+from ..cluster.monitoring.health import NEEDS_RESTORE, WHY_DIVERGED
 from ..copying.migration import Interrupted
 from ..copying.progress import MB, Progress
 from ..copying.sides import MigrationError, reason
@@ -85,7 +86,7 @@ class Command:
             return self.write()
         directory = self.directory()
         if job == DECISION:
-            return decide(directory, self.options.branch)
+            return decide(directory, self.options.branch, self.options.yes)
         if self.options.expire:
             return self.expire(directory, job == EXPIRE_WITH_CLUSTER)
         if job == 'a backup':
@@ -236,8 +237,9 @@ class Command:
 
     def explain_fork(self, copying: Copying, state: State) -> None:
         if copying.is_diverged(state) and (branch := copying.own_branch(state)):
-            self.notify('this cluster is saved in branch %d, which is NOT the default%s'
-                        % (branch.number, '. --full was ignored' * self.options.full))
+            self.notify('this cluster is saved in branch %d, which is NOT the default%s. %s'
+                        % (branch.number, '. --full was ignored' * self.options.full,
+                           NEEDS_RESTORE))
 
     def expire(self, directory: Directory, has_cluster: bool) -> int:
         keep, is_preview = self.options.keep, self.options.dry_run
@@ -355,10 +357,12 @@ class Command:
         source = self.connect()
         with closing(source.storage):
             state = source.read_state()         # before the long part
+            copying = Copying(directory, source, self.notify, self.stop)
             if len(directory.sides) > 1:
                 check_owner(directory, state, source.name)
+                has_alert = bool(report.divergence(directory)) or copying.is_rejected(state)
                 with suppress(RequestRefused):  # older releases have no alert
-                    source.report_divergence(self.medium, bool(report.divergence(directory)))
+                    source.report_divergence(self.medium, has_alert)
             is_damaged = bool(self.show(directory))
             number = self.options.branch
             if number is None:
@@ -371,16 +375,26 @@ class Command:
                 raise BackupError('the backup was not compared with the cluster')
             comparison = Comparison(directory, branch, source, self.progress, self.share)
             comparison.run()
-        print(*map(printable, comparison.result.splitlines()), sep='\n', flush=True)
-        for problem in comparison.problems:
-            self.notify(problem)
-        if comparison.problems:
-            raise BackupError('keep this backup, run `neoctl check`, and make another one in a new'
-                              ' directory')
+            print(*map(printable, comparison.result.splitlines()), sep='\n', flush=True)
+            for problem in comparison.problems:
+                self.notify(problem)
+            if comparison.problems:
+                raise BackupError(advice_on_difference(branch, copying.own_branch(state)))
         if is_damaged:
             raise BackupError('the comparison has found no difference, but the check has failed:'
                               ' see above')
         return 0
+
+
+def advice_on_difference(compared: Branch, own: Branch | None) -> str:
+    """`own` is the cluster's branch, or None if its next backup forks."""
+    if own is None:
+        return ('it seems that %s. If it is a clone, stop its backup job. Otherwise back it up into'
+                ' this same backup, which keeps both states, and decide between them with'
+                ' --make-default. %s' % (WHY_DIVERGED, NEEDS_RESTORE))
+    if own.side != compared.side:
+        return 'this cluster is on another side of the fork: compare --branch %d' % own.number
+    return 'keep this backup, run `neoctl check`, and make another one in a new directory'
 
 
 def main(arguments: list[str] | None = None) -> int:

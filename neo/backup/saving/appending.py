@@ -214,6 +214,13 @@ class Copying:
         side = self._side(state)
         return not side or side[0].is_diverged
 
+    def is_rejected(self, state: State) -> bool:
+        """Return whether the cluster is on a side that a decision has rejected."""
+        if not state.last or not any(branch.is_rejected for branch in self._directory.branches):
+            return False
+        own = self.own_branch(state)
+        return own is not None and own.is_rejected
+
     def own_branch(self, state: State) -> Branch | None:
         """Return the newest complete branch of the cluster's side, or else its newest one."""
         side = self._side(state)

@@ -19,8 +19,10 @@ MIGRATION_IN_USE = ('a migration did not finish, and applications have committed
 BACKUP_CHECK, MIGRATION, COPY = 'backup check', 'migration', 'copy'       # jobs
 DIVERGED = 'diverged backup'            # a job too
 WHY_DIVERGED = 'the cluster was emptied, cloned, force-started, or started from old disks'
+NEEDS_RESTORE = 'A cluster with the wrong data also needs a restore: no decision changes its data'
 DECIDE = ('Stop the backup job of any clone. Then run `neobackup --make-default` once, with this'
-          ' backup and either the cluster that has the right data, or a --branch from --list.')
+          ' backup and either the cluster that has the right data, or a --branch from --list.'
+          ' %s.' % NEEDS_RESTORE)
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'

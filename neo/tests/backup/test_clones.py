@@ -1,7 +1,10 @@
 """A clone of the disks, or an emptied cluster, forks the backup, and a person decides."""
+import os
 import shutil
 import signal
 import socket
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -119,7 +122,58 @@ def test_a_restore_asks_and_the_answer_needs_no_cluster(single: Site, clone: Sit
     assert 'only a rejected branch' in single.refused('--at', hex(rejected[0][0]))
     assert single.restored('--branch', 1) == rejected
     assert 'branch 1: full backup, REJECTED' in succeeds('--list', single.folder)
+    assert 'If it has the wrong data, it needs a restore' in single.back_up()   # no new commit
+    assert has_alert(single)
     assert 'in a rejected branch' in fails('--check', single.folder, *address(single.cluster))
+    assert 'restore this cluster' in dict(
+        health.problems(described(single.cluster)))[health.DIVERGED]
+
+
+@pytest.mark.release
+def test_a_printed_decision_does_not_reject_later_work(single: Site, clone: Site) -> None:
+    night(single, clone)
+    decision = advised(clone.refused(),
+                       'To decide for it, run `neobackup --make-default --branch %d %s`')
+    restore_in_place(clone, '--branch', 1)
+    night(clone)
+    assert 'decide for --branch 3' in fails(*decision)
+    assert is_undecided(clone) and '--make-default --branch 1' not in clone.refused()
+    succeeds(clone.folder, '--make-default', '--branch', 3)
+    assert 'decide for --branch 3' in fails(*decision)
+    assert clone.restored() == clone.contents()
+    succeeds(*decision, '-y')
+    assert clone.restored() == single.contents()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('has_committed', [False, True])
+def test_a_check_before_the_first_backup_from_old_disks(single: Site, clone: Site,
+                                                        has_committed: bool) -> None:
+    night(single)
+    if has_committed:
+        clone.commit({0: b'clone'})
+    check = '--check', clone.folder, *address(clone.cluster)
+    said = fails(*check)
+    assert 'old disks' in said and 'this same backup' in said and 'new directory' not in said
+    assert 'NOT the default. %s' % health.NEEDS_RESTORE in clone.back_up()
+    assert 'compare --branch 2' in fails(*check, '--branch', 1)
+    alert = dict(health.problems(described(clone.cluster)))[health.DIVERGED]
+    clone.back_up(*advised(alert, 'Decide with `neobackup --make-default`'))
+    assert not has_alert(clone)
+    succeeds(*check)
+
+
+@pytest.mark.release
+def test_a_decision_that_cannot_be_made_names_the_alternative(single: Site) -> None:
+    night(single)
+    assert 'needs a --branch' in fails(single.folder, '--make-default')
+    (single.folder / 'lock').chmod(0o400)
+    command = [sys.executable, '-m', 'neo.scripts.neobackup', str(single.folder),
+               '--make-default', '--branch', '1']
+    if os.geteuid() == 0:
+        command = ['setpriv', '--bounding-set=-dac_override', *command]
+    result = subprocess.run(command, capture_output=True, text=True)
+    assert result.returncode == 1 and '--restore with --branch 1' in result.stderr
 
 
 @pytest.mark.release

@@ -50,11 +50,11 @@ def test_only_the_chosen_side_expires_a_rejected_truncation(single: Site) -> Non
     single.commit({0: b'rejected'})
     single.back_up()
     single.back_up('--full')
-    single.back_up('--make-default', '--branch', 1)
+    single.back_up('--make-default', '--branch', 1, '-y')
     before = single.files()
     single.back_up_with(lambda: False, keep=0)
     assert single.files() == before
-    single.back_up('--make-default', '--branch', 2)     # it needs the files of branch 1
+    single.back_up('--make-default', '--branch', 2, '-y')     # it needs the files of branch 1
     for _ in range(2):
         single.commit({0: b'chosen'})
         single.back_up_with(lambda: False, keep=0)
