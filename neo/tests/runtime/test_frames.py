@@ -11,7 +11,7 @@ from neo.protocol import limits
 from neo.protocol.codec import ALIVE, encode
 from neo.protocol.packets import Abort, Error, Invalidate, ListRecords, Load, Ping, Store, Sync
 from neo.protocol.types import ErrorCode, StoredRecord
-from neo.protocol.versions import LISTENING, preamble
+from neo.protocol.versions import LISTENING, PRESENT, preamble
 
 from .peer import Peer, until
 from .toys import Echo, Toy, events_of, running
@@ -76,7 +76,7 @@ def test_memory_is_taken_as_bytes_come(echo):
 
 @pytest.mark.parametrize('bad', [
     b'GET / HTTP/1.0\r\n\r\n',
-    preamble((7, 9)),
+    preamble((PRESENT + 1, PRESENT + 3)),
     preamble() + b'\0\0\0\x04\xc1\xc1\xc1\xc1',
     preamble() + struct.pack('>I', limits.MAX_FRAME + 1),
     preamble() + encode(Load(1, -1), 1),
