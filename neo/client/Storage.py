@@ -54,6 +54,7 @@ from .packing.collector import Garbage
 from .packing.pack import Packer
 from .session.threads import ThreadAccess, ThreadLedger
 from .session.log import Log
+from .session.retries import Retries, release_before_waiting
 from .site_options import listed_site, with_other
 from .statistics import statistics
 from .zodb_base import ZodbBase
@@ -91,6 +92,9 @@ class Storage(ZodbBase):
     Commits and reads that take at least `slow_after` seconds are logged (0: none).  If
     `retry_after_vote` is false, `tpc_finish` raises FailedAfterVote instead of a retryable error.
     With `read_ahead`, loading an object also caches those that are likely to be needed next.
+
+    After a ConflictError, the thread's next `begin()` reserves the objects of the lost attempts,
+    for `retry_reservation` seconds at most (0: never).  Other commits to them wait meanwhile.
 
     Reads prefer a copy on this machine, then one whose storage has the nearest `topology`, such as
     'zone/machine'.
@@ -137,7 +141,8 @@ class Storage(ZodbBase):
                  other_name: str | None = None, other_masters: Masters | None = None,
                  other_ca: Path | None = None, other_cert: Path | None = None,
                  other_key: Path | None = None, other_secret_file: Path | None = None,
-                 read_only_fallback: bool | None = None) -> None:
+                 read_only_fallback: bool | None = None,
+                 retry_reservation: float = limits.RETRY_RESERVATION) -> None:
         if not here[0]:
             begin_anew()
         listed = self._listed = with_other(
@@ -156,6 +161,7 @@ class Storage(ZodbBase):
         cache_size = _amount('cache_size', int, cache_size)
         wait_timeout = _amount('wait_timeout', float, wait_timeout)
         slow_after = _amount('slow_after', float, slow_after)
+        retry_reservation = _amount('retry_reservation', float, retry_reservation)
         if topology and not (isinstance(topology, str) and len(topology) <= limits.MAX_MACHINE
                              and topology.isprintable()):
             raise ValueError('topology must be a label of at most %d printable characters, not %r'
@@ -181,6 +187,9 @@ class Storage(ZodbBase):
         self._current = CurrentRecords(self._history, self._reads)
         self._packing = Packer(self._access, self._history, self._log, folder.scratch)
         self._commits = Commits(self, self._access, self._ledger, compressor, retry_after_vote)
+        if retry_reservation and not read_only:
+            retries = Retries(self._access, self._commits.find, retry_reservation)
+            self._access.connections.add_hooks = retries.watch
         self._blobs = Blobs(self._access, self._commits, self._reads, folder, self._log)
         self._imports = imports.Imports(self._access, self._ledger, compressor,
                                         partial(ImportUploads, self._blobs, verifies=True))
@@ -354,6 +363,7 @@ class Storage(ZodbBase):
 
         With `gc`, return a Garbage: the number of objects, their bytes, and some of their oids.
         With `dry_run`, only compute that result.  A pack overrides `keep-history`, and warns."""
+        release_before_waiting()
         self._ledger.settle()
         if not dry_run:
             self._check_writable()
@@ -561,6 +571,7 @@ class Storage(ZodbBase):
         Each batch is committed atomically.  Yield its last tid once it is durable; the next batch
         is already being sent by then."""
         self._check_writable()
+        release_before_waiting()
         return self._imports.run(batches)
 
     def copyTransactionsFrom(self, other: Any, verbose: int = 0) -> None:

@@ -63,6 +63,12 @@
         Set it to false if transactions also write to another database or send mail.
       </description>
     </key>
+    <key name="retry-reservation" datatype=".config.duration">
+      <description>
+        How long a retry after a `ConflictError` may reserve its objects, and wait for them; 0
+        disables reservations.  The masters' `vote-timeout` is the upper limit.
+      </description>
+    </key>
     <key name="slow-after" datatype=".config.duration">
       <description>
         Log commits and reads that take at least this long, and show them on the status page; 0

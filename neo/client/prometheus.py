@@ -28,6 +28,12 @@ COUNTERS: Values = [
     ('conflicts', 'Conflicts, resolved ones included', lambda stats: stats['conflicts']),
     ('retries', 'Transactions retried transparently after a failure',
      lambda stats: stats['retries']),
+    ('reservations_granted', 'Retries after a conflict that have reserved their objects',
+     lambda stats: stats['reservations']['granted']),
+    ('reservations_missed', 'Retries after a conflict that got no reservation',
+     lambda stats: stats['reservations']['missed']),
+    ('reservations_expired', 'Reservations that expired before their retry voted',
+     lambda stats: stats['reservations']['expired']),
     ('written_bytes', 'Bytes committed', lambda stats: stats['bytes_written']),
     ('cache_hits', 'Loads served from the cache', lambda stats: stats['cache']['hits']),
     ('cache_misses', 'Loads that missed the cache', lambda stats: stats['cache']['misses']),
@@ -47,6 +53,7 @@ COUNTERS: Values = [
 HISTOGRAMS = [
     ('commit_duration_seconds', 'Time spent waiting for the cluster in a commit', 'commits'),
     ('read_duration_seconds', 'Time spent waiting for an uncached object', 'reads'),
+    ('reservation_wait_seconds', 'Time spent waiting for a reservation', 'reservation_waits'),
 ]
 
 

@@ -20,6 +20,12 @@ def statistics(session: Session) -> dict[str, Any]:
         'reads': durations(done.reads),
         'conflicts': done.conflicts,
         'retries': done.retries,
+        'reservations': {
+            'granted': done.reservations_granted,
+            'missed': done.reservations_missed,
+            'expired': done.reservations_expired,
+        },
+        'reservation_waits': durations(done.reservation_waits),
         'bytes_written': done.written,
         'cache': core.cache.statistics(),
     }

@@ -29,7 +29,8 @@ class Invalidations:
         self._due = 0.0                 # until then, invalidations are held back
         self._timer_is_set = False
 
-    def add(self, author: Peer, changes: Collection[tuple[int, Collection[int]]]) -> None:
+    def add(self, author: Peer, changes: Collection[tuple[int, Collection[int]]],
+            sequence: int = 0) -> None:
         """Queue `(tid, oids)`s for all clients but their author, which has had its answer."""
         clients = self._members.clients
         if len(clients) == 1 and clients.get(author.id) is author:
@@ -39,7 +40,8 @@ class Invalidations:
             self.flush()
         if not self._pending:
             self._next = dict.fromkeys(clients.values(), 0)
-        self._pending += [Shared(Invalidate(tid, without_chunks(oids))) for tid, oids in changes]
+        self._pending += [Shared(Invalidate(tid, without_chunks(oids), sequence))
+                          for tid, oids in changes]
         self._size += size
         self._node.holds_back = True
         if author in self._next:

@@ -118,7 +118,7 @@ class Master(MasterWithServing):
         self.members: Members = Members(
             self, state, self.fellows, on_names=lambda: self.announcements.masters_named())
         members = self.members
-        status = self.status = Status(self, members)
+        status = self.status = Status(self, members, vote_timeout)
         self.tables: Tables = Tables(
             self, state, self.cluster, members, on_change=self.table_is_in_force,
             on_ready=self.admit_late, on_disobeyed=self.disobeyed,

@@ -1,5 +1,6 @@
 """The cluster state and what the cluster waits for, as reported to admins and waiting clients."""
 import logging
+from math import ceil
 
 from ..cluster.ids import utc
 from ..cluster.nodes.node import Node, Refused
@@ -18,8 +19,9 @@ REMIND = 'remind'               # timer
 class Status:
     """The node keeps the phase itself, because it selects its handlers by phase."""
 
-    def __init__(self, node: Node, members: Members) -> None:
+    def __init__(self, node: Node, members: Members, vote_timeout: float) -> None:
         self._node, self._members = node, members
+        self._vote_timeout = vote_timeout
         self.reason = ''                    # why the cluster does not run
         self._awaits_start = False          # a new cluster waits for `neoctl start`
         self.since = 0.0                    # when this phase began
@@ -48,7 +50,8 @@ class Status:
                 node.send(peer, told)
 
     def packet(self) -> ClusterStateChanged:
-        return ClusterStateChanged(self._node.phase, self.reason, self._awaits_start)
+        return ClusterStateChanged(self._node.phase, self.reason, self._awaits_start,
+                                   ceil(self._vote_timeout))
 
     def wait_for(self, what: str, level: int = logging.INFO, awaits_start: bool = False) -> None:
         """Report what recovery is waiting for, and repeat that in the log periodically."""

@@ -155,6 +155,11 @@ FILL_PARTS = 100
 MAX_OPEN = 10_000
 CLIENT_IN_MEMORY = 64 * MiB
 MAX_LOCKED = 4_000_000
+# Objects that a retry reserves: a storage locks them in one turn, of about 0.1 s.  A larger retry
+# reserves nothing.
+RESERVED_OBJECTS = 50_000
+# Reservations of one client on a storage.  Each thread has one at most.
+MAX_RESERVATIONS = 1000
 # Clients of one cluster: each process of an application is one.  So many may wait at a node to be
 # accepted, too.
 MAX_CLIENTS = 10_000
@@ -304,6 +309,12 @@ LAZY_COMMIT = 1.0               # changes that nobody waits for reach the disk w
 CLIENT_PATIENCE = 8.0           # a client that blocks others and gives no sign of life may be busy
 LOCK_PATIENCE = 30.0            # a client that blocks others and stays silent is dropped
 VOTE_TIMEOUT = 600              # a voted transaction may be idle for so long while it blocks others
+RETRY_RESERVATION = 10.0        # a retry waits for its reservation, and holds it, so long at most
+LOSS_MEMORY = 6.0               # a later `begin()` is no retry: Zope backs off for up to 4 s
+# A lease is this multiple of the lost attempt's duration, plus a margin: the retry has to load what
+# others have changed, and a short attempt says little on a busy machine.
+LEASE_FACTOR = 3
+LEASE_MARGIN = 2.0
 REVOTE_PATIENCE = 15.0          # a voted transaction that is begun again waits so long for locks
 REMIND = 5.0                    # a daemon says again what it waits for after so long …
 REMIND_MAX = 600.0              # … twice as long each time, up to this

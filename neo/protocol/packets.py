@@ -9,8 +9,9 @@ from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, INDEX_KEPT,
                      INDEX_LOADED, LOADS_AT_ONCE, MAX_BUCKETS, MAX_MASTERS, MAX_NODES, MAX_NOTES,
                      MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, MAX_SENT_ALERTS, MAX_STANDBYS,
-                     OUTVOTED_AT_ONCE, PRUNED_AT_ONCE, PURGE_KEYS, RECORDS_AT_ONCE, SLOW_OF_ALL,
-                     SLOW_OF_CLIENT, TOMBSTONE_SEGMENTS, UNDO_OBJECTS, VOTE_TIMEOUT)
+                     OUTVOTED_AT_ONCE, PRUNED_AT_ONCE, PURGE_KEYS, RECORDS_AT_ONCE,
+                     RESERVED_OBJECTS, SLOW_OF_ALL, SLOW_OF_CLIENT, TOMBSTONE_SEGMENTS,
+                     UNDO_OBJECTS, VOTE_TIMEOUT)
 from .type_system import Default, FromText, List, New, Optional
 from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Bucket, BucketId,
                     BucketRound, Candidates, Certificate, CheckedRow, Checksum, Claim,
@@ -24,8 +25,8 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session, Site,
                     SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging, StorageActivity,
                     StorageId, StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Term,
-                    Text, Tid, Time, TombstoneSegment, Trail, Trust, Ttid, Undone, Unfinished,
-                    Unreached, Upstream, Uuid, Version, Vitals, VoterId)
+                    Text, Ticket, Tid, Time, TombstoneSegment, Trail, Trust, Ttid, Undone,
+                    Unfinished, Unreached, Upstream, Uuid, Version, Vitals, VoterId)
 from .versions import NEO_2_5, NEO_2_6
 
 
@@ -100,6 +101,7 @@ class ClusterStateChanged:
     state: ClusterStateType
     reason: Text
     awaits_start: Default(Bool, False)  # a new cluster waits for `neoctl start`
+    vote_timeout: New(Count, VOTE_TIMEOUT, since=NEO_2_6)   # seconds; it also limits reservations
 
 
 @packet(code=7, route='master -> storage, master -> admin, master -> client')
@@ -398,6 +400,9 @@ class Vote:
     transactions: List(Metadata)
     # Earlier ttids under which the transaction voted; it takes over their locks.
     formers: Default(List(Ttid, MAX_OPEN), ())
+    # Its rank, the same on all its storages.  Without a ticket, the ttid is the `sequence`.
+    ticket: New(Optional(Ticket), None, since=NEO_2_6)
+    is_retry: New(Bool, False, since=NEO_2_6)   # it has a reservation, and precedes other votes
 
     class Answer:
         ttid: Ttid
@@ -450,6 +455,38 @@ class Abort:
     ttids: List(Ttid)
 
 
+@packet(code=610, route='client -> storage', since=NEO_2_6, writes=True)
+class Reserve:
+    """Lock objects for a retry, before it reads them.  `GiveWay`, `GaveWay` and `Abort` apply to
+    the reservation, with `number` as its ttid.  It ends after `cap`, unless `StartLease` comes."""
+    number: Count
+    ticket: Ticket
+    written: List(Oid, RESERVED_OBJECTS)
+    checked: List(Oid, RESERVED_OBJECTS)    # these locks are shared
+    duration: Count                 # milliseconds that the lost attempt took
+    cap: Count                      # milliseconds: the limit of the wait, and of the lease
+
+
+@packet(code=611, route='storage -> client', since=NEO_2_6)
+class Reserved:
+    """The reservation has all its locks on this storage."""
+    number: Count
+    round: Count                    # how often it has yielded them
+
+
+@packet(code=612, route='client -> storage', since=NEO_2_6, writes=True)
+class StartLease:
+    """All storages have granted the reservation.  Its lease begins, and cannot be renewed."""
+    number: Count
+
+
+@packet(code=613, route='storage -> client', since=NEO_2_6)
+class ReservationEnded:
+    """The storage has refused or revoked the reservation."""
+    number: Count
+    has_expired: Bool
+
+
 @request(code=28, route='client -> master', writes=True)
 class Finish:
     """Commit the transaction.  `table` identifies the partition table that routed it, and `voted`
@@ -469,6 +506,7 @@ class Finish:
         slowest: Default(Optional(StorageId), None)
         microseconds: Default(Count, 0)
         spent: Default(Optional(Spent), None)
+        sequence: New(Count, 0, since=NEO_2_6)      # as in `Invalidate`
 
 
 @packet(code=101, route='client -> master, client -> storage', writes=True)
@@ -515,6 +553,8 @@ class Invalidate:
     `Finish`."""
     tid: Tid
     oids: List(Oid)
+    # For tickets: it grows with each commit, and is above all ttids that were allocated before.
+    sequence: New(Count, 0, since=NEO_2_6)
 
 
 @request(code=32, route='client -> master, master -> storage')

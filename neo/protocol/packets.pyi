@@ -10,7 +10,7 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, Bu
                     Origin, Pack, Packing, PinnedStandby, Policies, PolicyStatus, Record,
                     RecordPosition, Revision, RowCopy, RowDigest, RowTid, SentAlert, Site,
                     SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging, StorageActivity,
-                    StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey,
+                    StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Ticket,
                     TombstoneSegment, Trust, Undone, Unfinished, Unreached, Upstream, Vitals)
 
 @dataclass_transform()
@@ -73,6 +73,7 @@ class ClusterStateChanged(_Packet):
     state: int
     reason: str
     awaits_start: bool = ...
+    vote_timeout: int = ...
 
 class MastersKnown(_Packet):
     masters: tuple[Address, ...]
@@ -233,6 +234,8 @@ class Vote(_Packet):
     oids: tuple[int, ...]
     transactions: tuple[Metadata, ...]
     formers: tuple[int, ...] = ...
+    ticket: Ticket | None = ...
+    is_retry: bool = ...
     class Answer(_Packet):
         ttid: int
         round: int
@@ -262,6 +265,25 @@ class HasVoted(_Packet):
 class Abort(_Packet):
     ttids: tuple[int, ...]
 
+class Reserve(_Packet):
+    number: int
+    ticket: Ticket
+    written: tuple[int, ...]
+    checked: tuple[int, ...]
+    duration: int
+    cap: int
+
+class Reserved(_Packet):
+    number: int
+    round: int
+
+class StartLease(_Packet):
+    number: int
+
+class ReservationEnded(_Packet):
+    number: int
+    has_expired: bool
+
 class Finish(_Packet):
     ttid: int
     table: TableKey
@@ -275,6 +297,7 @@ class Finish(_Packet):
         slowest: str | None = ...
         microseconds: int = ...
         spent: Spent | None = ...
+        sequence: int = ...
 
 class MayBeAhead(_Packet): ...
 
@@ -298,6 +321,7 @@ class Unlock(_Packet):
 class Invalidate(_Packet):
     tid: int
     oids: tuple[int, ...]
+    sequence: int = ...
 
 class WhatBecameOf(_Packet):
     ttid: int

@@ -459,6 +459,9 @@ Load.""", oid=Oid, tid=Tid, next_tid=Optional(Tid), encoding=EncodingType, check
                 data=Data)
 Found = Struct('Found', """The last revision of an object in a snapshot.""",
                oid=Oid, tid=Tid, encoding=EncodingType, checksum=Checksum, data=Data)
+Ticket = Struct('Ticket', """A place in the queues for locks: the `sequence` of the last commit that
+the client has learned of, and the time since.  The lowest ticket comes first.""",
+                sequence=Count, microseconds=Count)
 ObjectSerial = Struct('ObjectSerial', """An object, and the tid of one of its revisions.""",
                       oid=Oid, serial=Tid)
 Subtotal = Struct('Subtotal', """The number and stored size of the records of one class, from `oid`

@@ -647,6 +647,10 @@ class Found(NamedTuple):
     checksum: bytes
     data: bytes
 
+class Ticket(NamedTuple):
+    sequence: int
+    microseconds: int
+
 class ObjectSerial(NamedTuple):
     oid: int
     serial: int

@@ -9,7 +9,7 @@ DATABASES = 'filestorage', 'zeoclient', 'clientstorage', 'relstorage', 'pgjsonb'
 WRAPPERS = 'blobstorage', 'demostorage', 'before', 'zlibstorage', 'encryptingstorage'
 KEPT = '''read-only read-only-fallback pack-gc cache-size blob-cache-size client var wait
     wait-timeout server-sync compress logfile retry-after-vote slow-after read-ahead
-    topology'''.split()
+    retry-reservation topology'''.split()
 # Generators write these defaults, which must not override the settings of storage.conf.
 DEFAULTS = {'read-only': False, 'read-only-fallback': False, 'server-sync': False, 'wait': True,
             'pack-gc': True, 'create': False, 'pack-prepack-only': False}

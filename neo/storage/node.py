@@ -10,6 +10,7 @@ from . import (activity, garbage_list, growth, masters, notes, reads, reference_
 from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT
 from .commit.large_transactions import PREPARE, Preparing
+from .commit.leases import LEASE, Leases
 from .commit.reservations import UNCLAIMED, Reservations
 from .commit.silent_clients import SILENCE, Silence
 from .commit.transactions import Transactions
@@ -77,6 +78,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         transactions = self.transactions = Transactions(engine, amounts)
         self.reservations = Reservations(self, transactions, release=self._release,
                                          on_expiry=lambda: serve_clients.tell(self))
+        self.leases = Leases(self, transactions)
         self.preparing = Preparing(self, transactions)
         self.silence = Silence(self, transactions)
 
@@ -104,13 +106,18 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self._timers = {
             SPACE: self._watch_space, LEFTOVERS: self.cleanup.next_pass, REPAIR: self.repair.timer,
             BLIND: self.blind.timer, UNCLAIMED: self.reservations.expire, BULK: self.bulk.timer,
-            SILENCE: self.silence.check, digests.COMPARED: self.compared.timer}
+            SILENCE: self.silence.check, digests.COMPARED: self.compared.timer,
+            LEASE: self._expire_leases}
         self._slices = {PREPARE: self.preparing.slice, LEFTOVERS: self.cleanup.slice,
                         PACK: self.packing.slice, PRUNE: self.pruner.slice, BULK: self.bulk.slice,
                         EARLY: self.packing.rewrites.early_slice}
 
     def _release(self, client, ttids):
         serve_clients.end_transactions(self, client, ttids)
+        serve_clients.tell(self)
+
+    def _expire_leases(self):
+        self.leases.expire()
         serve_clients.tell(self)
 
     def _has_room(self):
@@ -237,6 +244,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self.preparing.stop()
         self.draining, self.drain_request = False, None
         self.reservations.term_ends()
+        self.leases.term_ends()
         self.transactions.reset()
         self.tidy()
         if self.engine.changed:

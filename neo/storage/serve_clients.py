@@ -4,12 +4,12 @@ from ..cluster.nodes.node import Refused, check_announced, handles
 from ..cluster.nodes.roles import may_send_commands
 from ..protocol import limits
 from ..protocol.errors import ProtocolError
-from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, MayBeAhead, Store,
-                                Vote)
+from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, MayBeAhead,
+                                ReservationEnded, Reserve, Reserved, StartLease, Store, Vote)
 from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
 from .base import Client
 from .commit import validation
-from .commit.transaction import OPEN, RESERVED, SUCCESSOR, VOTER, VOTING, WRITER
+from .commit.transaction import OPEN, RESERVED, RETRY, SUCCESSOR, VOTER, VOTING, WRITER
 from .engine.interface import BrokenData
 
 CLIENT = NodeKind.CLIENT
@@ -100,6 +100,7 @@ def removed(node, id):
         node.drop_parked(peer)
         client.peer = None
         node.readers.left(client)
+    node.leases.release_all(client)
     forget(node, [txn for txn in client.transactions.values() if txn.tid is None])
 
 
@@ -109,6 +110,7 @@ def disconnected(node, peer):
     client.peer = None
     node.readers.left(client)
     node.drop_parked(peer)
+    node.leases.release_all(client)
     forget(node, [txn for txn in client.transactions.values()
                   if txn.state in (OPEN, VOTING)])
     tell(node)
@@ -160,13 +162,13 @@ def unpark(node, ttid):
 
 
 # -- transactions -----------------------------------------------------------------------------
-def keep(node, peer, packet, txn, precedence):
+def keep(node, peer, packet, txn, precedence, ticket=None):
     """Take part in what was checked; returns its transaction."""
     transactions = node.transactions
     if txn is None:
-        txn = transactions.begin(packet.ttid, peer.data, precedence)
-    elif precedence + txn.ttid < txn.rank:
-        transactions.promote(txn, precedence)
+        txn = transactions.begin(packet.ttid, peer.data, precedence, ticket)
+    elif precedence < txn.rank[0]:
+        transactions.promote(txn, precedence, ticket)
     txn.heard = node.now
     if transactions.store(txn, packet.records, packet.checks):
         if any(client.peer not in (None, peer) for client in node.clients.values()):
@@ -205,16 +207,31 @@ def vote(node, peer, packet, request_id):
     described = validation.vote(node, peer, txn, packet)
     if size or described or packet.records or packet.transactions:
         node.space.promise(packet.ttid, size + described, packet.records, packet.transactions)
-    txn = keep(node, peer, packet, txn, SUCCESSOR if packet.formers else VOTER)
     if packet.formers:
+        txn = keep(node, peer, packet, txn, SUCCESSOR)
         end_transactions(node, peer.data, [it for it in packet.formers if it != txn.ttid])
+        node.leases.yield_to(txn)
+    else:
+        txn = keep(node, peer, packet, txn, RETRY if packet.is_retry else VOTER, packet.ticket)
     node.transactions.vote(txn, request_id, packet.transactions, described)
     tell(node)
 
 
+@handles(Reserve, sender=CLIENT, phase=RUNNING)
+def reserve(node, peer, packet, request_id):
+    if node.draining or not node.leases.add(peer.data, packet):
+        node.send(peer, ReservationEnded(packet.number, False))
+    tell(node)
+
+
+@handles(StartLease, sender=CLIENT, phase=RUNNING)
+def start_lease(node, peer, packet, request_id):
+    node.leases.start(peer.data, packet.number)
+
+
 @handles(GaveWay, sender=CLIENT, phase=RUNNING)
 def gave_way(node, peer, packet, request_id):
-    txn = node.transactions.by_ttid.get(packet.ttid)
+    txn = node.transactions.by_ttid.get(packet.ttid) or node.leases.find(peer.data, packet.ttid)
     # Else it has ended meanwhile, or never was what the client thinks.
     if txn is not None and txn.client is peer.data and txn.tid is None and (
             packet.round > txn.round and txn.state is not RESERVED):
@@ -226,6 +243,7 @@ def gave_way(node, peer, packet, request_id):
 @handles(Abort, sender=CLIENT, phase=RUNNING)
 def abort(node, peer, packet, request_id):
     end_transactions(node, peer.data, packet.ttids)
+    node.leases.release(peer.data, packet.ttids)
     tell(node)
 
 
@@ -255,6 +273,10 @@ def tell(node):
         for txn in asked:
             if txn.client.peer is not None:
                 node.send(txn.client.peer, GiveWay(txn.ttid))
+    if transactions.leased:
+        for lease in transactions.leased:
+            node.send(lease.client.peer, Reserved(lease.ttid, lease.round))
+        transactions.leased.clear()
     if transactions.conflicts:
         conflicts, transactions.conflicts = transactions.conflicts, {}
         for txn, found in conflicts.items():

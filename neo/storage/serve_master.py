@@ -325,6 +325,7 @@ def cluster_state_changed(node, peer, packet, request_id):
         elif node.phase != RUNNING:
             node.transactions.drop_kept()
             node.reservations.term_begins()
+            node.leases.vote_timeout = packet.vote_timeout
             node.filling.serves(node)
             node.phase = RUNNING
             node.readers.update()
@@ -345,6 +346,8 @@ def cluster_state_changed(node, peer, packet, request_id):
 @handles(Drain, sender=MASTER, phase=RUNNING)
 def drain(node, peer, packet, request_id):
     node.draining, node.drain_request = True, request_id
+    node.leases.revoke_all()
+    serve_clients.tell(node)
 
 
 def end_draining(node):

@@ -21,6 +21,7 @@ from ..encoding.records import checked_status, pack
 from ..exception import ClientReplaced, FailedAfterVote, NEOStorageError, Reentered
 from ..importing.ledger import ImportLedger
 from ..session.delivery import Own
+from ..session.retries import release_before_waiting
 from ..session.threads import ThreadAccess
 from .procedure import Commit, Resolver
 
@@ -77,7 +78,7 @@ class Commits:
         self._retry_after_vote = retry_after_vote
         self._open: dict[int, ZodbCommit] = {}          # by the id of ZODB's transaction
 
-    def _find(self, transaction: object) -> ZodbCommit | None:
+    def find(self, transaction: object) -> ZodbCommit | None:
         if not here[0]:
             begin_anew()
         commit = self._open.get(id(transaction))
@@ -87,7 +88,7 @@ class Commits:
 
     def commit_for(self, transaction: object, begin: bool = True) -> ZodbCommit:
         """Return its Commit.  With `begin`, one that has only restored begins in the cluster."""
-        commit = self._find(transaction)
+        commit = self.find(transaction)
         if commit is None:
             raise StorageTransactionError(self._storage, transaction)
         if commit.session is not self._access.session:
@@ -116,7 +117,7 @@ class Commits:
                 return transaction
 
     def begin(self, transaction: object, tid: bytes | None, status: str) -> None:
-        if self._find(transaction) is not None:
+        if self.find(transaction) is not None:
             raise StorageTransactionError('Duplicate tpc_begin calls for same transaction')
         metadata = checked_status(status), *described(transaction)
         imposed = None
@@ -184,6 +185,7 @@ class Commits:
 
     def vote(self, transaction: object) -> list[bytes]:
         commit = self.commit_for(transaction, begin=False)
+        release_before_waiting(commit)
         if commit.restored is None:
             if commit.imposed or self._ledger.under_way or self._ledger.lost:
                 commit.past = self._ledger.admit(commit.imposed)
@@ -232,7 +234,7 @@ class Commits:
         return p64(tid)
 
     def abort(self, transaction: object) -> None:
-        commit = self._find(transaction)
+        commit = self.find(transaction)
         if commit is not None:
             self._abort(commit)
             self._open.pop(id(transaction), None)

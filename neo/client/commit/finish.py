@@ -209,6 +209,7 @@ class Finishing(Operation):
             raise ProtocolError(fault)
         tid, transaction = answer.tid, self.transaction
         self.slowest = answer.slowest, answer.microseconds / 1e6, answer.spent
+        client.tickets.advance(answer.sequence, client.now)
         for heard, written in transaction.imports or ((tid, self.oids),):
             client.hear(heard, written)
         if transaction.size <= client.cache.max_size // 2:
@@ -274,6 +275,7 @@ def tid_fault(client, tid):
 
 @handles(Invalidate, sender=NodeKind.MASTER)
 def invalidated(client, peer, packet, request_id):
+    client.tickets.advance(packet.sequence, client.now)
     missing = client.catching_up
     if missing is not None:
         missing.later.append((packet.tid, packet.oids))

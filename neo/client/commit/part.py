@@ -141,7 +141,8 @@ class Part(Context):
                 promise = self.transaction.promise
                 client.ask(peer, Vote(
                     self.transaction.ttid, records, checks, tuple(sorted(self.oids)),
-                    tuple(self.metadata), () if promise is None else promise.ttids), self)
+                    tuple(self.metadata), () if promise is None else promise.ttids,
+                    self.transaction.ticket, self.transaction.is_retry), self)
 
     def give_way(self, client):
         self.round += 1

@@ -47,6 +47,7 @@ class BeginAgain(Begin):
             promise = self.previous.promise
             if promise is not None:
                 self.result.promise, promise.holder = promise, self.result
+            self.result.reservation = self.previous.reservation
             self.result.took += self.previous.took
             self.result.took_to_conflict = self.previous.took_to_conflict
             if self.previous.is_routed:

@@ -13,10 +13,10 @@ from ...cluster.table.partition_table import read_only_text
 from ...protocol import limits
 from ...protocol.checksum import for_neo_2_2
 from ...protocol.packets import Conflict, DoesWait, Error, GiveWay, Vote
-from ...protocol.types import Ballot, Imported, Metadata, NodeKind, ObjectSerial, Record, Spent
-from ...protocol.versions import NEO_2_3
+from ...protocol.types import (Ballot, Imported, Metadata, NodeKind, ObjectSerial, Record, Spent,
+                               Ticket)
+from ...protocol.versions import NEO_2_3, NEO_2_6
 from ..core.id_blocks import Allocator
-from ..core.metrics_and_slow_log import Metered
 from ..core.operation import DONE, Operation, failed, succeeded
 from ..core.sites.state import OTHER_SITE
 from ..exception import (ClusterUnavailable, NEOStorageError, PrimaryLost, ReadOnlyError,
@@ -25,6 +25,7 @@ from ..load.loads import keep
 from . import outages
 from .part import RECORD_OVERHEAD, Part, pointer, size_of
 from .promises import Promise, Promiser
+from .reservations import Reservation, Reserver
 from .states import ENDED, FINISHING, MAY_BECOME, OPEN, VOTED, VOTING, TransactionState
 from .write_routing import Routing
 
@@ -40,7 +41,7 @@ class Unresolved(NamedTuple):
     is_check: bool
 
 
-class Committer(Allocator, Promiser, Metered, Protocol):
+class Committer(Allocator, Promiser, Reserver, Protocol):
     """The client, as transactions need it from begin to end."""
 
     transactions: dict[int, 'Transaction']
@@ -85,6 +86,10 @@ class Transaction:
         self.state = OPEN
         self.error: Exception | None = None     # why it cannot be committed
         self.promise: Promise | None = None     # if it had voted when a primary was lost
+        self.reservation: Reservation | None = None     # that its vote takes over
+        self.is_ranked = False          # the next two are fixed: see Vote
+        self.ticket: Ticket | None = None
+        self.is_retry = False
         self.abandoned = False          # the application has called abort
         self.parts: dict[str, Part] = {}        # by storage
         self.without: tuple[str, ...] = ()      # storages that have failed, and are not needed
@@ -304,15 +309,35 @@ class Transaction:
             self.become(VOTING)
         operation = self.wait(client, internal)
         self.held_back = bool(client.links.unreachable.reported) and outages.hold_back(client, self)
+        if not self.is_ranked:
+            self._choose_rank(client)
         for part in self.parts.values():
             if part.trouble is None:
                 if not self.held_back:
                     part.vote(client)
             elif not part.voted and outages.must_wait_for(client, self, part):
                 outages.set_deadline(client, self, [part], limits.SUSPENSION)
+        if self.reservation is not None:
+            self.reservation.release(client)    # after the votes, which now head the queues
         # A vote that only waited for the resolved data has been answered already.
         self.end_vote(client)
         return operation
+
+    def _choose_rank(self, client: Committer) -> None:
+        """Draw a ticket if all its storages understand one: they must agree on its rank.  Imports
+        need the order of their ttids."""
+        self.is_ranked = True
+        if self.importing is not None or self.held_back:
+            return
+        for part in self.parts.values():
+            peer = part.peer or client.links.reach(part.storage)
+            if peer is None or peer.version < NEO_2_6:
+                return
+        if self.reservation is not None and self.reservation.is_held:
+            self.ticket = self.reservation.ticket_for(self.records, self.checks)
+            self.is_retry = True
+        elif client.tickets.sequence:
+            self.ticket = client.tickets.draw(client.now)
 
     def unresolved(self, client: Committer) -> list[Unresolved]:
         """Return all conflicts.  Those from an out-of-date cell count only once it is readable,
@@ -533,6 +558,8 @@ def asked_to_give_way(client: Committer, peer: Peer, packet: GiveWay, request_id
     transaction, part = client.part_of(packet.ttid, peer)
     if part is not None and transaction.state in (OPEN, VOTING):
         transaction.give_way(client, part)
+    elif reservation := client.reservations.open.get(packet.ttid):
+        reservation.give_way(client, peer)
 
 
 @handles(DoesWait, sender=NodeKind.STORAGE)

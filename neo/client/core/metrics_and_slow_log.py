@@ -54,7 +54,9 @@ class Timed(Protocol):
 class Activity:
     """Counters since this client started."""
 
-    __slots__ = 'commits', 'reads', 'conflicts', 'written', 'retries', 'connections', '_reported'
+    __slots__ = ('commits', 'reads', 'conflicts', 'written', 'retries', 'connections', '_reported',
+                 'reservations_granted', 'reservations_missed', 'reservations_expired',
+                 'reservation_waits')
 
     def __init__(self) -> None:
         self.commits, self.reads = Histogram(), Histogram()     # successful ones only
@@ -62,6 +64,10 @@ class Activity:
         self.written = 0                # bytes
         self.retries = 0                # transactions retried transparently
         self.connections = 0            # successive connections to a primary
+        self.reservations_granted = 0
+        self.reservations_missed = 0    # retries that got none
+        self.reservations_expired = 0   # of the granted ones
+        self.reservation_waits = Histogram()
         self._reported = self._all()
 
     def _all(self) -> TellActivity.Answer:
@@ -203,6 +209,11 @@ class Slow:
         self._add(client, 'commit', SlowOperation(
             client.now, '', int((before + (finish or 0)) * 1e6), None, '', as_label(user),
             as_label(description), where[:MAX_NAME]))
+
+    def reservation(self, client: Metered, objects: int, seconds: float, outcome: str) -> None:
+        where = 'reservation of %d object%s: %s' % (objects, 's' * (objects != 1), outcome)
+        self._add(client, 'retry', SlowOperation(client.now, '', int(seconds * 1e6), None, '', '',
+                                                 '', where))
 
     def read(self, client: Metered, load: LoadObject, seconds: float) -> None:
         _, _, encoding, _, data, _ = load.result

@@ -35,9 +35,11 @@ from ...protocol.types import ClientKind, ClusterState, NodeKind, TableKey
 from ..cache import catching_up
 from ..cache.cache import Cache
 from ..cache.changes import Changes
-from ..commit import finish, idle_timeout, outages, promises, retry, transactions
+from ..commit import finish, idle_timeout, outages, promises, reservations, retry, transactions
 from ..commit.finish import Finishing, Outcomes
 from ..commit.promises import Promises
+from ..commit.reservations import Reservations
+from ..commit.tickets import Tickets
 from ..commit.transactions import Transaction
 from ..commit.write_routing import Routing
 from ..exception import ReadOnlyError
@@ -69,7 +71,7 @@ class ClientNode(Node):
     kind = NodeKind.CLIENT
     handlers = handler_table(primary, promises, transactions, finish, idle_timeout,
                              primary_requests, holds, metrics_and_slow_log, discovery,
-                             certificate_renewal)
+                             certificate_renewal, reservations)
     certificate_for = None      # returns the Certificate for a new connection to an address
 
     def __init__(self, rnd, cluster, masters, cache_size=limits.CACHE_SIZE,
@@ -119,6 +121,8 @@ class ClientNode(Node):
         self.links, self.operations, self.outcomes, self.imports = (
             Links(topology), Operations(), Outcomes(), ImportQueue())
         self.promises = Promises()
+        self.tickets = Tickets()
+        self.reservations = Reservations()
         self.activity, self.slow = Activity(), Slow(slow_after)
         self.conflicts = ConflictReports()
         self.holds = holds.Holds()
@@ -296,6 +300,7 @@ class ClientNode(Node):
         retry.primary_lost(self, reason)
         for transaction in self.transactions.values():
             transaction.primary_lost()
+        self.reservations.review(self)
         self.links.primary_lost(self)
 
     def storage_found(self, link):
@@ -308,6 +313,7 @@ class ClientNode(Node):
         self.route()
         for transaction in list(self.transactions.values()):
             outages.storage_lost(self, transaction, id, reason)
+        self.reservations.review(self)
 
     def site_described(self, watch: Watch, state: SiteState) -> None:
         self.sites.observe(self, watch, state)
@@ -353,6 +359,7 @@ class ClientNode(Node):
             return
         for transaction in list(self.transactions.values()):
             outages.table_changed(self, transaction, former)
+        self.reservations.review(self)
         self.take_table()
 
     def route(self):

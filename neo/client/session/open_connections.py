@@ -32,6 +32,8 @@ class OpenConnections:
         self._table = table
         self.adapter: Any = None
         self._historical: dict[int, ref[Any]] = {}      # the open ones, by id
+        # Adds further hooks to an instance, and returns what to call at the end of a transaction.
+        self.add_hooks: Callable[[Any], Callable[[], None]] | None = None
 
     def watch(self, db: Any) -> None:
         """Watch all present and future connections; `db` is what `registerDB` was given."""
@@ -57,6 +59,11 @@ class OpenConnections:
             instance._neo_ended = instance._start
             if instance._neo_connection is None:        # it is older than `watch`
                 _note_connection(instance, sys._getframe(1))
+            if on_end is not None:
+                on_end()
+        if self.add_hooks is not None and '_neo_on_end' not in vars(instance):
+            instance._neo_on_end = self.add_hooks(instance)
+        on_end = vars(instance).get('_neo_on_end')
         instance._neo_connection = None
         instance.afterCompletion = ended
         self._guard_blobs(instance, lambda: instance._start)
@@ -132,6 +139,17 @@ def _note_connection(instance: Any, caller: FrameType) -> None:
         instance._neo_connection = ref(connection)
 
 
+def connection_of(instance: Any) -> Any:
+    """Return the connection of an adapter instance, or None if that is unknown or gone."""
+    weak = vars(instance).get('_neo_connection')
+    return weak and weak()
+
+
+def is_watched(connection: Any) -> bool:
+    """Return whether this connection writes to a NEO cluster."""
+    return hasattr(connection._normal_storage, '_neo_connection')
+
+
 def _is_orphan(instance: Any) -> bool:
     weak = vars(instance).get('_neo_connection')
     return weak is not None and weak() is None
@@ -140,7 +158,6 @@ def _is_orphan(instance: Any) -> bool:
 def _has_failed(instance: Any) -> bool:
     """Return whether the transaction can only be aborted, which takes a new snapshot.  `with
     db.transaction()` leaves its connection in that state after a ConflictError."""
-    weak = vars(instance).get('_neo_connection')
-    manager = getattr(weak and weak(), 'transaction_manager', None)
+    manager = getattr(connection_of(instance), 'transaction_manager', None)
     transaction = getattr(manager, '_txn', None)
     return transaction is not None and transaction.status == Status.COMMITFAILED

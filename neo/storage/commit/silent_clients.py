@@ -10,7 +10,7 @@ from ...cluster.nodes.node import Node, Peer
 from ...protocol.limits import CLIENT_PATIENCE, LOCK_PATIENCE, SILENCE_TOLD, WATCH_INTERVAL
 from ...protocol.packets import ClientIsSilent, DoesWait, Error, TransactionBlocks
 from ..base import Client, StorageBase
-from .transaction import Transaction
+from .transaction import LEASED, Transaction
 from .transactions import Transactions
 
 SILENCE = 'silence'             # timer
@@ -55,7 +55,7 @@ class Silence:
         late = 0 if self._due is None else max(0, self._node.now - self._due)
         self._due = None
         locks = self._transactions.locks
-        wanted = locks.wanted()
+        wanted = [txn for txn in locks.wanted() if txn.state is not LEASED]     # those expire
         for txn in self._blocking.difference(wanted):
             txn.blocks_since = None     # its timeout restarts if it blocks again
         self._blocking = frozenset(wanted)

@@ -1,16 +1,19 @@
 """One transaction, as far as one storage takes part in it: plain state."""
 from enum import IntEnum
 
+from ...protocol.types import Ticket
+
 
 class TransactionState(IntEnum):
     """OPEN: stores may come.  VOTING: it is voted as soon as all is granted and no conflict is
     left.  VOTED: it can be locked; nothing of that is on the disk.  LOCKING: it has its tid, and
     what it wrote is put into the history, in slices.  LOCKED: it is in the history, and others may
-    not know of it yet.  RESERVED: it voted under a former primary, and has only its locks left."""
-    OPEN, VOTING, VOTED, LOCKING, LOCKED, ENDED, RESERVED = range(7)
+    not know of it yet.  RESERVED: it voted under a former primary, and has only its locks left.
+    LEASED: it only holds or awaits locks for a retry (leases.py)."""
+    OPEN, VOTING, VOTED, LOCKING, LOCKED, ENDED, RESERVED, LEASED = range(8)
 
 
-OPEN, VOTING, VOTED, LOCKING, LOCKED, ENDED, RESERVED = TransactionState
+OPEN, VOTING, VOTED, LOCKING, LOCKED, ENDED, RESERVED, LEASED = TransactionState
 MAY_BECOME = (
     (VOTING, ENDED),
     (VOTED, ENDED),
@@ -19,15 +22,23 @@ MAY_BECOME = (
     (ENDED,),
     (),
     (ENDED,),
+    (ENDED,),
 )
 
 
 NONE = frozenset()
 
-# The rank of a transaction among those that want a lock is one of these plus its ttid.  Only a
+# The rank of a transaction among those that want a lock begins with one of these.  Only a
 # transaction that has asked for its vote may keep others waiting: see "Deadlock resolution" in
-# docs/design/transactions.md.  A successor takes over the locks of a reservation.
-RESERVATION, SUCCESSOR, VOTER, WRITER = -2 << 64, -1 << 64, 0, 1 << 64
+# docs/design/transactions.md.  A successor takes over the locks of a reservation, and a retry those
+# of a lease.
+RESERVATION, SUCCESSOR, RETRY, VOTER, WRITER = range(5)
+
+
+def rank_of(precedence: int, ttid: int, ticket: Ticket | None = None) -> tuple[int | str, ...]:
+    if ticket is None:
+        return precedence, ttid, 0, ttid
+    return precedence, ticket.sequence, ticket.microseconds, ttid
 
 
 class Transaction:
@@ -38,9 +49,9 @@ class Transaction:
                  'first', 'tid', 'rows', 'asked', 'heard', 'blocks_since', 'wanted_since',
                  'questioned', 'blind', 'behind', 'lock_asked', 'rank')
 
-    def __init__(self, ttid, client, precedence=WRITER):
+    def __init__(self, ttid, client, precedence=WRITER, ticket=None):
         self.ttid = ttid
-        self.rank = precedence + ttid
+        self.rank = rank_of(precedence, ttid, ticket)
         self.client = client
         self.group = None       # id of the client if this is an import: see locks.py
         self.state = OPEN

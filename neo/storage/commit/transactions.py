@@ -2,7 +2,7 @@
 transaction").
 
 Plain state above the engine: no peers, no clock.  What has to be told to clients is collected in
-`conflicts`, `votes` and `in_the_way`, which the caller sends and empties.
+`conflicts`, `votes`, `leased` and `in_the_way`, which the caller sends and empties.
 """
 from ...cluster.ids import without_chunks
 from ...protocol.limits import AMOUNTS, IMPORT_FACTOR
@@ -10,7 +10,8 @@ from ...protocol.types import Unfinished
 from ..engine.interface import BrokenData
 from .conflicts import CurrentTids
 from .locks import Locks
-from .transaction import ENDED, LOCKED, LOCKING, OPEN, RESERVED, VOTED, VOTING, Transaction
+from .transaction import (ENDED, LEASED, LOCKED, LOCKING, OPEN, RESERVED, VOTED, VOTING,
+                          Transaction, rank_of)
 
 NONE = -1                       # a serial that is never current
 RECORD_OVERHEAD = 100           # bytes, roughly: what a record takes beside its data
@@ -32,6 +33,7 @@ class Transactions:
     def _clear(self):
         self.conflicts = {}         # Transaction -> [(oid, current tid)]
         self.votes = []             # (Transaction, request id) to be answered
+        self.leased = {}            # an ordered set of Leases that have got all their locks
         self.in_the_way = []        # Transactions that have to give way
         self.by_ttid = {}
         self.locks = Locks()
@@ -136,13 +138,14 @@ class Transactions:
         return True
 
     # -- stores ---------------------------------------------------------------------------
-    def begin(self, ttid, client, precedence):
-        txn = self.by_ttid[ttid] = client.transactions[ttid] = Transaction(ttid, client, precedence)
+    def begin(self, ttid, client, precedence, ticket=None):
+        txn = Transaction(ttid, client, precedence, ticket)
+        self.by_ttid[ttid] = client.transactions[ttid] = txn
         return txn
 
-    def promote(self, txn, precedence):
+    def promote(self, txn, precedence, ticket=None):
         """Move it ahead of the transactions that have a later precedence."""
-        self.locks.promote(txn, txn.oids(), precedence + txn.ttid)
+        self.locks.promote(txn, txn.oids(), rank_of(precedence, txn.ttid, ticket))
         waiting, txn.waiting = sorted(txn.waiting), set()
         for oid in waiting:
             self._take(txn, oid, oid not in txn.writes)
@@ -236,6 +239,8 @@ class Transactions:
 
     def _end_vote(self, txn):
         if txn.vote is None:
+            if txn.state is LEASED and not txn.waiting:
+                self.leased[txn] = None
             return
         if txn.trouble is None:
             if txn.waiting or txn.conflicts or txn.imposed and self.engine.hides(
@@ -261,6 +266,7 @@ class Transactions:
         for oid in written + checked:
             txn.conflicts.pop(oid, None)
         self.conflicts.pop(txn, None)
+        self.leased.pop(txn, None)
         if txn.conflicts:                       # its client waits for the answers of this round
             self.conflicts[txn] = list(txn.conflicts.items())
         self._release(txn, dict.fromkeys(written + checked))
@@ -269,6 +275,17 @@ class Transactions:
         for oid in checked:
             self._take(txn, oid, True)
         self._end_vote(txn)
+
+    # -- leases, which are only in the lock table -----------------------------------------
+    def begin_lease(self, lease: Transaction) -> None:
+        for oid in lease.oids():
+            self._take(lease, oid, oid not in lease.writes)
+        self._end_vote(lease)
+
+    def end_lease(self, lease: Transaction) -> None:
+        lease.become(ENDED)
+        self.leased.pop(lease, None)
+        self._release(lease, lease.oids())
 
     # -- ends -----------------------------------------------------------------------------
     def forget(self, txn):

@@ -10,7 +10,7 @@ UNTOLD = {'clock', 'identity', 'candidate', 'cluster', 'cluster_id', 'history', 
           'status', 'user', 'description', 'extension',
           'members', 'kind', 'session', 'partitions', 'replicas', 'topology', 'digest', 'slowest',
           'microseconds', 'spent', 'encodings', 'checksums', 'sizes', 'protocols',
-          'configured_masters'}
+          'configured_masters', 'ticket', 'sequence', 'vote_timeout'}
 CELLS = {CellState.UP_TO_DATE: '', CellState.OUT_OF_DATE: ' out of date',
          CellState.FEEDING: ' feeding', CellState.CORRUPTED: ' corrupted'}
 ENUMS = {cls.__name__: cls for cls in vars(types).values()

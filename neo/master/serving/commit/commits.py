@@ -126,10 +126,10 @@ class Commits:
         if client.connection in node.peers:
             node.answer(client, transaction.request_id, Finish.Answer(
                 transaction.ttid, transaction.tid, transaction.slowest,
-                int(transaction.took * 1e6), transaction.spent))
+                int(transaction.took * 1e6), transaction.spent, transaction.sequence))
         table = self._tables.in_force
         if not table.follows or table.whole is None:
-            self._invalidations.add(client, transaction.changes)
+            self._invalidations.add(client, transaction.changes, transaction.sequence)
         unlock = Unlock(transaction.ttid)
         for storage in transaction.storages:
             node.send(storage, unlock)

@@ -24,13 +24,15 @@ class Finishing(Context):
     locks."""
 
     __slots__ = ('_transactions', 'ttid', 'tid', 'changes', 'client', 'request_id', 'storages',
-                 'waiting', 'refusal', 'asked', 'missed_by', 'slowest', 'took', 'spent', 'rows')
+                 'waiting', 'refusal', 'asked', 'missed_by', 'slowest', 'took', 'spent', 'rows',
+                 'sequence')
 
     def __init__(self, transactions: 'Transactions', ttid: int, changes: Changes, client: Peer,
                  request_id: int, storages: list[Peer]) -> None:
         self._transactions, self.ttid = transactions, ttid
         self.changes = changes              # the invalidations for other clients
         self.tid = changes[-1][0]           # for an import, its last tid
+        self.sequence = transactions.sequence
         self.client, self.request_id = client, request_id
         self.rows: tuple[int, ...] = ()     # the partitions that it writes to
         self.storages = storages            # that voted
@@ -107,6 +109,7 @@ class Transactions:
                  on_end: Callable[[list[Finishing]], None]) -> None:
         self.tables, self.on_end = tables, on_end
         self.first_ttid = self.next_ttid = first_ttid(tables.in_force.term)
+        self.sequence = 0               # of the last commit: see Invalidate
         self.last_given = last_given    # highest tid chosen for a transaction
         self.last_told = last_told      # highest acknowledged tid
         self.finishing: deque[Finishing] = deque()      # in tid order
@@ -177,6 +180,7 @@ class Transactions:
         changes: Changes = list(imposed) or [
             (tid_after(self.last_given, clock, ttid, placement), oids)]
         assert changes[0][0] > self.last and self.last_given >= self.last_told
+        self.sequence = max(self.sequence + 1, self.next_ttid)
         transaction = Finishing(self, ttid, changes, client, request_id, storages)
         self.last_given = max(transaction.tid, self.last_given)
         self.finishing.append(transaction)

@@ -1,0 +1,207 @@
+"""The reservations of retries, as the client's core acquires and releases them
+(docs/design/retries.md)."""
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple, Protocol
+
+from ...cluster.nodes.node import Peer, handles
+from ...protocol.packets import Abort, GaveWay, ReservationEnded, Reserve, Reserved, StartLease
+from ...protocol.types import MAX_ID, ClusterState, NodeKind, Record, Ticket
+from ..core.metrics_and_slow_log import Metered
+from ..core.operation import Operation
+from ..core.wait_timeout import Waiter
+from .tickets import FIRST, Tickets
+
+
+class Loss(NamedTuple):
+    """What the lost attempts of a transaction wrote and checked, and how long the last one took."""
+
+    writes: frozenset[int]
+    checks: frozenset[int]
+    seconds: float
+
+    @property
+    def size(self) -> int:
+        return len(self.writes) + len(self.checks)
+
+
+class Reserver(Waiter, Metered, Protocol):
+    """The client, as its reservations need it."""
+
+    reservations: 'Reservations'
+    tickets: Tickets
+
+
+class Reservation(Operation):
+    """Result: whether it was granted.  It never fails, and waits about `cap` seconds at most."""
+
+    def __init__(self, loss: Loss, cap: float) -> None:
+        super().__init__()
+        self.loss = loss
+        self.cap = cap
+        self.is_held = False
+        self._number = 0
+        self._ticket = FIRST
+        self._rounds: dict[Peer, int] = {}      # by storage: how often it has yielded there
+        self._awaited: set[Peer] = set()
+
+    def resume(self, client: Reserver) -> None:
+        self.since = client.now
+        if client.phase != ClusterState.RUNNING or client.table.read_only:
+            self.release(client)
+            return
+        writes = _by_storage(client, self.loss.writes)
+        checks = _by_storage(client, self.loss.checks)
+        peers = list(writes | checks)
+        if not peers or not all(peer.knows(Reserve) for peer in peers):
+            self.release(client)
+            return
+        self._number = client.reservations.add(self)
+        self._ticket = client.tickets.draw(client.now)
+        self._rounds = dict.fromkeys(peers, 0)
+        self._awaited = set(peers)
+        for peer in peers:
+            client.send(peer, Reserve(
+                self._number, self._ticket, tuple(writes.get(peer, ())),
+                tuple(checks.get(peer, ())), _milliseconds(self.loss.seconds),
+                _milliseconds(self.cap)))
+
+    def granted(self, client: Reserver, peer: Peer, round: int) -> None:
+        if self._rounds.get(peer) == round:
+            self._awaited.discard(peer)
+            self._start_if_granted(client)
+
+    def give_way(self, client: Reserver, peer: Peer) -> None:
+        if not self.is_held and peer in self._rounds:
+            self._rounds[peer] += 1
+            self._awaited.add(peer)
+            client.send(peer, GaveWay(self._number, self._rounds[peer]))
+
+    def drop_lost_storages(self, client: Reserver) -> None:
+        """Continue with the other copies, which keep commits waiting just as well."""
+        readers = client.table.readers()
+        for peer in list(self._rounds):
+            if client.links.reach(peer.id) is not peer or peer.id not in readers:
+                self._release_on(client, peer)
+        if self._rounds:
+            self._start_if_granted(client)
+        else:
+            self.release(client)
+
+    def _start_if_granted(self, client: Reserver) -> None:
+        if self._awaited or self.is_held:
+            return
+        self.is_held = True
+        for peer in self._rounds:
+            client.send(peer, StartLease(self._number))
+        self.succeed(client, True)
+
+    def ticket_for(self, records: Mapping[int, Record], checks: Iterable[int]) -> Ticket:
+        """Return the ticket of the retry's commit.  If that needs only what is reserved, it must
+        also precede older retries, which may be waiting for objects that they did not reserve."""
+        loss = self.loss
+        if not loss.writes.issuperset(existing_oids(records)):
+            return self._ticket
+        if not (loss.writes | loss.checks).issuperset(checks):
+            return self._ticket
+        return FIRST
+
+    def release(self, client: Reserver) -> None:
+        """End the reservation, or the wait for it.  This may be repeated."""
+        self.is_held = False
+        client.reservations.open.pop(self._number, None)
+        for peer in list(self._rounds):
+            self._release_on(client, peer)
+        self.succeed(client, False)
+
+    def _release_on(self, client: Reserver, peer: Peer) -> None:
+        del self._rounds[peer]
+        self._awaited.discard(peer)
+        client.send(peer, Abort((self._number,)))
+
+    def finished(self, client: Reserver) -> None:
+        if self.result:
+            client.activity.reservations_granted += 1
+        else:
+            client.activity.reservations_missed += 1
+        if not self._number:
+            return
+        seconds = client.now - self.since
+        client.activity.reservation_waits.add(seconds)
+        if seconds >= client.slow.after:
+            outcome = 'granted' if self.result else 'not granted'
+            client.slow.reservation(client, self.loss.size, seconds,
+                                    'waiting for other transactions; ' + outcome)
+
+    def patience(self, client: Reserver) -> float:
+        return self.cap
+
+    def expired(self, client: Reserver) -> None:
+        self.release(client)
+
+    def waits_for(self, client: Reserver) -> str:
+        storages = client.links.describe(sorted(peer.id for peer in self._awaited))
+        return 'waiting for %s to reserve the objects of a retry' % storages
+
+
+class Reservations:
+    """The reservations that are held or awaited, by number.  Numbers are below all ttids."""
+
+    def __init__(self) -> None:
+        self.open: dict[int, Reservation] = {}
+        self._last_number = 0
+
+    def add(self, reservation: Reservation) -> int:
+        self._last_number += 1
+        self.open[self._last_number] = reservation
+        return self._last_number
+
+    def review(self, client: Reserver) -> None:
+        """Adapt to a new table, or to the loss of a storage or the primary."""
+        for reservation in list(self.open.values()):
+            # A switchover waits for the running commits, and the retry waits for the switchover.
+            if client.phase != ClusterState.RUNNING or client.table.read_only:
+                reservation.release(client)
+            else:
+                reservation.drop_lost_storages(client)
+
+
+def existing_oids(records: Mapping[int, Record]) -> list[int]:
+    """Leave out new objects: nobody else writes them, and a retry creates other ones."""
+    return [oid for oid, record in records.items() if record.base]
+
+
+def _by_storage(client: Reserver, oids: Iterable[int]) -> dict[Peer, list[int]]:
+    table = client.table
+    found: dict[Peer, list[int]] = {}
+    for oid in sorted(oids):
+        for storage in table.readable[table.placement.of_oid(oid)]:
+            peer = client.links.reach(storage)
+            if peer is not None:
+                found.setdefault(peer, []).append(oid)
+    return found
+
+
+def _milliseconds(seconds: float) -> int:
+    return int(min(seconds * 1000, MAX_ID))
+
+
+@handles(Reserved, sender=NodeKind.STORAGE)
+def reserved(client: Reserver, peer: Peer, packet: Reserved, request_id: int) -> None:
+    reservation = client.reservations.open.get(packet.number)
+    if reservation is not None:
+        reservation.granted(client, peer, packet.round)
+
+
+@handles(ReservationEnded, sender=NodeKind.STORAGE)
+def reservation_ended(client: Reserver, peer: Peer, packet: ReservationEnded,
+                      request_id: int) -> None:
+    reservation = client.reservations.open.get(packet.number)
+    if reservation is None:
+        return
+    if packet.has_expired and reservation.is_held:
+        client.activity.reservations_expired += 1
+        seconds = client.now - reservation.since
+        if seconds >= client.slow.after:
+            client.slow.reservation(client, reservation.loss.size, seconds,
+                                    'expired before the retry voted: see retry-reservation')
+    reservation.release(client)
