@@ -44,6 +44,7 @@ class ThreadRetry(Retry):
 
     def __init__(self, access: Access, loss: Loss, cap: float) -> None:
         super().__init__(access, loss, cap)
+        self.manager: Any = None        # its transaction manager, if known
         self._thread = _thread.get_ident()
         release_before_waiting()
         _holders[self._thread] = self
@@ -100,6 +101,13 @@ class Retries:
             return None
         return ThreadRetry(self._access, recent.loss, self._cap)
 
+    def held_for(self, manager: Any) -> ThreadRetry | None:
+        """Return the retry that any connection to this storage holds for the manager."""
+        retry = _holders.get(_thread.get_ident())
+        if retry is not None and retry.manager is manager and retry._access is self._access:
+            return retry
+        return None
+
     def _forget_old_losses(self) -> None:
         now = clock.now()
         for thread, recent in self.losses.copy().items():
@@ -117,7 +125,7 @@ class InstanceHooks:
         self._tpc_vote = instance.tpc_vote
         self._began = clock.now()
         self._retry: ThreadRetry | None = None
-        self._reserved_on_open = False
+        self._may_begin_again = False
 
     def sync(self, force: bool = True) -> None:
         if force and self._retries.losses and self._retry is None:
@@ -130,10 +138,10 @@ class InstanceHooks:
         if retry is None:
             return
         try:
-            self._reserved_on_open = _is_called_from(Connection.open)
-            connection = connection_of(self._instance)
-            if connection is not None and connection.transaction_manager is not None:
-                connection.transaction_manager.registerSynch(retry)     # by a weak reference
+            self._may_begin_again = True
+            retry.manager = self._manager()
+            if retry.manager is not None:
+                retry.manager.registerSynch(retry)      # by a weak reference
             retry.reserve()
         except BaseException:
             retry.release()
@@ -142,15 +150,36 @@ class InstanceHooks:
     def tpc_vote(self, transaction: object) -> Any:
         seconds = clock.now() - self._began
         retry = self._retry
+        if retry is None and _holders:
+            retry = self._retries.held_for(self._manager())
         if retry is not None and (commit := self._commit_of(transaction)):
             retry.pass_to(commit)
         try:
             return self._tpc_vote(transaction)
         except ConflictError:
-            if commit := self._commit_of(transaction):
+            if self._waits_for_another_database():
+                self._retries.remember(NO_LOSS)
+            elif commit := self._commit_of(transaction):
                 earlier = NO_LOSS if retry is None else retry.loss
                 self._retries.remember(loss_of(commit, seconds, earlier))
             raise
+
+    def _manager(self) -> Any:
+        return getattr(connection_of(self._instance), 'transaction_manager', None)
+
+    def _waits_for_another_database(self) -> bool:
+        """Return whether a retry of this transaction would release its reservation before its
+        vote.  It would delay other writers, and then lose to them."""
+        transaction = getattr(self._manager(), '_txn', None)
+        if transaction is None:
+            return False
+        own_key = connection_of(self._instance).sortKey()
+        for resource in transaction._resources:
+            if not isinstance(resource, Connection):
+                continue
+            if not is_watched(resource) or resource.sortKey() < own_key:
+                return True
+        return False
 
     def _commit_of(self, transaction: object) -> Commit | None:
         commit = self._retries.find_commit(transaction)
@@ -163,9 +192,10 @@ class InstanceHooks:
         if retry is None:
             return
         # Zope opens its connection before `begin()`, which aborts any transaction that is left
-        # over from the cleanup of the lost request.  The retry is the one that follows.
-        if self._reserved_on_open and _is_called_from(TransactionManager.begin):
-            self._reserved_on_open = False
+        # over from the cleanup of the lost request.  The retry is the one that follows.  Scripts
+        # also begin twice, since `Connection.sync()` calls `begin()`.
+        if self._may_begin_again and _is_called_from(TransactionManager.begin):
+            self._may_begin_again = False
             return
         retry.release()
         self._retry = None

@@ -132,6 +132,32 @@ def test_a_new_connection_for_each_attempt(site, steps):
     site.win()
 
 
+def test_a_sync_before_the_retry(site):
+    site.lose()
+    site.connection.sync()
+    site.manager.begin()
+    site.win()
+
+
+def test_another_connection_of_the_transaction_has_reserved(site):
+    site.lose()
+    site.manager.begin()
+    site.root = site.db.open(site.manager).root()
+    site.win()
+
+
+def test_nothing_is_reserved_that_would_be_released_before_the_vote(site):
+    with closing(ZODB.DB(None)) as mounted:
+        mounted.open(site.manager).root.x = 1
+        site.root['a']['value'] += 1
+        site.interfere().result()
+        with pytest.raises(ConflictError):
+            site.manager.commit()
+        site.manager.begin()
+        assert not site.holds()
+        assert site.count('missed') == 1
+
+
 def commit_in(db, manager=None):
     manager = manager or transaction.TransactionManager()
     db.open(manager).root.other = 1
@@ -141,7 +167,7 @@ def commit_in(db, manager=None):
 ENDS = {
     'abort': lambda site: site.manager.abort(),
     'empty commit': lambda site: site.manager.commit(),
-    'begin': lambda site: site.manager.begin(),
+    'begin twice': lambda site: (site.manager.begin(), site.manager.begin()),
     'close': lambda site: site.connection.close(),
     'another transaction': lambda site: commit_in(site.db),
     'another storage': lambda site: commit_in(site.other),
