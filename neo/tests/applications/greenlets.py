@@ -62,6 +62,26 @@ def count(database: ZODB.DB, times: int = 1) -> None:
                 connection.close()
 
 
+def win_a_retry(database: ZODB.DB) -> None:
+    """A rival greenlet neither uses nor releases the reservation.  It waits, and loses."""
+    manager = transaction.TransactionManager()
+    connection = database.open(manager)
+    transactions = database.storage.internals.access.core.transactions
+    rivals = []
+
+    def edit() -> None:
+        connection.root.n += 1
+        rival = threading.Thread(target=count, args=(database,))
+        rivals.append(rival)
+        rival.start()
+        rivals[0].join(30)
+        wait_for(lambda: not rival.is_alive() or any(it.is_ranked for it in transactions.values()),
+                 'the vote of the rival')
+    manager.run(edit, 2)
+    rivals[1].join(30)
+    connection.close()
+
+
 def stored(storage: Storage, data: bytes) -> TransactionMetaData:
     txn = TransactionMetaData()
     storage.tpc_begin(txn)
@@ -139,6 +159,7 @@ def main() -> None:
         thread.start()
     for thread in threads:
         thread.join(60)
+    win_a_retry(database)
     wait_for_each_other(database.storage)
     wait_for_a_reader(database.storage)
     for make_child, work in (os.fork, count), (fork, work_in_a_worker):
@@ -153,7 +174,7 @@ def main() -> None:
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
         count(database)
     with database.transaction() as connection:
-        assert connection.root()['n'] == 31
+        assert connection.root()['n'] == 34
     if order == 'first':                # others leave it to the end of the process
         database.close()
         transfer_blobs()

@@ -1,7 +1,13 @@
 """A ZEO server with our storage in its configuration: the suites of ZEO, as its clients see it."""
-import pytest
-from ZEO.tests import testZEO
+from contextlib import closing
 
+import pytest
+import transaction
+import ZEO
+from ZEO.tests import testZEO
+from ZODB.POSException import ConflictError
+
+from ...client.Storage import all_statistics
 from ..buckets import use_bucket
 from ..daemons import Cluster
 from .suites import named_for_unittest
@@ -52,6 +58,29 @@ class TestServer(OnCluster, testZEO.FullGenericTests):
     testUndoCreationBranch1 = testUndoCreationBranch2 = None
     testLoadBeforeOld = testLoadBeforeConsecutiveTids = testLoadBeforeCreation = None
     testLoadBeforeUndo = testBuggyResolve2 = testIterateRepeatedly = None
+
+
+def test_a_retry_through_zeo_blocks_nobody(request):
+    """The server's threads are not the application's, so a conflict must reserve nothing."""
+    server = OnCluster()
+    server.cluster = Cluster(name='behind-zeo')
+    request.addfinalizer(server.cluster.close)
+    address, stop = ZEO.server(storage_conf=server.getConfig().replace('blob-dir blobs', ''))
+    request.addfinalizer(stop)
+    with closing(ZEO.DB(address, server_sync=True)) as db:
+        manager = transaction.TransactionManager()
+        root = db.open(manager).root
+        for attempt in range(2):
+            manager.begin()
+            root.value = 'lost'
+            with db.transaction() as rival:
+                rival.root.value = attempt
+            with pytest.raises(ConflictError):
+                manager.commit()
+            manager.abort()
+        assert root.value == 1
+    [statistics] = [it for _, it in all_statistics() if it['cluster'] == 'behind-zeo']
+    assert statistics['reservations']['granted'] == 0
 
 
 @pytest.mark.long

@@ -7,7 +7,7 @@ import pytest
 from ...cluster.nodes.roles import CLIENT, NODE
 from ...scripts.neosimple import files, make_certificates
 from ..daemons import Cluster
-from .zope import CONTROL_PANEL, Zope
+from .zope import CONTROL_PANEL, TIMEOUT, Zope
 
 OFSP = 'manage_addProduct/OFSP/'
 
@@ -65,6 +65,13 @@ def test_both_write_at_once(zopes):
         for count in range(15):
             text = zopes[1 - number].get('busy%d/file%d' % (number, count))
             assert text == '%d of %d' % (count, number)
+
+
+@pytest.mark.release
+def test_the_retry_of_a_request_wins(cluster, zopes):
+    process = cluster.process('retry', 'neo.tests.applications.zope_retry',
+                              zopes[0].folder / 'etc' / 'zope.conf', cluster.masters, cluster.name)
+    assert process.wait(TIMEOUT) == 0, process.log()
 
 
 def test_the_undo_tab(zopes):

@@ -18,10 +18,11 @@ from ZODB.utils import p64
 from ... import __version__
 from ...cluster.ids import tid_at
 from ...cluster.table.cluster_version import TOO_OLD
-from ...protocol.versions import NEO_2_2, NEO_2_3, PREAMBLE_SIZE, PRESENT
+from ...protocol.versions import NEO_2_2, NEO_2_3, NEO_2_5, PREAMBLE_SIZE, PRESENT
 from ...setup.deploy.agent import older_applications
 from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, PREVIOUS, Releases
+from ..zodb.test_retries import Site
 from .clients import Bank
 from .copies import check_copies, stop, wait_complete
 from .test_hand_over import committing, get_on
@@ -138,6 +139,24 @@ def test_no_request_fails_while_nodes_of_this_release_restart() -> None:
             get_on(threads)
         assert any('hands over to this master' in it.log() for it in cluster.master_daemons)
         db.close()
+
+
+@pytest.mark.release
+def test_retries_reserve_once_the_storages_are_upgraded() -> None:
+    releases = Releases(NEO_2_5)
+    with Cluster(storages=2, replicas=1, admin=True, spawn=releases) as cluster:
+        wait_complete(cluster)
+        for daemon in *cluster.master_daemons, *cluster.storages:
+            with Site(cluster) as site:
+                site.lose()
+                with site.manager:
+                    site.root['a']['value'] += 1
+                assert site.count('missed') == 1
+            upgrade(cluster, releases, daemon)
+        with Site(cluster) as site:
+            site.lose()
+            site.manager.begin()
+            site.win()
 
 
 def contents(cluster: Cluster) -> tuple[list[str], bytes]:
