@@ -23,7 +23,8 @@ def test_a_tid_is_told_when_every_storage_has_locked():
     lock(second)
     answer, request_id = writer.take(Finish.Answer)
     assert (request_id, answer.ttid, answer.tid) == (asked, ttid, tid)
-    assert reader.take(Invalidate)[0] == Invalidate(tid, (5,), talk.node.serving.transactions.next_ttid)
+    sequence = talk.node.serving.transactions.next_ttid
+    assert reader.take(Invalidate)[0] == Invalidate(tid, (5,), sequence)
     assert not writer.hears(Invalidate)
     assert first.take(Unlock)[0].ttid == second.take(Unlock)[0].ttid == ttid
 
