@@ -237,6 +237,8 @@ def gave_way(node, peer, packet, request_id):
             packet.round > txn.round and txn.state is not RESERVED):
         txn.heard = node.now
         node.transactions.give_way(txn, packet.round)
+        if txn.rank[0] == SUCCESSOR:
+            node.leases.yield_to(txn)       # they may have got what it has just yielded
         tell(node)
 
 

@@ -1,0 +1,121 @@
+"""How the client's core draws tickets, and acquires and releases the reservation of a retry."""
+import pytest
+
+from ...client.commit.reservations import Loss, Reservation
+from ...client.commit.tickets import FIRST
+from ...protocol.packets import (Abort, GaveWay, GiveWay, Invalidate, ReservationEnded, Reserve,
+                                 Reserved, StartLease, Vote)
+from ...protocol.versions import NEO_2_5
+from .conversation import METADATA, begun, finishes, only_hears, record
+
+LOSS = Loss(writes=frozenset({1}), checks=frozenset({2}), seconds=1.0)
+CAP = 3
+
+
+def all_hear(storages, kind, **fields):
+    return [storage.hears(kind, **fields)[0] for storage in storages]
+
+
+def are_quiet(storages):
+    return not any(storage.heard for storage in storages)
+
+
+def reserve(c, storages):
+    reservation = c.do('attempt', Reservation(LOSS, CAP))
+    all_hear(storages, Reserve, number=1, written=(1,), checked=(2,), duration=1000, cap=CAP * 1000)
+    return reservation
+
+
+def hold(c, storages):
+    reservation = reserve(c, storages)
+    for storage in storages:
+        storage.says(Reserved(1, 0))
+    all_hear(storages, StartLease)
+    assert reservation.result is True
+    return reservation
+
+
+def test_a_commit_without_a_conflict_has_a_ticket_and_no_further_message():
+    c, txn, storages = begun()
+    c.master.says(Invalidate(11, (9,), 77))
+    c.wait(0.5)
+    c.do('store', txn, record(1, 5))
+    c.do('vote', txn, METADATA)
+    for storage in storages:
+        storage.votes(ticket=(77, 500_000), is_retry=False)
+    finishes(c, txn, 'S1', 'S2')
+    assert are_quiet([c.master, *storages])
+
+
+def test_no_ticket_and_no_reservation_beside_a_storage_of_2_5():
+    c, txn, storages = begun()
+    c.client.peers[storages[1].connection].version = NEO_2_5
+    c.master.says(Invalidate(11, (9,), 77))
+    assert c.do('attempt', Reservation(LOSS, CAP)).result is False
+    c.do('store', txn, record(1, 5))
+    c.do('vote', txn, METADATA)
+    all_hear(storages, Vote, ticket=None, is_retry=False)
+
+
+def test_it_yields_until_all_storages_have_granted_it():
+    c, _, storages = begun()
+    first, second = storages
+    reservation = reserve(c, storages)
+    first.says(Reserved(1, 0))
+    first.says(GiveWay(1))
+    first.hears(GaveWay, ttid=1, round=1)
+    first.says(Reserved(1, 0))          # of the round that it has given up
+    second.says(Reserved(1, 0))
+    assert not reservation.done
+    first.says(Reserved(1, 1))
+    all_hear(storages, StartLease)
+    first.says(GiveWay(1))
+    assert are_quiet(storages)
+
+
+@pytest.mark.parametrize('written, checked, is_first', [(1, 2, True), (2, 1, False), (1, 3, False)])
+def test_the_vote_takes_over_before_the_release(written, checked, is_first):
+    c, txn, storages = begun()
+    txn.reservation = hold(c, storages)
+    c.do('store', txn, record(written, 5))
+    c.do('store', txn, record(100, 0))
+    c.do('check', txn, checked, 5)
+    c.do('vote', txn, METADATA)
+    for vote in all_hear(storages, Vote, is_retry=True):
+        assert (vote.ticket == FIRST) == is_first
+    all_hear(storages, Abort, ttids=(1,))
+
+
+def test_the_vote_is_an_ordinary_one_after_an_expiry():
+    c, txn, storages = begun()
+    txn.reservation = hold(c, storages)
+    for storage in storages:
+        storage.says(ReservationEnded(1, True))
+    all_hear(storages, Abort, ttids=(1,))
+    assert c.client.activity.reservations_expired == 1
+    c.do('store', txn, record(1, 5))
+    c.do('vote', txn, METADATA)
+    all_hear(storages, Vote, is_retry=False)
+
+
+@pytest.mark.parametrize('end', ['refused', 'late', 'primary lost'])
+def test_the_wait_ends_without_an_error(end):
+    c, _, storages = begun()
+    reservation = reserve(c, storages)
+    if end == 'refused':
+        storages[0].says(ReservationEnded(1, False))
+    elif end == 'late':
+        only_hears(c, *storages, seconds=CAP + 1)
+    else:
+        c.master.breaks()
+    assert reservation.result is False
+    assert not c.client.reservations.open
+
+
+def test_it_continues_without_a_lost_storage():
+    c, _, storages = begun()
+    reservation = reserve(c, storages)
+    storages[0].says(Reserved(1, 0))
+    storages[1].breaks()
+    storages[0].hears(StartLease)
+    assert reservation.result is True

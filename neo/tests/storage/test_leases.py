@@ -1,0 +1,177 @@
+"""The order of votes, and the locks that a retry reserves."""
+import pytest
+
+from neo.cluster.ids import first_ttid
+from neo.cluster.nodes.roles import READER
+from neo.protocol.limits import LEASE_FACTOR, LEASE_MARGIN, LOCK_PATIENCE, MAX_RESERVATIONS
+from neo.protocol.packets import (ClusterStateChanged, Drain, GiveWay, Load, RequestTerm,
+                                  ReservationEnded, Reserve, Reserved, Settle, StartLease, Vote)
+from neo.protocol.types import ClusterState, Ticket
+
+from .script import CANDIDATE, OLD, YOUNG, Script, answer, metadata, record, table
+
+EARLY = Ticket(5, 1)
+MIDDLE = Ticket(5, 2)
+LATE = Ticket(6, 1)
+LEASE = LEASE_FACTOR + LEASE_MARGIN     # seconds, after an attempt of one second
+
+
+def reserve(client, written=(1,), checked=(), duration=1, cap=10, number=1):
+    client.say(Reserve(number, MIDDLE, written, checked, duration * 1000, cap * 1000))
+
+
+def hold(client, **options):
+    reserve(client, **options)
+    assert client.take(Reserved) == Reserved(1, 0)
+    client.say(StartLease(1))
+
+
+def vote(client, ttid, oids=(1,), **fields):
+    records = tuple(record(oid) for oid in oids)
+    return client.say(Vote(ttid, records, (), oids, (metadata(*oids),), **fields))
+
+
+def assert_expires_after(script, seconds):
+    waiting = vote(script.b, YOUNG)
+    script.wait(seconds - 0.1)
+    assert answer(script.b, waiting) is None
+    script.wait(0.2)
+    assert answer(script.b, waiting) == 0
+    assert script.a.take(ReservationEnded).has_expired
+
+
+@pytest.mark.parametrize('has_stored', [False, True])
+def test_tickets_order_the_votes(script, has_stored):
+    hold(script.a)
+    if has_stored:
+        script.b.store(YOUNG, record(1))
+    second = vote(script.b, OLD, ticket=LATE)
+    first = vote(script.b, YOUNG, ticket=EARLY)
+    script.a.abort(1)
+    assert answer(script.b, first) == 0
+    assert answer(script.b, second) is None
+
+
+def test_the_vote_of_the_retry_precedes_an_older_one(script):
+    hold(script.a)
+    rival = vote(script.b, OLD, ticket=EARLY)
+    retry = vote(script.a, YOUNG, ticket=MIDDLE, is_retry=True)
+    script.a.abort(1)
+    assert answer(script.a, retry) == 0
+    assert answer(script.b, rival) is None
+
+
+def test_loads_checks_and_other_objects_do_not_wait(script):
+    script.commit(script.b, script.m, OLD, 100, record(1))
+    hold(script.a, checked=(2,))
+    assert type(script.b.load(1)) is Load.Answer
+    script.b.voted(YOUNG, record(3), checks=[(2, 0)])
+    script.b.abort(YOUNG)
+    assert answer(script.b, vote(script.b, YOUNG + 1, (2,))) is None
+
+
+def test_it_yields_and_is_granted_again(script):
+    reserve(script.a)
+    script.a.take(Reserved)
+    older = vote(script.b, OLD, ticket=EARLY)
+    assert script.a.take(GiveWay).ttid == 1
+    script.a.give_way(1)
+    assert answer(script.b, older) == 0
+    assert script.a.quiet()
+    script.b.abort(OLD)
+    assert script.a.take(Reserved).round == 1
+
+
+def test_it_ends_after_its_cap_if_it_never_starts(script):
+    reserve(script.a)
+    assert_expires_after(script, 10)
+
+
+def test_nobody_else_ends_it_and_it_cannot_be_renewed(script):
+    hold(script.a)
+    script.wait(1)
+    script.a.say(StartLease(1))
+    reserve(script.a)
+    assert not script.a.take(ReservationEnded).has_expired
+    script.b.abort(1)
+    assert_expires_after(script, LEASE - 1)
+
+
+def test_the_vote_timeout_of_the_primary_limits_it():
+    script = Script()
+    master = script.announcer = script.join()
+    master.ask(RequestTerm(1, CANDIDATE))
+    script.write_table(master, table())
+    master.ask(Settle(()))
+    master.say(ClusterStateChanged(ClusterState.RUNNING, '', vote_timeout=3))
+    script.a = script.client('C1')
+    script.b = script.client('C2')
+    reserve(script.a, duration=4)
+    assert not script.a.take(ReservationEnded).has_expired
+    hold(script.a)
+    assert_expires_after(script, 3)
+
+
+def test_its_client_is_not_questioned(script):
+    hold(script.a, duration=100, cap=300)
+    vote(script.b, OLD)
+    script.wait(2 * LOCK_PATIENCE)
+    assert script.a.quiet()
+
+
+@pytest.mark.parametrize('end', ['disconnected', 'removed', 'drain'])
+def test_its_end_wakes_a_waiting_vote(script, end):
+    hold(script.a)
+    waiting = vote(script.b, OLD)
+    if end == 'disconnected':
+        script.a.leave('reset')
+    elif end == 'removed':
+        script.announce(removed=['C1'])
+    else:
+        script.m.say(Drain())
+    assert answer(script.b, waiting) == 0
+
+
+def test_it_ends_with_the_term(script):
+    hold(script.a)
+    script.recover(script.m, 2)
+    assert not script.node.leases.by_client
+    script.client('C1', 2).voted(first_ttid(2), record(1))
+
+
+def test_none_begins_during_a_drain(script):
+    script.m.say(Drain())
+    reserve(script.a)
+    assert not script.a.take(ReservationEnded).has_expired
+    assert script.nothing_left()
+
+
+def test_a_read_only_certificate_cannot_reserve(script):
+    script.node.peers[script.a.connection].role = READER
+    reserve(script.a)
+    script.b.voted(OLD, record(1))
+
+
+def test_too_many_are_refused_but_commits_are_not(script):
+    for number in range(MAX_RESERVATIONS + 1):
+        reserve(script.a, number=number)
+    assert script.a.take(ReservationEnded).number == MAX_RESERVATIONS
+    script.a.voted(OLD, record(2))
+
+
+def test_a_promised_vote_revokes_it(script):
+    hold(script.a)
+    vote(script.b, OLD, (2,), formers=(7,))
+    assert script.a.quiet()
+    assert answer(script.b, vote(script.b, YOUNG, formers=(8,))) == 0
+    assert not script.a.take(ReservationEnded).has_expired
+
+
+def test_it_does_not_keep_what_a_waiting_promised_vote_has_yielded(script):
+    script.b.voted(YOUNG + 1, record(3))
+    promised = vote(script.b, YOUNG, (1, 2, 3), formers=(8,))
+    reserve(script.a)                   # and then its client freezes
+    vote(script.b, OLD, (2,), formers=(7,))
+    script.b.give_way(YOUNG)
+    script.b.abort(OLD, YOUNG + 1)
+    assert answer(script.b, promised) == 1
