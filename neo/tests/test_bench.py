@@ -192,6 +192,21 @@ if 'NEO_PLONE_VENV' in os.environ:  # the installation takes minutes
     def test_real_plone():
         assert set(scaling('plone')['Plone, cold page', 3]) >= {'NEO', 'ZEO', 'FileStorage'}
 
+    def test_plone_editors():
+        found = json.loads(bench('--editors', '--json', '--peers'))
+        assert found['NEO']['edits: editors']['successes/s'] > 0
+        assert found['NEO']['visitors: pages']['failed'] == 0
+        assert found['NEO, 3 masters']['comparison']['differences'] == 0
+
+
+def test_lost_doubled_and_stale_content_is_noticed(modules):
+    from benchmarks.editors.content import differences, item
+    old = item('Title', 'private', b'old')
+    new = item('Title', 'private', b'new')
+    found = differences({'kept': new, 'lost': new, 'stale': new},
+                        {'kept': new, 'kept-1': new, 'stale': old})
+    assert [line.partition(':')[0] for line in found] == ['kept-1', 'lost', 'stale']
+
 
 def test_the_interval_covers_differences_between_clusters(modules):
     from benchmarks.rounds import Medians, comparison

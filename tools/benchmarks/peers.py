@@ -295,6 +295,11 @@ def local_spawn():
 
 class WatchedCluster(LocalCluster):
 
+    def primary(self):
+        found = self.describe()
+        name, = [info.name for info in found.nodes if info.id == found.primary]
+        return next(daemon for daemon in self.master_daemons if daemon.name == name)
+
     def is_complete(self):
         """All nodes are there, and all cells up to date."""
         try:
@@ -338,6 +343,7 @@ class NEO(Peer):
     """One master and storages on SQLite."""
 
     name = 'NEO'
+    masters = 1
     storages, replicas = 1, 0
     databases = cluster = tls = None
     knows_no_check = True
@@ -346,7 +352,7 @@ class NEO(Peer):
         cluster = self.cluster = Cluster(
             self.root, self.dir, self.storages, self.replicas, DEFAULT_PARTITIONS, 'bench',
             self.host, databases=self.databases, tls=self.tls, on_storage_host=self.on_storage_host,
-            storage_options=('--bind', self.storage_host))
+            storage_options=('--bind', self.storage_host), masters=self.masters)
         self.address = cluster.masters
         cluster.start()
         cluster.wait_running()

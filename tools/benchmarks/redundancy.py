@@ -21,11 +21,6 @@ class Machines(WatchedCluster):
         super().__init__(directory, 3, 1, DEFAULT_PARTITIONS, 'bench', masters=3,
                          spawn=local_spawn())
 
-    def primary(self):
-        found = self.describe()
-        name, = [info.name for info in found.nodes if info.id == found.primary]
-        return next(daemon for daemon in self.master_daemons if daemon.name == name)
-
 
 class Client(Work):
     """One that goes on whatever happens."""

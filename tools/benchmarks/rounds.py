@@ -93,7 +93,7 @@ def measure(workload: Workload, kinds: list[type[Peer]], servers: Servers,
 
 
 def times_as_fast(unit: str, one: float, other: float) -> float:
-    return other / one if unit in ('ms', 's', 'bytes', 'attempts') else one / other
+    return other / one if unit in ('ms', 's', 'bytes') else one / other
 
 
 def comparison(unit: str, number: int, ours: Medians, theirs: Medians) -> str:

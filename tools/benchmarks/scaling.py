@@ -97,7 +97,6 @@ ROWS = {
                             'commits per CPU second'), GROWING),
     'plone-pages': on_plone(plone.PAGES, InProcess),
     'plone-edits': on_plone(plone.EDITS),
-    'plone-editors': on_plone(plone.EDITORS),
     'plone-files': on_plone(plone.FILES),
     'plone-backup': Row(backups.BACKUP, ONE, (backups.Repozo,), backups.WithHistory,
                         prepare=plone.ZOPE.history, limit=600)}
@@ -105,7 +104,7 @@ GROUPS = {
     'basics': ['pages', 'consecutive', 'random', 'commit', 'commit100', 'concurrent', 'counter'],
     'blobs': ['blobs-1m', 'beside-blobs'],
     'links': ['link-pages', 'link-commit', 'link-counter'],
-    'plone': ['plone-pages', 'plone-edits', 'plone-editors', 'plone-files']}
+    'plone': ['plone-pages', 'plone-edits', 'plone-files']}
 
 
 SURROUNDED: dict[tuple[Kind, Kind], Kind] = {}

@@ -5,6 +5,8 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -62,6 +64,9 @@ class Zope:
     def history(self) -> Path:
         return self._generated('history', self.site())
 
+    def editors_site(self) -> Path:
+        return self._generated('editors-site', self.site())
+
     def warm_up(self) -> Worker:
         worker = self._worker()
         if not self._is_warm:
@@ -69,6 +74,24 @@ class Zope:
             worker.answer()
             self._is_warm = True
         return worker
+
+    def ask(self, peer: Any, work: str, argument: str = '', *numbers: int) -> Any:
+        """Return the result of a work that has no measured parts."""
+        worker = self.warm_up()
+        worker.begin(work, peer.root, peer.name, peer.address, argument, *numbers)
+        result = worker.hear()
+        worker.answer()
+        return result
+
+    @contextmanager
+    def serving(self, peer: Peer, count: int) -> Iterator[list[int]]:
+        """Run Zopes that log to the peer's directory, and yield their HTTP ports."""
+        worker = self.warm_up()
+        peer.clients.append(worker.client)      # so that all are killed after a failure
+        yield self.ask(peer, 'start-zopes', peer.dir, count)
+        worker.begin('stop-zopes')
+        worker.answer()
+        peer.clients.remove(worker.client)
 
     def measure(self, peer: Any, work: str, *numbers: int) -> list[Sample]:
         """Return the figures of each measured part of a work."""
@@ -115,12 +138,6 @@ def edits(peer: Peer, scale: Scale) -> list[float]:
     return milliseconds(ZOPE.measure(peer, 'edits', scale(35)), 'commit')
 
 
-def editors(peer: Peer, scale: Scale) -> list[float]:
-    count = 4 * scale(20)
-    sample, = ZOPE.measure(peer, 'editors', count)
-    return [total / count for total in (*milliseconds([sample]), count + sample['conflicts'])]
-
-
 def files(peer: Peer, scale: Scale) -> list[float]:
     count = scale(15)
     samples = ZOPE.measure(peer, 'files', count, FILE)
@@ -129,6 +146,4 @@ def files(peer: Peer, scale: Scale) -> list[float]:
 
 PAGES = Workload(pages, 1, *titles('cold page'), *titles('warm page'))
 EDITS = Workload(edits, 1, *titles('edit'), ('Plone, edit: its commit', 'ms'))
-EDITORS = Workload(editors, 1, *titles('four editors, per edit'),
-                   ('Plone, four editors, per edit', 'attempts'))
 FILES = Workload(files, 1, *titles('upload of 30 MB'), *titles('cold download of 30 MB'))

@@ -10,10 +10,12 @@ measured part, it prints a line and waits for one, so that the servers are meter
 import ctypes
 import gc
 import json
+import logging
 import multiprocessing
 import os
 import shutil
 import signal
+import socket
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
@@ -24,13 +26,13 @@ from typing import Any, NamedTuple
 import ZODB
 from ZODB.Connection import Connection
 
+from ..editors import server
 from ..scaling_work import wait_for_start
-from .publisher import Request, document, file_form, request, rest, serving, start_zope, upload
-from .sites import DOCUMENTS, make_history, make_site, open_site
+from .publisher import file_form, request, rest, serving, start_zope, upload
+from .sites import DOCUMENTS, make_editors_site, make_history, make_site, open_site
 from .stopwatch import Stopwatch
-from .texts import Texts
+from .texts import Texts, document
 
-EDITORS = 4
 PR_SET_PDEATHSIG = 1
 FORK = multiprocessing.get_context('fork')
 Edits = list[tuple[str, dict[str, Any]]]        # paths, and their new fields
@@ -64,15 +66,18 @@ class Database(NamedTuple):
     address: str
 
     @contextmanager
-    def client(self) -> Iterator[None]:
+    def client(self, server_sync: bool = False) -> Iterator[None]:
         """Serve requests through a new client, whose caches and blob directory are empty."""
         os.environ['NEO_BENCH_ROOT'] = self.checkout
         from ..work import open_storage
         import neo
         assert Path(neo.__file__).parents[1] == Path(self.checkout), neo.__file__
+        options = {}
+        if server_sync and not self.peer.startswith('RelStorage'):      # which always polls
+            options['server_sync'] = True
         with tempfile.TemporaryDirectory(dir='.') as blobs:
             storage = (open_site(Path(self.address).parent) if self.peer == 'FileStorage'
-                       else open_storage(self.peer, self.address, blob_dir=blobs))
+                       else open_storage(self.peer, self.address, blob_dir=blobs, **options))
             with serving(storage):
                 yield
 
@@ -144,39 +149,6 @@ def edits(database: Database, seed: str, count: int) -> None:
     verify_edits(database, planned)
 
 
-def editors(database: Database, seed: str, count: int) -> None:
-    """Share the edits among processes.  Their documents differ, but they meet in the catalog."""
-    planned = plan_edits(seed, EDITORS + count)
-    together, alone, results = FORK.Barrier(EDITORS + 1), FORK.Lock(), FORK.SimpleQueue()
-
-    def edit(own: Edits) -> None:
-        try:
-            with database.client():
-                with alone:
-                    rest('PATCH', *own[0])
-                watch, Request.conflicts = Stopwatch(), 0
-                together.wait()         # all are ready
-                together.wait()         # the clock runs
-                with watch:
-                    for one in own[1:]:
-                        rest('PATCH', *one)
-                results.put((watch.cpu, Request.conflicts))
-                together.wait()
-        except BaseException:
-            together.abort()
-            raise
-
-    children = [fork(edit, planned[number::EDITORS]) for number in range(EDITORS)]
-    together.wait()
-    with measured() as more:
-        together.wait()
-        together.wait()
-        more['client'], more['conflicts'] = map(sum, zip(*[results.get() for _ in children]))
-    for child in children:
-        join(child)
-    verify_edits(database, planned)
-
-
 def files(database: Database, seed: str, count: int, size: int) -> None:
     """Upload files, and download them through another client, which lacks only their blobs."""
     contents = {'%s-%d.bin' % (seed, number): os.urandom(size) for number in range(count)}
@@ -194,6 +166,46 @@ def files(database: Database, seed: str, count: int, size: int) -> None:
             assert b''.join(chunks) == data, name
 
 
+def serve(database: Database, listener: socket.socket, log: Path) -> None:
+    with open(log, 'ab') as file:
+        os.dup2(file.fileno(), 1)
+        os.dup2(file.fileno(), 2)
+    logging.basicConfig(level=logging.INFO, force=True,
+                        format='%(asctime)s %(levelname)s %(threadName)s %(name)s: %(message)s')
+    os.chdir(log.parent)
+    ZODB.DB.klass = Connection
+    with database.client(server_sync=True):
+        server.serve(listener)
+
+
+def start_zopes(database: Database, directory: str, count: int) -> None:
+    """Print their ports.  They run beside the next works, until `stop_zopes`."""
+    ports = []
+    for number in range(1, count + 1):
+        with socket.create_server(('127.0.0.1', 0)) as listener:
+            fork(serve, database, listener, Path(directory, 'zope%d.log' % number))
+            ports.append(listener.getsockname()[1])
+    print(json.dumps(ports), flush=True)
+
+
+def stop_zopes() -> None:
+    for child in FORK.active_children():
+        child.kill()
+        child.join()
+
+
+def import_batches(database: Database, seed: str, count: int) -> None:
+    from ..editors import scripts       # only once Zope is configured
+    with database.client(server_sync=True):
+        print(json.dumps(scripts.import_batches(seed, count)), flush=True)
+
+
+def inventory(database: Database, seed: str) -> None:
+    from ..editors import scripts
+    with database.client():
+        print(json.dumps(scripts.inventory()), flush=True)
+
+
 def warm_up(site: Path) -> None:
     """Let Plone import and compile what the works need, on a copy of the site."""
     with serving(open_site(shutil.copytree(site, Path('warm-up')))):
@@ -206,9 +218,11 @@ def warm_up(site: Path) -> None:
     gc.freeze()
 
 
-GENERATORS: dict[str, Callable[..., None]] = {'site': make_site, 'history': make_history}
+GENERATORS: dict[str, Callable[..., None]] = {
+    'site': make_site, 'history': make_history, 'editors-site': make_editors_site}
 WORKS: dict[str, Callable[..., None]] = {
-    'pages': pages, 'edits': edits, 'editors': editors, 'files': files}
+    'pages': pages, 'edits': edits, 'files': files, 'import': import_batches,
+    'inventory': inventory}
 
 
 def main() -> None:
@@ -219,6 +233,11 @@ def main() -> None:
         work, *args = json.loads(line)
         if work == 'warm-up':
             warm_up(Path(*args))
+        elif work == 'start-zopes':
+            checkout, peer, address, directory, count = args
+            start_zopes(Database(checkout, peer, address), directory, int(count))
+        elif work == 'stop-zopes':
+            stop_zopes()
         elif work in GENERATORS:
             join(fork(GENERATORS[work], *map(Path, args)))
         else:

@@ -13,29 +13,16 @@ from wsgiref.util import setup_testing_defaults
 import ZODB
 import Zope2
 from Zope2.Startup.run import make_wsgi_app
-from ZPublisher.HTTPRequest import WSGIRequest
 from ZPublisher.WSGIPublisher import publish_module
-
-from .texts import Texts
 
 SITE, USER = 'Plone', 'admin'
 JSON, HTML = 'application/json', 'text/html'
 CONFIGURATION = '''instancehome %s
-max-conflict-retries 100
 <zodb_db main>
   <mappingstorage/>
   mount-point /
 </zodb_db>
 '''
-
-
-class Request(WSGIRequest):
-    """Counts conflicts, and skips Zope's random pause after them, which would hide the storage."""
-
-    conflicts = 0
-
-    def delay_retry(self) -> None:
-        Request.conflicts += 1
 
 
 def start_zope(home: Path) -> None:
@@ -65,8 +52,7 @@ def request(path: str, method: str = 'GET', body: bytes = b'', content_type: str
                'wsgi.input': io.BytesIO(body)}
     setup_testing_defaults(environ)
     statuses = []
-    chunks = list(publish_module(environ, lambda status, headers: statuses.append(status),
-                                 _request_factory=Request))
+    chunks = list(publish_module(environ, lambda status, headers: statuses.append(status)))
     assert statuses[-1].startswith('2'), (path, statuses, b''.join(chunks)[-1000:])
     return chunks
 
@@ -74,13 +60,6 @@ def request(path: str, method: str = 'GET', body: bytes = b'', content_type: str
 def rest(method: str, path: str, fields: dict[str, Any] | None = None) -> Any:
     body = json.dumps(fields).encode() if fields else b''
     return json.loads(b''.join(request(path, method, body, JSON, JSON)) or 'null')
-
-
-def document(texts: Texts) -> dict[str, Any]:
-    """Return new values for the fields of a document."""
-    body = ''.join('<p>%s</p>' % texts.words(80) for _ in range(5))
-    return {'title': texts.words(4), 'description': texts.words(15),
-            'subjects': texts.words(3).split(), 'text': {'data': body, 'content-type': HTML}}
 
 
 def file_form(name: str, data: bytes) -> bytes:

@@ -1,5 +1,6 @@
 """Generates Plone sites, each a directory with Data.fs and blobs.  Runs in Plone's environment."""
 import io
+import json
 import shutil
 from pathlib import Path
 from typing import Any
@@ -14,8 +15,9 @@ from ZODB.FileStorage import FileStorage
 from zope.component.hooks import setSite
 from zope.globalrequest import clearRequest, setRequest
 
-from .publisher import SITE, USER, document, file_form, request, rest, serving, upload
-from .texts import Texts
+from ..editors import content
+from .publisher import SITE, USER, file_form, request, rest, serving, upload
+from .texts import Texts, document
 
 DOCUMENTS = 100
 HISTORY = 200_000_000       # bytes of its Data.fs
@@ -59,6 +61,32 @@ def make_site(directory: Path) -> None:
             rest('POST', 'docs', {'@type': 'Document', 'id': 'd%d' % number, **document(texts)})
         db.storage.pack_keep_old = False
         db.pack()
+
+
+def make_editors_site(directory: Path, site: Path) -> None:
+    """Copy a site and add what the editors need.  `content.json` lists its content."""
+    from ..editors.scripts import inventory                 # only once Zope is configured
+    texts = Texts('editors')
+
+    def add_folder(path: str, documents: int = 0) -> None:
+        parent, _, name = path.rpartition('/')
+        rest('POST', parent, {'@type': 'Folder', 'id': name, 'title': name})
+        for _ in range(documents):
+            rest('POST', path, {'@type': 'Document', **document(texts)})
+
+    shutil.copytree(site, directory)
+    with serving(open_site(directory)) as db:
+        for path in 'docs', *content.PUBLIC_PAGES:
+            rest('POST', path + '/@workflow/publish')
+        add_folder('imports')
+        add_folder(content.RENAMED_FOLDER, content.RENAMED_ITEMS)
+        for home in map(content.home_of, range(content.EDITORS)):
+            add_folder(home)
+            for name in content.OWN_FOLDERS:
+                add_folder('%s/%s' % (home, name), 1)
+        db.storage.pack_keep_old = False
+        db.pack()
+        (directory / 'content.json').write_text(json.dumps(inventory()['content']))
 
 
 def make_history(directory: Path, site: Path) -> None:

@@ -1,6 +1,7 @@
 """Text that compresses and is indexed like prose: its word frequencies follow Zipf's law."""
 from itertools import accumulate
 from random import Random
+from typing import Any
 
 VOCABULARY = 5000           # words
 
@@ -17,3 +18,10 @@ class Texts:
     def words(self, count: int) -> str:
         """Return a text with eight bytes per word."""
         return ' '.join(self.random.choices(self._words, cum_weights=self._weights, k=count))
+
+
+def document(texts: Texts) -> dict[str, Any]:
+    """Return new values for the fields of a document."""
+    body = ''.join('<p>%s</p>' % texts.words(80) for _ in range(5))
+    return {'title': texts.words(4), 'description': texts.words(15),
+            'subjects': texts.words(3).split(), 'text': {'data': body, 'content-type': 'text/html'}}

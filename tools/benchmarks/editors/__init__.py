@@ -1,0 +1,1 @@
+"""`tools/bench --editors`: many editors on several Zopes, whose requests conflict."""

@@ -1,0 +1,48 @@
+"""One Zope behind waitress.  This runs in Plone's environment."""
+import json
+import logging
+import socket
+import sys
+from typing import Any
+
+import waitress
+import Zope2
+from ZPublisher.httpexceptions import HTTPExceptionHandler
+from ZPublisher.HTTPRequest import WSGIRequest
+from ZPublisher.WSGIPublisher import publish_module
+
+THREADS = 2
+logger = logging.getLogger('bench')
+
+
+class Request(WSGIRequest):
+    """Logs and counts its retries."""
+
+    retried: list[str] = []
+
+    def delay_retry(self) -> None:
+        path = self.environ['PATH_INFO']
+        self.retried.append(path)
+        logger.info('attempt %d of %s %s failed: %s', self.retry_count + 1, self.method, path,
+                    sys.exception())
+        super().delay_retry()
+
+
+def counters() -> dict[str, int]:
+    found = {'retries': len(Request.retried)}
+    storage = Zope2.DB.storage
+    if hasattr(storage, 'statistics'):
+        for outcome, count in storage.statistics().get('reservations', {}).items():
+            found['reservations ' + outcome] = count
+    return found
+
+
+def application(environ: dict[str, Any], start_response: Any) -> Any:
+    if environ['PATH_INFO'] == '/counters':
+        start_response('200 OK', [])
+        return [json.dumps(counters()).encode()]
+    return publish_module(environ, start_response, _request_factory=Request)
+
+
+def serve(listener: socket.socket) -> None:
+    waitress.serve(HTTPExceptionHandler(application), sockets=[listener], threads=THREADS)
