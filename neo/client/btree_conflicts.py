@@ -3,11 +3,17 @@
 Its C code compares values with `<`, so an untouched dict looks changed.  Here the same resolver
 compares the values' pickles instead.  All its other reasons to refuse remain."""
 from collections.abc import Callable
+from contextlib import suppress
 from io import BytesIO
 from typing import Any
 
 from ZODB._compat import PersistentPickler, PersistentUnpickler, _protocol
-from ZODB.ConflictResolution import PersistentReferenceFactory, find_global, persistent_id
+from ZODB.ConflictResolution import (PersistentReferenceFactory, find_global, persistent_id,
+                                     tryToResolveConflict)
+from ZODB.POSException import ConflictError
+
+# A subclass that overrides one of these may give its state another meaning.
+INHERITED = '_p_resolveConflict', '__getstate__', '__setstate__'
 
 
 class Comparable(bytes):
@@ -15,9 +21,42 @@ class Comparable(bytes):
     value: object
 
 
-def merge(new: bytes, load_others: Callable[[], list[bytes]]) -> bytes | None:
-    """Merge with the old and the committed record, or raise the resolver's error.  Return None
-    unless the class resolves conflicts as BTrees' mappings with object values do."""
+class Revisions:
+    """The storage as ZODB's resolver sees it.  It keeps the records for the second attempt."""
+
+    def __init__(self, storage: Any) -> None:
+        self.loaded: dict[bytes, bytes] = {}            # by serial
+        self._storage = storage
+        self._crs_transform_record_data = storage._crs_transform_record_data
+        self._crs_untransform_record_data = storage._crs_untransform_record_data
+
+    def loadSerial(self, oid: bytes, serial: bytes) -> bytes:
+        self.loaded[serial] = self._storage.loadSerial(oid, serial)
+        return self.loaded[serial]
+
+
+def resolve(storage: Any, oid: bytes, committedSerial: bytes, oldSerial: bytes, newpickle: bytes,
+            committedData: bytes = b'') -> bytes:
+    """Return the merged record, or raise ConflictError."""
+    revisions = Revisions(storage)
+    try:
+        return tryToResolveConflict(revisions, oid, committedSerial, oldSerial, newpickle,
+                                    committedData)
+    except ConflictError:
+        old = revisions.loaded.get(oldSerial)
+        committed = committedData or revisions.loaded.get(committedSerial)
+        if not old or not committed:    # the class has no resolver, or a load has failed
+            raise
+        decode = storage._crs_untransform_record_data
+        with suppress(Exception):       # as in ZODB, any failure is a conflict
+            if merged := merge(decode(old), decode(committed), decode(newpickle)):
+                return storage._crs_transform_record_data(merged)
+        raise
+
+
+def merge(old: bytes, committed: bytes, new: bytes) -> bytes | None:
+    """Return the merged record, or raise the resolver's error.  Return None unless the class
+    resolves conflicts as BTrees' mappings with object values do."""
     references = PersistentReferenceFactory()
 
     def reader(data: bytes) -> Any:
@@ -29,15 +68,16 @@ def merge(new: bytes, load_others: Callable[[], list[bytes]]) -> bytes | None:
         return None
     is_tree = 'BTree' in base.__name__
     states = []
-    for data in *load_others(), new:
+    for data in old, committed, new:
         unpickler = reader(data)
         if unpickler.load() is not cls:
             return None
         state = unpickler.load()
         if state is None or (is_tree and len(state) != 1):      # emptied or split
             return None
-        states.append(_map_values(state, is_tree, _comparable))
-    merged = base()._p_resolveConflict(*states)
+        states.append(state)
+    comparable = [_map_values(state, is_tree, _comparable) for state in states]
+    merged = base()._p_resolveConflict(*comparable)
     return _dump(cls, _map_values(merged, is_tree, lambda it: it.value))
 
 
@@ -45,7 +85,7 @@ def _btrees_base(cls: Any) -> Any:
     for base in getattr(cls, '__mro__', ()):
         kind = base.__name__[1:].removesuffix('Py')
         if base.__module__.startswith('BTrees.') and kind in ('OBTree', 'OBucket'):
-            if cls._p_resolveConflict is base._p_resolveConflict:
+            if all(getattr(cls, name) is getattr(base, name) for name in INHERITED):
                 return base
     return None
 
