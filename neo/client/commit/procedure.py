@@ -16,6 +16,7 @@ from ..encoding.records import pack
 from ..exception import (ClientReplaced, NEOStorageError, StorageClosed, StoreAgain,
                          TransactionFailed)
 from ..session.access import Access
+from .conflict_loads import prefetched
 from .part import size_of
 from .retry import TIMES, BeginAgain
 from .transactions import Description, Transaction, Unresolved
@@ -172,7 +173,7 @@ class Commit:
         resolved: set[tuple[int, int]] = set()
         try:
             while conflicts := self.collect_votes():
-                for conflict in conflicts:
+                for conflict in prefetched(self.session, conflicts, self.transaction.records):
                     self._resolve(conflict, resolved)
         except Exception as error:
             self._failure = '%s: %s' % (type(error).__name__, error)

@@ -66,6 +66,10 @@ def seconds_per_conflict(count: int) -> float:
     c.run(commit.store_all, [record(oid, 3) for oid in range(count)])
     c.run(commit.collect_votes)
     storage.says(Conflict(commit.transaction.ttid, 0, tuple((oid, 8) for oid in range(count))))
+    c.client.cache.max_size = 100 * limits.MiB
+    for oid in range(count):            # so that the vote waits for no load
+        c.client.cache.add(oid, 3, 8, 0, None, b'old')
+        c.client.cache.add(oid, 8, None, 0, None, b'committed')
     began = time.thread_time()
     c.run(commit.vote)
     seconds = time.thread_time() - began

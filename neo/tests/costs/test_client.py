@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from BTrees.Length import Length
-from ZODB.tests.StorageTestBase import zodb_pickle
+from ZODB.tests.StorageTestBase import zodb_pickle, zodb_unpickle
 from ZODB.utils import p64, u64, z64
 
 from ...client.commit.undo import id_of
@@ -253,10 +253,43 @@ def test_conflicts(site: Site) -> Cost:
     commit(site.client(), *stores)
     storage.sync()
     cost = site.meter(storage.tpc_vote, begin(storage, *stores))
-    assert cost.sent.pop('reader', 0) == max(0, site.size - 30 * K)
+    assert cost.sent.pop('reader', 0) <= (K + 1 if site.size > 30 * K else 0)
     assert cost.sent.pop('Store') <= site.size / 5      # a batch is also sent after some time
     assert cost.sent == {'Vote': K}
     return cost
+
+
+@checks('Many resolvable conflicts', 'up to 3 more per batch')
+@pytest.mark.parametrize('count, cache, has_bases, loads', [
+    (1, CACHE, True, 0),
+    (500, CACHE, True, 2 * K),
+    (500, CACHE, False, 4 * K),
+    (500, 200 * KiB, False, 50),        # too small for one batch
+    (10, 0, False, 20)])
+def test_conflicts_are_loaded_in_batches(count: int, cache: int, has_bases: bool,
+                                         loads: int) -> None:
+    with Cluster(K, partitions=K) as cluster:
+        site = Site(cluster, 'fresh', N, 0)
+        site.wait_for_readers()
+        storage = site.client(cache)
+        other = site.client()
+        creator = storage if has_bases else other
+        oids = [creator.new_oid() for _ in range(count)]
+        stores = []
+        for start in range(0, count, 50):       # so that the serials differ
+            some = oids[start:start + 50]
+            base = commit(creator, *[(oid, z64, zodb_pickle(Length(1))) for oid in some])
+            stores += [(oid, base, zodb_pickle(Length(2))) for oid in some]
+        for start in range(0, count, 50):
+            commit(other, *stores[start:start + 50])
+        transaction = begin(storage, *stores)
+        cost = site.meter(storage.tpc_vote, transaction)
+        assert cost.sent['reader'] + cost.sent['Load'] + cost.sent['LoadSome'] <= loads
+        if count == 1:
+            assert cost.sent.keys() == {'Vote', 'Store'}
+        tid = storage.tpc_finish(transaction)
+        for oid in oids:
+            assert zodb_unpickle(storage.loadSerial(oid, tid))() == 3
 
 
 @checks('`undo`', '2 or more')
