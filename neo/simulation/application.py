@@ -6,12 +6,14 @@ one call.
 """
 from contextlib import suppress
 from functools import partial
+from math import inf
 from random import Random
 
 from msgpack import packb, unpackb
 from ZODB.POSException import ConflictError, POSKeyError
 from ZODB.utils import p64, u64
 
+from ..client.commit.reserving import NO_LOSS, loss_of
 from ..client.core.operation import failed
 from ..client.exception import (BrokenData, ClientReplaced, NoObject, NoRevision, OutcomeUnknown,
                                 TransactionFailed)
@@ -184,6 +186,11 @@ class Work:
         self.patience = patience        # chance to go on at each step
         self.paused = 0.0               # seconds, by its own will
         self.procedure = None
+        self.retry = None               # the Retry whose reservation its vote takes over
+        self.loss = None                # what to reserve after its ConflictError
+        self.seconds_to_vote = inf      # since its snapshot
+        self.created = set()            # new oids
+        self._began = application.world.now
         self._uploaded = []             # chunks that storages have
         self.undone = set()             # oids that an undo has stored
         self._values = {}               # oid -> value read
@@ -244,6 +251,7 @@ class Work:
         """Write a new object; gives its oid."""
         oid = yield self.client.new_oid()
         self.history.given(oid, self.application.label)
+        self.created.add(oid)
         self.write(oid, value, filler)
         return oid
 
@@ -368,9 +376,17 @@ class Work:
         if attempt.number % 2:
             self.procedure.flush()      # as a larger transaction would
         self._step()
+        self.seconds_to_vote = self.application.world.now - self._began
+        earlier = NO_LOSS
+        if self.retry is not None:
+            self.retry.pass_to(self.procedure)
+            earlier = self.retry.loss
         try:
             self.procedure.vote()
-        except (ConflictError, POSKeyError):
+        except ConflictError:
+            self.loss = loss_of(self.procedure, self.seconds_to_vote, earlier)
+            raise GaveUp from None
+        except POSKeyError:
             raise GaveUp from None
         self._step()
 

@@ -17,6 +17,7 @@ from typing import Any
 from ZODB.POSException import POSError
 
 from ..admin.node import Admin
+from ..client.commit.reservations import Loss, Reservation
 from ..client.core.client import Client
 from ..cluster.nodes import events
 from ..ctl.node import Ctl
@@ -281,7 +282,7 @@ class Insiders:
     def _work(self, client: Client) -> Generator[Any, Any, None]:
         """Send all kinds of requests in a loop; any of them may fail."""
         while self.active:
-            for step in self.rnd.choices([self._commit, self._commit, self._read, self._list], k=3):
+            for step in self.rnd.choices([self._commit, self._retry, self._read, self._list], k=3):
                 try:
                     yield client.when_ready()
                     yield from step(client)
@@ -289,9 +290,20 @@ class Insiders:
                     pass
             yield self.rnd.random() * .05
 
-    def _commit(self, client: Client) -> Generator[Any, Any, None]:
+    def _retry(self, client: Client) -> Generator[Any, Any, None]:
+        checked, *written = self.rnd.sample(range(OIDS), 4)
+        reservation = Reservation(Loss(frozenset(written), frozenset([checked]), 0.0), cap=1.0)
+        try:
+            yield client.attempt(reservation)
+            yield from self._commit(client, reservation)
+        finally:
+            reservation.release(client)
+
+    def _commit(self, client: Client,
+                reservation: Reservation | None = None) -> Generator[Any, Any, None]:
         rnd = self.rnd
         transaction = yield client.begin()
+        transaction.reservation = reservation
         try:
             for oid in rnd.sample(range(OIDS), 3):
                 serial = 0

@@ -369,11 +369,12 @@ class Run(Scenario):
             elif name[0] == 'S':
                 there = (machine.disk.unfinished(), node.transactions.by_ttid,
                          node.transactions.locks.held, node.transactions.kept, node.parked,
+                         node.leases.by_client,
                          not is_pruning and node.engine.changed
                          and 'changes that never reach its disk')
             elif name[0] == 'C':
                 there = (node.operations.unfinished, node.transactions, node.outcomes.finishing,
-                         node.imports.queue, node.promises.open)
+                         node.imports.queue, node.promises.open, node.reservations.open)
             elif name[0] == 'M':
                 serving = node.serving
                 there = ((serving.transactions.finishing, serving.outcomes,

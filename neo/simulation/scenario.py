@@ -40,6 +40,7 @@ REFERENCES = .5                 # of those in which copies are compared
 REBUILDING = .4                 # of those with replicas
 MOVING = .5                     # of those in which disks are damaged, if nothing else is in the way
 OFTEN, SELDOM = .5, 3.0         # seconds between two orders then, on average, and afterwards
+RETRYING = .6                   # of those without planted bugs
 AIMED = .25                     # of all seeds
 UPGRADED = .2                   # of all seeds
 FINALIZING = .7                 # of those; the others may stay mixed to the end
@@ -101,6 +102,8 @@ class Scenario:
             sim, Random('faults %s' % seed), self.old)
         self.calm = Calm(sim.world)
         self.workers = Workers(sim, self.calm, rnd)
+        if not options.get('nodes') and Random('retries %s' % seed).random() < RETRYING:
+            self.workers.retries = 3
         if aimed:
             self.workers.threads, self.workers.think = 1, .5    # few events between two ambushes
         self.operator = Operator(sim, self.calm, rnd, self._lowest) if (

@@ -5,12 +5,14 @@ from typing import Any, Protocol
 
 from ZODB.POSException import ReadOnlyError
 
+from ..client.commit.reservations import Loss, Reservation
+from ..client.commit.reserving import Retry
 from ..client.exception import NEOStorageError
 from ..client.session.access import Session
 from ..cluster.nodes.roles import FOLLOWER
 from ..cluster.table.collecting import WORKER
 from ..ctl.node import Ctl
-from ..protocol.limits import UPSTREAM_TIMEOUT
+from ..protocol.limits import RETRY_RESERVATION, UPSTREAM_TIMEOUT
 from ..protocol.packets import Lock
 from ..protocol.types import ClientKind
 from ..standby.connection import Core
@@ -27,6 +29,7 @@ class Site(Inventory):
         self.sim, self.name, self._rnd, self.world = sim, name, rnd, sim.world
         self.hosts: list[SimulatedHost] = []
         self.writes = False             # whether its application commits continuously
+        self.reserves = False           # whether those commits are retries
         self.tids: list[int] = []       # of what it has committed
         self.collections = set()
         self.collected = 0              # below that, its packs may have removed chunks
@@ -85,18 +88,32 @@ class Site(Inventory):
             yield self._rnd.expovariate(5)
             try:
                 yield from self.verify()
-                if self.writes or self.client.table.follows:
+                if self.writes and self.reserves:
+                    yield from self.retry()
+                elif self.writes or self.client.table.follows:
                     yield from self.commit()
             except (NEOStorageError, ReadOnlyError):
                 pass
 
-    def commit(self) -> Thread:
+    def retry(self) -> Thread:
+        """Commit as after a conflict on object 0.  A site's only writer meets no real one."""
+        loss = Loss(frozenset([0]), frozenset(), 0.0)
+        retry = Retry(self.application.access, loss, RETRY_RESERVATION)
+        try:
+            yield from self.application.run(retry.reserve)
+            self.world.counts['reservations granted'] += bool(retry.reservation.result)
+            yield from self.commit(retry.reservation)
+        finally:
+            retry.release()
+
+    def commit(self, reservation: Reservation | None = None) -> Thread:
         client, rnd = self.client, self._rnd
         yield client.sync()
         past, last = client.past, client.heard
         root, content = yield from self._content(last + 1)
         changes = yield from self._changes(content)
         transaction = yield client.begin()
+        transaction.reservation = reservation
         try:
             if past != client.past or last and not root:
                 return

@@ -24,7 +24,7 @@ from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, B
                                 ChangeMasters, Check, Conflict, Drill, DropStorage, Error, Finalize,
                                 Finish, ForceStart, ForgetBucket, GaveWay, GiveWay, Identify,
                                 KillNode, Lock, MarkPlaceholders, MasterListKnown, MastersKnown,
-                                MayBeAhead, OrderPack, Ping, RelaySite, ReportTakeover,
+                                MayBeAhead, OrderPack, Ping, RelaySite, ReportTakeover, Reserve,
                                 ResumePolicies, Retire, RetireHolder, SetBlobStore, SetClusterState,
                                 SetDeletion, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
                                 SetReplicas, Store, TableChanged, TableTaken, TakeOids, TakeTtids,
@@ -483,6 +483,9 @@ class Liar:
             if kind is Vote:
                 packet.transactions = tuple(txn._replace(tid=self._near(txn.tid))
                                             for txn in packet.transactions)
+        elif kind is Reserve and not self.strangers.daring:
+            packet.written = tuple(map(self._own, packet.written))
+            packet.checked = tuple(map(self._own, packet.checked))
         elif kind is Finish:
             packet.oids = self._given(packet.oids)
             packet.imposed = tuple(txn._replace(tid=self._near(txn.tid), oids=self._given(txn.oids))

@@ -233,6 +233,7 @@ def run_two_sites(seed: int, show: Any = None) -> Result:
     retains = Random('retention %s' % seed).random() < SHARE
     pruning = Random('pruning %s' % seed).choice([None, None, 0, 0, 1, 3600])
     sites = TwoSites(seed, show, readers=True, retains=retains, pruning=pruning)
+    sites.a.reserves = sites.b.reserves = Random('retries %s' % seed).random() < .5
     with closing(sites), closing(sites.a.sim), closing(sites.b.sim):
         rnd = Random('roamer %s' % seed)
         roamer = Roamer(sites, rnd, fallback=rnd.random() < .5)

@@ -3,6 +3,7 @@ from random import Random
 
 from ..client.exception import NEOStorageError, NoObject, NoRevision
 from .application import GaveUp, Work, record_of
+from .retries import WatchedRetry
 from .workloads import WORKLOADS
 
 LONGEST = 5.0                   # seconds between two transactions of a thread
@@ -26,6 +27,7 @@ class Workers:
         self.hang = rnd.random() < .3           # does one more thread of each client …
         self.hang_voted = False                 # … when it has written something, and voted?
         self.lasting = []                       # workloads for which each client has one more
+        self.retries = 0                        # of a transaction after ConflictErrors, at most
         self.saved_caches = None                # SavedCaches, if there are any
 
     @property
@@ -110,6 +112,31 @@ class Workers:
             yield from self._synchronize(application)
         workload = rnd.choice(workloads)
         work = Work(application, workload.kind, workload.resolve, self.clumsy)
+        choices = rnd.getstate()
+
+        def repeat(retried):
+            same = Random(0)
+            same.setstate(choices)
+            return self._perform(workload, retried, same)
+        try:
+            yield from self._perform(workload, work, rnd)
+        except GaveUp:
+            if work.loss is None:
+                raise
+            yield from self._retry(work, repeat)
+
+    def _retry(self, work, repeat):
+        for _ in range(self.retries):
+            if self.stopping:
+                break
+            retry = WatchedRetry(work.application, work.loss, self.calm)
+            work = yield from retry.run(work, repeat)
+            if work.loss is None:
+                return
+        raise GaveUp
+
+    def _perform(self, workload, work, rnd):
+        application = work.application
         if self.calm.began is None and work.attempt.number % 10 == 0:
             work.pause_after_vote = self.think
             work.after_pause = self.calm.locks_were_held

@@ -773,7 +773,7 @@ LIKELY = {
     'a partition is withdrawn after the commit': 11,
     'a reader names no ends at an old snapshot': 9, 'a load ignores its horizon': 4,
     'a transaction with a record is pruned': 1,
-    'a reader is asked above the last tid': 9, 'read-ahead is kept across a truncation': 5,
+    'a reader is asked above the last tid': 23, 'read-ahead is kept across a truncation': 5,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 11,
     'a reader ignores changes during its query': 21, 'a reader ignores hidden ranges': 31,
     'what is filled after a pack is not packed': 1, 'an undo loses later changes': 11,
