@@ -20,8 +20,8 @@ class Texts:
         return ' '.join(self.random.choices(self._words, cum_weights=self._weights, k=count))
 
 
-def document(texts: Texts) -> dict[str, Any]:
+def document(texts: Texts, paragraphs: int = 5) -> dict[str, Any]:
     """Return new values for the fields of a document."""
-    body = ''.join('<p>%s</p>' % texts.words(80) for _ in range(5))
+    body = ''.join('<p>%s</p>' % texts.words(80) for _ in range(paragraphs))
     return {'title': texts.words(4), 'description': texts.words(15),
             'subjects': texts.words(3).split(), 'text': {'data': body, 'content-type': 'text/html'}}

@@ -123,7 +123,7 @@ def check_catalog(catalog: Any, objects: dict[str, Any], content: Content) -> It
 
     text = catalog._catalog.getIndex('SearchableText')
     lexicon = text.getLexicon()
-    words = {path: lexicon.termToWordIds(IndexableObjectWrapper(found, catalog).SearchableText)
+    words = {path: lexicon.sourceToWordIds(IndexableObjectWrapper(found, catalog).SearchableText)
              for path, found in objects.items()}
     yield from check_index('SearchableText', words, keys_by_path(catalog, text.index._wordinfo))
 

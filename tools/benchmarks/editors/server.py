@@ -13,23 +13,23 @@ from ZPublisher.WSGIPublisher import publish_module
 
 THREADS = 2
 logger = logging.getLogger('bench')
+retried: list[str] = []         # paths
 
 
 class Request(WSGIRequest):
-    """Logs and counts its retries."""
-
-    retried: list[str] = []
+    """Logs and counts its retries.  It must have no annotated attribute: Plone caches in a
+    request's `__annotations__`, which all requests would then share."""
 
     def delay_retry(self) -> None:
         path = self.environ['PATH_INFO']
-        self.retried.append(path)
+        retried.append(path)
         logger.info('attempt %d of %s %s failed: %s', self.retry_count + 1, self.method, path,
                     sys.exception())
         super().delay_retry()
 
 
 def counters() -> dict[str, int]:
-    found = {'retries': len(Request.retried)}
+    found = {'retries': len(retried)}
     storage = Zope2.DB.storage
     if hasattr(storage, 'statistics'):
         for outcome, count in storage.statistics().get('reservations', {}).items():

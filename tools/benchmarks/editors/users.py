@@ -14,6 +14,7 @@ from .content import OWN_FOLDERS, Content, document_item, home_of, item
 
 TIMEOUT = 300       # seconds
 FILE = 200_000      # bytes
+PARAGRAPHS = 1      # of a document, with 80 words each
 PREFIX = '/Plone/'
 REST = {'Accept': 'application/json', 'Content-Type': 'application/json',
         'Authorization': 'Basic ' + base64.b64encode(b'admin:admin').decode()}
@@ -79,7 +80,7 @@ class Site:
         return result
 
     def create(self, folder: str, texts: Texts) -> Result:
-        fields = document(texts)
+        fields = document(texts, PARAGRAPHS)
         return self._add(folder, {'@type': 'Document', **fields}, document_item(fields))
 
     def upload(self, folder: str, texts: Texts) -> Result:
@@ -91,7 +92,7 @@ class Site:
         return self._add(folder, fields, item(name, '', data))
 
     def edit(self, path: str, texts: Texts) -> Result:
-        fields = document(texts)
+        fields = document(texts, PARAGRAPHS)
         result = self._rest('PATCH', path, fields)
         if not result.error:
             self.expected[path] = document_item(fields, self.expected[path]['state'])
