@@ -173,6 +173,8 @@ class Commit:
         resolved: set[tuple[int, int]] = set()
         try:
             while conflicts := self.collect_votes():
+                # A failed check ends the commit, so others must not wait for merges before it.
+                conflicts.sort(key=lambda conflict: not conflict.is_check)
                 for conflict in prefetched(self.session, conflicts, self.transaction.records):
                     self._resolve(conflict, resolved)
         except Exception as error:

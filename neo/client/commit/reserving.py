@@ -30,7 +30,7 @@ class Retry:
     def __init__(self, access: Access, loss: Loss, cap: float) -> None:
         self.loss = loss
         self.reservation = Reservation(loss if loss.seconds <= cap else NO_LOSS, cap)
-        self._access = access
+        self.access = access
         self._session = access.current()
 
     def reserve(self) -> None:
@@ -38,7 +38,7 @@ class Retry:
         session = self._session
         with suppress(NEOStorageError):
             session.run(session.core.attempt, self.reservation)
-            self._access.prepare_retry(MAX_ID)
+            self.access.prepare_retry(MAX_ID)
 
     def pass_to(self, commit: Commit) -> None:
         """Let the vote of this commit take over the reserved locks."""
@@ -48,6 +48,6 @@ class Retry:
     def release(self) -> None:
         """End the reservation.  If that fails, the end of the session or of the lease does it."""
         session = self._session
-        if session is self._access.session:
+        if session is self.access.session:
             with suppress(NEOStorageError):
                 session.call(self.reservation.release, session.core)

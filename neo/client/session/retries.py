@@ -104,7 +104,7 @@ class Retries:
     def held_for(self, manager: Any) -> ThreadRetry | None:
         """Return the retry that any connection to this storage holds for the manager."""
         retry = _holders.get(_thread.get_ident())
-        if retry is not None and retry.manager is manager and retry._access is self._access:
+        if retry is not None and retry.manager is manager and retry.access is self._access:
             return retry
         return None
 
