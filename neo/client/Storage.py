@@ -31,6 +31,7 @@ from .blobs.fshelper import BlobHelper
 from .blobs.import_uploads import ImportUploads
 from .blobs.moved import have_same_content
 from .blobs.transfer import Blobs
+from .btree_conflicts import Resolution
 from .cache.cache_file import CacheFile
 from .commit.commits import Callback, Commits
 from .commit.undo import Undo, tid_of
@@ -488,6 +489,13 @@ class Storage(ZodbBase):
         """Return the oids of resolved conflicts, or raise ConflictError or ReadConflictError.
         After an error, the transaction can only be aborted."""
         return self._commits.vote(transaction)
+
+    def tryToResolveConflict(self, oid: bytes, committedSerial: bytes, oldSerial: bytes,
+                             newpickle: bytes, committedData: bytes = b'') -> bytes:
+        """Return the merged record, or raise ConflictError."""
+        resolution = Resolution(self.loadSerial, self._crs_transform_record_data,
+                                self._crs_untransform_record_data)
+        return resolution.resolve(oid, committedSerial, oldSerial, newpickle, committedData)
 
     def tpc_finish(self, transaction: object, f: Callback | None = None) -> bytes | None:
         """Commit, call `f(tid)` in tid order, and return the tid.

@@ -21,37 +21,37 @@ class Comparable(bytes):
     value: object
 
 
-class Revisions:
-    """The storage as ZODB's resolver sees it.  It keeps the records for the second attempt."""
+class Resolution:
+    """Resolves one conflict.  It stands in for the storage in ZODB's resolver, and keeps the
+    records for the second attempt.  `encode` and `decode` are those of the storage's wrappers."""
 
-    def __init__(self, storage: Any) -> None:
+    def __init__(self, load: Callable[[bytes, bytes], bytes], encode: Callable[[bytes], bytes],
+                 decode: Callable[[bytes], bytes]) -> None:
         self.loaded: dict[bytes, bytes] = {}            # by serial
-        self._storage = storage
-        self._crs_transform_record_data = storage._crs_transform_record_data
-        self._crs_untransform_record_data = storage._crs_untransform_record_data
+        self._load = load
+        self._crs_transform_record_data = encode
+        self._crs_untransform_record_data = decode
 
     def loadSerial(self, oid: bytes, serial: bytes) -> bytes:
-        self.loaded[serial] = self._storage.loadSerial(oid, serial)
+        self.loaded[serial] = self._load(oid, serial)
         return self.loaded[serial]
 
-
-def resolve(storage: Any, oid: bytes, committedSerial: bytes, oldSerial: bytes, newpickle: bytes,
-            committedData: bytes = b'') -> bytes:
-    """Return the merged record, or raise ConflictError."""
-    revisions = Revisions(storage)
-    try:
-        return tryToResolveConflict(revisions, oid, committedSerial, oldSerial, newpickle,
-                                    committedData)
-    except ConflictError:
-        old = revisions.loaded.get(oldSerial)
-        committed = committedData or revisions.loaded.get(committedSerial)
-        if not old or not committed:    # the class has no resolver, or a load has failed
+    def resolve(self, oid: bytes, committed_serial: bytes, old_serial: bytes, new: bytes,
+                committed_data: bytes = b'') -> bytes:
+        """Return the merged record, or raise ConflictError."""
+        try:
+            return tryToResolveConflict(self, oid, committed_serial, old_serial, new,
+                                        committed_data)
+        except ConflictError:
+            old = self.loaded.get(old_serial)
+            committed = committed_data or self.loaded.get(committed_serial)
+            if not old or not committed:    # the class has no resolver, or a load has failed
+                raise
+            decode = self._crs_untransform_record_data
+            with suppress(Exception):       # as in ZODB, any failure is a conflict
+                if merged := merge(decode(old), decode(committed), decode(new)):
+                    return self._crs_transform_record_data(merged)
             raise
-        decode = storage._crs_untransform_record_data
-        with suppress(Exception):       # as in ZODB, any failure is a conflict
-            if merged := merge(decode(old), decode(committed), decode(newpickle)):
-                return storage._crs_transform_record_data(merged)
-        raise
 
 
 def merge(old: bytes, committed: bytes, new: bytes) -> bytes | None:

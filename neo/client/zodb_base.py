@@ -7,15 +7,13 @@ from typing import TYPE_CHECKING, Any
 from ZODB.ConflictResolution import ConflictResolvingStorage
 from ZODB.UndoLogCompatible import UndoLogCompatible
 
-from .btree_conflicts import resolve
-
 if TYPE_CHECKING:
     class ZodbBase:
-        tryToResolveConflict: Callable[..., bytes]
         undoInfo: Callable[..., list[dict[str, Any]]]
+        _crs_transform_record_data: Callable[[bytes], bytes]
         _crs_untransform_record_data: Callable[[bytes], bytes]
 
         def registerDB(self, wrapper: Any) -> None: ...
 else:
     class ZodbBase(ConflictResolvingStorage, UndoLogCompatible):
-        tryToResolveConflict = resolve
+        pass

@@ -14,7 +14,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
 from ZODB.utils import p64, z64
 
-from ...client.btree_conflicts import merge, resolve
+from ...client.btree_conflicts import Resolution, merge
 
 REFERENCES = [PersistentReference(it) for it in [
     (p64(1), IOBucket), (p64(2), IOBucket), p64(1),
@@ -160,7 +160,8 @@ def test_a_second_attempt_loads_and_logs_nothing(tmp_path: Any, caplog: Any) -> 
         storage.tpc_vote(transaction)
         serials.append(storage.tpc_finish(transaction))
     _, old, committed = serials
-    result = resolve(storage, z64, committed, old, record(IOBucket, (NEW,)))
+    resolution = Resolution(storage.loadSerial, bytes, bytes)
+    result = resolution.resolve(z64, committed, old, record(IOBucket, (NEW,)))
     storage.close()
     assert text(result) == text(record(IOBucket, (MERGED,)))
     assert loaded == [old, committed]

@@ -10,13 +10,13 @@ from zc.zlibstorage import ZlibStorage
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
 
-from ...client.zodb_base import ZodbBase
+from ...client.Storage import Storage
 
 TEXT = 'long enough to be compressed ' * 10
 
 
-class MergingStorage(FileStorage, ZodbBase):
-    tryToResolveConflict = ZodbBase.tryToResolveConflict
+class MergingStorage(FileStorage):
+    tryToResolveConflict = Storage.tryToResolveConflict
 
 
 class Inheriting(OOBTree):
