@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable
 from types import FrameType
 from typing import Any, NamedTuple
+from weakref import ref
 
 from transaction import TransactionManager
 from ZODB.Connection import Connection
@@ -44,7 +45,9 @@ class ThreadRetry(Retry):
 
     def __init__(self, access: Access, loss: Loss, cap: float) -> None:
         super().__init__(access, loss, cap)
-        self.manager: Any = None        # its transaction manager, if known
+        # Returns its transaction manager, if known.  A strong reference would keep an abandoned
+        # connection alive, whose snapshot holds up automatic packs.
+        self.manager: Callable[[], Any] = lambda: None
         self._thread = _thread.get_ident()
         release_before_waiting()
         _holders[self._thread] = self
@@ -104,7 +107,7 @@ class Retries:
     def held_for(self, manager: Any) -> ThreadRetry | None:
         """Return the retry that any connection to this storage holds for the manager."""
         retry = _holders.get(_thread.get_ident())
-        if retry is not None and retry.manager is manager and retry.access is self._access:
+        if retry is not None and retry.manager() is manager and retry.access is self._access:
             return retry
         return None
 
@@ -139,9 +142,10 @@ class InstanceHooks:
             return
         try:
             self._may_begin_again = True
-            retry.manager = self._manager()
-            if retry.manager is not None:
-                retry.manager.registerSynch(retry)      # by a weak reference
+            manager = self._manager()
+            if manager is not None:
+                retry.manager = ref(manager)
+                manager.registerSynch(retry)            # by a weak reference
             retry.reserve()
         except BaseException:
             retry.release()

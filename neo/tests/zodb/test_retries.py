@@ -1,4 +1,5 @@
 """A retry reserves its objects: ZODB's ways to begin and end one, with real daemons."""
+import gc
 import logging
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -207,6 +208,22 @@ def test_it_ends_before_the_commit_lock_of_another_database(site):
         commit_in(mounted, site.manager)
         rival.result()
     assert site.count('expired') == 0
+
+
+def test_an_abandoned_retry_does_not_hold_up_packs(site):
+    def abandon():
+        site.lose()
+        manager = transaction.TransactionManager()
+        manager.begin()
+        site.db.open(manager).root.a['value'] += 1
+
+    def has_no_snapshot():
+        gc.collect()
+        return not site.storage.internals.access.connections.tids()
+    site.pool.submit(abandon).result()
+    assert site.count('granted') == 1
+    site.connection.close()
+    wait_for(has_no_snapshot, 'the end of its snapshot')
 
 
 def test_a_loss_belongs_to_its_thread(site):
