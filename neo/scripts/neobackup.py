@@ -247,9 +247,12 @@ class Command:
             directory.inspect()
             self.own_state(directory)
         with writing(directory.path), directory.reading() if is_preview else directory.expiring():
-            state = self.own_state(directory) if has_cluster else state_of_backup(directory, keep)
+            if has_cluster:
+                state = self.state_for_expiry(directory)
+            else:
+                state = state_of_backup(directory, keep)
             if not is_preview and self.guard_expiry(directory, state) and has_cluster:
-                state = self.own_state(directory)
+                state = self.state_for_expiry(directory)
             if is_preview or state.incomplete or directory.ends_incomplete or directory.undecided:
                 return self.preview(directory, state)
             self.stop.listen()
@@ -262,6 +265,17 @@ class Command:
                          default=0)
         print('%s keeps the points from %s' % (printable(directory.path), tid_text(oldest)))
         return 0
+
+    def state_for_expiry(self, directory: Directory) -> State:
+        """Refuse a rejected cluster: its tids and timelines say nothing about the default side."""
+        source = self.connect()
+        with closing(source.storage):
+            copying = Copying(directory, source, self.notify, self.stop)
+            state = copying.read_state()
+            if copying.is_rejected(state):
+                raise BackupError('nothing expires: this cluster is on a rejected branch. Name the'
+                                  ' cluster of the default branch, or none')
+            return state
 
     def guard_expiry(self, directory: Directory, state: State) -> bool:
         """Return whether anything expires.  Raises Declined."""

@@ -115,6 +115,22 @@ def test_it_does_not_need_the_cluster(site: Site) -> None:
     assert not has_first_backup(site)
 
 
+def test_the_commits_of_a_rejected_cluster_do_not_age_the_default(site: Site) -> None:
+    expire = *EXPIRE, site.folder, '--trust-clock'
+    add_file(site, 0, 1)
+    add_file(site, 0, 1, 2, 2)          # this side has been idle since
+    site.back_up()
+    succeeds(site.folder, '--make-default', '--branch', 2)
+    succeeds(*expire)
+    assert has_first_backup(site)
+    status, said = run(*expire, *address(site.cluster))
+    assert has_first_backup(site)
+    assert status == 1
+    assert 'on a rejected branch' in said
+    site.back_up('--make-default')
+    succeeds(*expire, *address(site.cluster))
+
+
 def test_only_a_preview_can_run_during_a_backup(site: Site) -> None:
     add_expired(site)
     with site.open().writing():
