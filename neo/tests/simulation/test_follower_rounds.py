@@ -31,6 +31,8 @@ def host(sites: TwoSites) -> ByHand:
     sites.b.send_command(START)
     sites.run_for(.5)
     host.rounds(1)
+    # Otherwise a test's next command would not be sent, and would get this one's answer.
+    assert sites.b.sim.run_for(1, lambda: sites.b.world.node('O1b') is None)
     host.said.clear()
     host.slept.clear()
     return host

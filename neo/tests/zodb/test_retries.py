@@ -255,8 +255,13 @@ def test_nothing_is_reserved_beyond_the_cap(cluster, cap, missed):
 def test_an_expired_lease_costs_a_conflict(site, caplog):
     caplog.set_level(logging.INFO)
     site.lose()
-    site.lose()
-    assert site.count('expired') == 1
+    site.manager.begin()
+    site.root['a']['value'] += 1
+    site.interfere().result()
+    # The rival can commit before this client has read the storage's notice.
+    wait_for(lambda: site.count('expired') == 1, 'the notice of the expiry')
+    with pytest.raises(ConflictError):
+        site.manager.commit()
     wait_for(lambda: 'expired before the retry voted' in caplog.text, 'the slow log')
     assert site.storage.statistics()['reconnections'] == 0
     site.manager.begin()
