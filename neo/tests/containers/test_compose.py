@@ -68,7 +68,7 @@ def test_an_upgrade_finds_the_files_of_2_1(tmp_path: Path) -> None:
     old, new = load('compose.yaml', tmp_path / 'deploy'), load('compose.yaml')
     old_settings = (tmp_path / 'deploy/container/neo.conf').read_text().split()
     # The name of a volume begins with that of the project, by default that of its directory.
-    assert 'COMPOSE_PROJECT_NAME=container > .env\ngit pull' in text('containers.md')
+    assert '`COMPOSE_PROJECT_NAME=container`' in (ROOT / 'UPGRADE').read_text()
     for name, key in ('master', 'STATE'), ('storage1', 'DATABASE'), ('storage2', 'DATABASE'):
         service = new['services'][name]
         assert service['volumes'] == old['services'][name]['volumes'][1:]

@@ -335,7 +335,9 @@ def test_a_commit_that_was_replicated_is_not_repeated(sites: TwoSites, creates: 
     sites.b.order(TAKEOVER)
     found = end(sites, outcome)
     assert found == tid if creates else type(found) is OutcomeUnknown and '%#x' % tid in str(found)
-    assert call(sites, roamer, 'sync') == tid
+    # The site's own application keeps trying to commit, and may succeed after the takeover.
+    assert call(sites, roamer, 'sync') in (tid, *sites.b.tids)
+    assert roamer.client.activity.retries == 0
 
 
 def test_a_commit_that_was_not_replicated_is_repeated(sites: TwoSites) -> None:
