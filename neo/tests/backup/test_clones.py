@@ -476,7 +476,7 @@ def test_neo_2_5_expires_neither_side(single: Site, clone: Site) -> None:
     for options in (), ('--full',):
         single.back_up(*options)
         assert 'nothing expires until you decide' in neo_2_5(single, *expiry)
-    succeeds(single.folder, '--make-default', '--branch', 1)
+    succeeds(single.folder, '--make-default', '--branch', 1, '-y')
     assert 'nothing expires until you decide' in neo_2_5(single, *expiry)
     clone.back_up('--make-default')
     assert 'full backup 1 expires on' in neo_2_5(single, *expiry, '-n')
