@@ -1,20 +1,21 @@
 """Which problems get an alert, and when two reports are of the same problem."""
-import re
 from typing import NamedTuple
 
-from ..cluster.monitoring import certificate_expiry, health
+from ..cluster.monitoring import health, problems as kinds
 from ..cluster.monitoring.machines import machine_names
+from ..cluster.monitoring.older_problems import wordings
 from ..protocol.limits import MAX_NAME
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeInfo, NodeKind
 from .alert_text import DOWN, located
 
-# Numbers, including a unit that changes with their magnitude.
-FIGURES = re.compile(r'\d[\d.,:-]*( (bytes|[KMGT]iB)\b)?')
-DAMAGE = re.compile(r'\b(corrupt|damaged)\b')
-
-# Kinds of problems whose text varies.
-UNREACHABLE, FULL, NEARLY_FULL, CORRUPT = 'unreachable', 'full', 'nearly full', 'corrupt data'
+# The key of an alert has the name of these kinds.  For all others it has the wording of the text,
+# because admin nodes of NEO 2.5 share the records, and know nothing else of a problem.
+UNREACHABLE = kinds.UNREACHABLE.name
+FULL = kinds.FULL.name
+NEARLY_FULL = kinds.NEARLY_FULL.name
+CORRUPT = kinds.CORRUPT.name
+NAMED = DOWN, UNREACHABLE, FULL, NEARLY_FULL, CORRUPT
 
 Key = tuple[str, str]                   # subject and kind
 CERTIFICATE = 'application certificate'         # a subject, whose kind is the certificate's name
@@ -23,6 +24,7 @@ CERTIFICATE = 'application certificate'         # a subject, whose kind is the c
 class Problem(NamedTuple):
     text: str
     needs_check: bool = False           # damage that a restart forgets until it is read again
+    older_keys: tuple[Key, ...] = ()    # further keys under which NEO 2.5 may have recorded it
 
 
 def subjects(description: DescribeCluster.Answer) -> dict[str, NodeInfo]:
@@ -33,35 +35,33 @@ def subjects(description: DescribeCluster.Answer) -> dict[str, NodeInfo]:
 
 
 def problems(description: DescribeCluster.Answer, silences: bool = True) -> dict[Key, Problem]:
-    """Return the problems to report, by keys that do not depend on the numbers in their text."""
+    """Return the problems to report, by keys that do not depend on their figures."""
     found: dict[Key, Problem] = {}
     names = machine_names(description.nodes)
     nodes = {node.id: (subject, node) for subject, node in subjects(description).items()}
-    for about, text in health.problems(description, silences):
-        if about not in nodes:
-            found[about, ''] = Problem(located(text, names))
+    for problem in health.find_problems(description, silences):
+        line = health.line(problem)
+        if problem.subject not in nodes:
+            found[problem.subject, ''] = Problem(located(line, names))
             continue
-        subject, node = nodes[about]
-        if text == health.DOWN % about:
-            found[subject, DOWN] = Problem(located(text, names))
+        kind = kinds.kind_of(problem)
+        if kind is kinds.APPLICATION_CERTIFICATE:
+            # One alert for all processes that share it, whose ids change as they reconnect.
+            found.setdefault((CERTIFICATE, problem.item), Problem(line))
             continue
-        for index, part in enumerate(text.removeprefix(about + ': ').split('; ')):
-            if (name := certificate_expiry.name_in_warning(part)) is not None:
-                # One alert for all processes that share it, whose ids change as they reconnect.
-                found.setdefault((CERTIFICATE, name), Problem('%s: %s' % (about, part)))
-                continue
-            kind = UNREACHABLE if node.reach and not index else _kind(node, part)
-            # Only records that a storage lists as corrupt are known to it after a restart.
-            needs_check = bool(DAMAGE.search(part)) and not (kind == CORRUPT and node.broken)
-            found.setdefault((subject, kind), Problem(
-                located('%s: %s' % (about, part), names), needs_check))
+        subject, node = nodes[problem.subject]
+        key, *older_keys = [(subject, wording) for wording in wordings(problem.text)]
+        if kind.name in NAMED:
+            key = subject, kind.name
+        # Only records that a storage lists as corrupt are known to it after a restart.
+        is_remembered = kind is kinds.CORRUPT and bool(node.broken)
+        needs_check = kind.is_damage and not is_remembered
+        found.setdefault(key, Problem(located(line, names), needs_check, tuple(older_keys)))
     return found
 
 
-def _kind(node: NodeInfo, part: str) -> str:
-    disk = node.disk
-    if disk and part in disk.text:
-        return FULL if disk.full else NEARLY_FULL
-    if part.startswith(CORRUPT):
-        return CORRUPT
-    return FIGURES.sub('', part.partition(' corrupt ')[0])[:MAX_NAME]
+def is_measured(key: Key) -> bool:
+    """Return whether a new primary needs time to notice this problem of a node again."""
+    _, name = key
+    return name == UNREACHABLE or any(
+        name in wordings(kind.example) for kind in kinds.KINDS.values() if kind.is_measured)

@@ -3,13 +3,13 @@ import re
 from typing import NamedTuple
 
 from ..cluster.formatting import printable
-from ..cluster.monitoring import health, summary
+from ..cluster.monitoring import health, problems, summary
 from ..cluster.monitoring.machines import machines
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeState
 
 SUBJECT = 80                    # characters for the problems in a subject
-DOWN = 'down'                   # the kind of a problem
+DOWN = problems.DOWN.name       # the kind of a problem
 CONSEQUENCES = 'reserve', 'filling', 'security'     # in a subject only if there is nothing else
 
 

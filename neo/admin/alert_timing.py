@@ -14,7 +14,8 @@ from ..cluster.table.policies import BLOB_GRACE, CHECK_EVERY, POLICIES
 from ..protocol.limits import MAX_NAME
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import MAX_TIME, NodeInfo, NodeState, SentAlert
-from .alert_problems import FULL, NEARLY_FULL, UNREACHABLE, Key, Problem, problems, subjects
+from .alert_problems import (FULL, NEARLY_FULL, UNREACHABLE, Key, Problem, is_measured, problems,
+                             subjects)
 from .alert_text import DOWN, Change, compose, located
 from .lagging_storages import Lags
 
@@ -115,6 +116,8 @@ class Alerts:
         # Maintenance resolves nothing that was reported, and cancels the alerts that are to come.
         silenced = health.in_maintenance(description)
         unsilenced = problems(description, silences=False) if silenced else {}
+        older_keys = {key for problem in (found | unsilenced).values()
+                      for key in problem.older_keys}
         for key, event in list(self._events.items()):
             if key in found:
                 continue
@@ -125,7 +128,7 @@ class Alerts:
             is_away = is_outage or is_down or is_interrupted
             if is_away:
                 event.doubted = now
-            if event.reported and (is_away or key in unsilenced
+            if event.reported and (is_away or key in unsilenced or key in older_keys
                                    or self._may_last(now, key, event, description, node)):
                 event.active, event.changed = False, now
             elif event.active and SERVES not in found:
@@ -157,7 +160,7 @@ class Alerts:
             return any(node.state == NodeState.DOWN for node in description.nodes)
         if subject == 'following' and (lag := summary.following(description)):
             return lag['seconds'] is None
-        must_be_relearned = kind == UNREACHABLE or subject in (
+        must_be_relearned = is_measured(key) or subject in (
             *POLICIES, BLOB_GRACE, 'site', health.SPLIT_BRAIN)
         return must_be_relearned and event.doubted is not None and now - event.doubted < RELEARNED
 

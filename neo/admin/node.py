@@ -3,6 +3,8 @@ from ..cluster.addresses import readable
 from ..cluster.ids import node_order, utc
 from ..cluster.monitoring import health, vitals
 from ..cluster.monitoring.activity import INTERVAL
+from ..cluster.monitoring.older_problems import problems_of
+from ..cluster.monitoring.problems import SILENT, joined, with_problems
 from ..cluster.nodes import discovery, events
 from ..cluster.nodes.context import Context
 from ..cluster.nodes.node import Node, Refused, handler_table
@@ -95,7 +97,8 @@ class Admin(Node):
 
     def tell_condition(self):
         if self.primary is not None:
-            self.send(self.primary, ProtectionTold(self.protection, self.condition))
+            self.send(self.primary, ProtectionTold(
+                self.protection, joined(self.problems), self.problems))
 
     def follows(self, peer):
         return peer is self.primary and self.phase == ClusterState.RUNNING
@@ -181,14 +184,13 @@ class Admin(Node):
         # That the primary says nothing is what it can't tell.
         nodes = dict(self.nodes)
         if self.id in nodes:            # others are told that
-            nodes[self.id] = nodes[self.id]._replace(
-                protection=self.protection, condition=self.condition)
+            nodes[self.id] = with_problems(
+                nodes[self.id]._replace(protection=self.protection), self.problems)
         primary = self.primary
         if primary is not None and primary.silent and primary.id in nodes:
-            silence = 'no answer since %s' % utc(primary.heard)
-            condition = nodes[primary.id].condition
-            nodes[primary.id] = nodes[primary.id]._replace(
-                condition='; '.join(filter(None, (silence, condition))))
+            silence = SILENT.problem(time=utc(primary.heard))
+            info = nodes[primary.id]
+            nodes[primary.id] = with_problems(info, (silence, *problems_of(info)))
         return tuple(sorted(nodes.values(), key=lambda info: node_order(info.id)))
 
     def description(self, ids=None):

@@ -1,26 +1,22 @@
 """What is told to whom: storages hear of clients, clients of storages, admins of all."""
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from ..cluster.formatting import rows_text
 from ..cluster.ids import LETTERS, utc
+from ..cluster.monitoring.problems import (COPIES_DIFFER, FOUND_CORRUPT, REFUSED, RIVAL, SILENT,
+                                           UNREACHABLE, joined, with_problems)
 from ..cluster.nodes.node import Node, Peer
 from ..protocol.limits import STALE_NAME
 from ..protocol.packets import NodesChanged
-from ..protocol.types import NodeInfo, NodeKind, NodeState, Protection, Reach, as_reason
+from ..protocol.types import NodeInfo, NodeKind, NodeState, Problem, Protection, Reach, Severity
 from .members import KINDS, Members
 from .roster import Roster
 from .status import SERVING, Status
 from .storages import Storages
 from .tables import Tables
 
-# The price of choosing a reference copy.
-DISCARDS = ('That discards the records and transactions that only the other copies have. With three'
-            ' copies or more, first let a pass of check-every repair what it can')
-RIVAL = ('another cluster of the same name lists this master. If this machine has lost its disk, it'
-         ' has created a second cluster: stop its nodes, move their files aside, and start them'
-         ' with all masters in `masters`')
 RIVAL_GONE = 'rival gone'       # timer
 
 
@@ -34,7 +30,8 @@ class Announcements:
         self._labels: dict[str, str] = {}   # of masters and absent daemons, as admins know them
         self._absent: list[str] = []        # admin nodes, likewise
         self._masters: list[str] = []       # ids of all, as admins know them
-        self._rival = ''                    # RIVAL, while that is so
+        self._rival: tuple[Problem, ...] = ()   # RIVAL, while that is so
+        self._measured: dict[str, tuple[Problem, ...]] = {}     # by node id
         self.unreachable: dict[str, tuple[Reach, str]] = {}     # by node id; who cannot reach it
 
     def _is_served(self) -> bool:
@@ -45,14 +42,21 @@ class Announcements:
     def _info(self, id: str) -> NodeInfo:
         info = self._roster.completed(self._plain_info(id))
         reach, text = Reach.OK, ''
-        if id in self.unreachable and info.state != NodeState.DOWN:
-            reach, text = self.unreachable[id]
+        measured: tuple[Problem, ...] = ()
+        if info.state != NodeState.DOWN:
+            reach, text = self.unreachable.get(id, (reach, text))
+            measured = self._measured.get(id, ())
         text = self._members.refused.get(id, text)
-        if not text:
+        if not text and not measured:
             return info
-        condition = '; '.join(filter(None, (text, info.condition)))
-        return info._replace(reach=reach, condition=as_reason(condition),
-                             refused=id in self._members.refused)
+        problems = [*info.problems, *measured]
+        if text:
+            # Older releases expect this one first.
+            kind = UNREACHABLE if reach else REFUSED
+            severity = Severity.CRITICAL if reach == Reach.BLOCKING else Severity.WARNING
+            problems.insert(0, kind.problem(severity, text=text))
+        info = info._replace(reach=reach, refused=id in self._members.refused)
+        return with_problems(info, problems)
 
     def _plain_info(self, id: str) -> NodeInfo:
         kind = KINDS[id[0]]
@@ -68,10 +72,11 @@ class Announcements:
         data = peer.data
         pending = kind == NodeKind.STORAGE and not self._storages.belongs(id)
         lacks = self._storages.lacks(peer) if kind == NodeKind.STORAGE and self._is_served() else ()
-        return NodeInfo(id, kind, data.address, NodeState.PENDING if pending else NodeState.RUNNING,
-                        data.name, data.topology, condition_of(peer), data.database, lacks,
+        info = NodeInfo(id, kind, data.address, NodeState.PENDING if pending else NodeState.RUNNING,
+                        data.name, data.topology, '', data.database, lacks,
                         data.protection or self._protection_of(peer), disk=data.disk,
                         lacks_files=data.lacks_files, server=data.server)
+        return with_problems(info, _problems_of(peer))
 
     def _info_for_storages(self, id: str) -> NodeInfo:
         client = self._members.clients.get(id)
@@ -88,27 +93,27 @@ class Announcements:
     def _master_info(self, id: str) -> NodeInfo:
         node = self._node
         if id == node.id:
-            condition = as_reason('; '.join(filter(None, (self._rival, node.condition))))
-            return NodeInfo(id, NodeKind.MASTER, node.address, NodeState.RUNNING, node.name, '',
-                            condition, '', protection=node.protection)
+            info = NodeInfo(id, NodeKind.MASTER, node.address, NodeState.RUNNING, node.name, '',
+                            '', '', protection=node.protection)
+            return with_problems(info, (*self._rival, *node.problems))
         fellow = self._members.masters()[id]
         state = NodeState.DOWN if fellow.peer is None else NodeState.RUNNING
         name = self._members.known[id].name if (
             fellow.identity is None and id in self._members.known) else fellow.name
-        return NodeInfo(id, NodeKind.MASTER, fellow.address, state, name, '',
-                        '' if fellow.peer is None else fellow.condition, '',
+        info = NodeInfo(id, NodeKind.MASTER, fellow.address, state, name, '', '', '',
                         protection=fellow.protection)
+        return with_problems(info, () if fellow.peer is None else fellow.problems)
 
     # -- what has changed -----------------------------------------------------------------------
     def listed_elsewhere(self) -> None:
         """Warn, for as long as its masters keep calling, that another cluster lists this master."""
         def end(node: Node) -> None:
-            self._rival = ''
+            self._rival = ()
             self.masters_changed()
         self._node.set_timer(RIVAL_GONE, self._node.now + STALE_NAME, end)
         if not self._rival:
-            self._rival = RIVAL
-            self._node.log('%s', RIVAL, level=logging.ERROR)
+            self._rival = (RIVAL.problem(),)
+            self._node.log('%s', joined(self._rival), level=logging.ERROR)
             self.masters_changed()
 
     def changed(self, id: str) -> None:
@@ -200,6 +205,17 @@ class Announcements:
         if (reach, text) != before and (id == self._node.id or id in self._members.joined):
             self._tell_admins(NodesChanged((self._info(id),), ()))
 
+    def set_measured(self, id: str, problems: Iterable[Problem]) -> None:
+        """Replace the problems that this primary has measured of a storage or a master, and notify
+        the admin nodes of a change.  They are not shown while the node is down."""
+        before = self._measured.pop(id, ())
+        after = tuple(problems)
+        if after:
+            self._measured[id] = after
+        is_listed = id in self._members.joined or id in self._master_ids()
+        if after != before and is_listed:
+            self._tell_admins(NodesChanged((self._info(id),), ()))
+
     def _tell_admins(self, packet: NodesChanged, but: Peer | None = None) -> None:
         for admin in self._members.admins.values():
             if admin is not but:
@@ -237,14 +253,23 @@ def ordered(node: Node, peer: Peer, message: str, *args: Any) -> None:
 
 def condition_of(peer: Peer) -> str:
     """What is wrong with a node, in words."""
-    words = ['no answer since %s' % utc(peer.heard)] if peer.silent else []
+    return joined(_problems_of(peer))
+
+
+def _problems_of(peer: Peer) -> list[Problem]:
+    """Return what the primary knows to be wrong with a node, and what the node has reported."""
+    found = []
+    if peer.silent:
+        found.append(SILENT.problem(time=utc(peer.heard)))
     broken = peer.data.broken
     if broken:
         oid, tid = next(reversed(broken))
-        words.append('clients have found %d corrupt record%s here, the last of object %#x at'
-                     ' %#x' % (len(broken), 's' * (len(broken) > 1), oid, tid))
+        records = 'records' if len(broken) > 1 else 'record'
+        found.append(FOUND_CORRUPT.problem(count=len(broken), records=records, oid=oid, tid=tid))
     if peer.data.doubtful:
-        rows = sorted(peer.data.doubtful)
-        words.append('%s: copies differ or are corrupt, and the correct one is unknown. To choose'
-                     ' it: neoctl check %d:STORAGE. %s' % (rows_text(rows), rows[0], DISCARDS))
-    return '; '.join(filter(None, [*words, peer.data.condition, peer.data.expiry]))
+        partitions = sorted(peer.data.doubtful)
+        found.append(COPIES_DIFFER.problem(partitions=rows_text(partitions), first=partitions[0]))
+    found += peer.data.problems
+    if peer.data.expiry:
+        found.append(peer.data.expiry)
+    return found

@@ -3,7 +3,7 @@
 The primary sees the certificate when the client connects.  That connection outlives a renewal, so
 the primary asks a client whose certificate is due which one it would use now.
 """
-from ..cluster.monitoring.certificate_expiry import application_warning
+from ..cluster.monitoring.certificate_expiry import application_problem, application_warning
 from ..cluster.nodes import roles
 from ..cluster.nodes.node import Node, Peer
 from ..protocol.packets import DescribeCertificate
@@ -44,8 +44,9 @@ class ApplicationCertificates:
         text = application_warning(client.certificate, client.data.name, self._node.now)
         if text and not client.knows(DescribeCertificate):
             text += ', then make this older client reconnect with `neoctl kill %s`' % client.id
-        if text != client.data.expiry:
-            client.data.expiry = text
+        problem = application_problem(client.certificate, text) if text else None
+        if problem != client.data.expiry:
+            client.data.expiry = problem
             self._announcements.condition_changed(client)
 
     def _record(self, peer: Peer, answer: DescribeCertificate.Answer) -> None:

@@ -19,7 +19,7 @@ class Joined:
     """What the master keeps of a node that has joined; the `data` of its Peer."""
 
     __slots__ = ('identity', 'address', 'name', 'topology', 'database', 'session', 'cluster_id',
-                 'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled', 'condition',
+                 'clock_offset', 'term', 'grant', 'held', 'canvassed', 'settled', 'problems',
                  'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful', 'full',
                  'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk', 'width',
                  'wide_below', 'space', 'expiry', 'client_kind', 'read_only', 'lacks_files',
@@ -45,8 +45,8 @@ class Joined:
         self.lacks_files = False                # of a storage: those of large values
         self.server = None                      # of a storage: its DatabaseServer
         self.space = UNKNOWN_DISK               # of a storage: its DiskUse
-        self.condition = ''                     # what is wrong with it, in words
-        self.expiry = ''                        # of a client: the warning about its certificate
+        self.problems = ()                      # what is wrong with it
+        self.expiry = None                      # of a client: the Problem of its certificate
         self.lacks = ()                         # of a storage: rows in which records are broken …
         self.without = ()                       # … and RowCopy: these do not have them either
         self.origins = {}                       # row -> {id: tids}: see CopiedFrom

@@ -37,6 +37,9 @@ MAX_MESSAGE = MAX_TEXT // 4
 # Bytes of a reason that is told to everybody, those among them who take frames of
 # MAX_FRAME_UNIDENTIFIED: it may name each node of a large cluster.
 MAX_REASON = 3 * KiB
+# Problems of one node, and figures of one problem: more than there are kinds, or numbers in a text.
+MAX_PROBLEMS = 32
+MAX_FIGURES = 8
 # Names of clusters, nodes and hosts.
 MAX_NAME = 255
 # What an operator calls a machine; it is told in the first packet.

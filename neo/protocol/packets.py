@@ -21,12 +21,12 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     Imported, IndexData, JobProblem, Label, Lag, LastRevision, Loaded, Machine,
                     MasterId, MasterList, Member, Metadata, Name, NodeId, NodeInfo, NodeKindType,
                     NodeProtocol, Note, ObjectSerial, Oid, Origin, Pack, Packing, Part,
-                    PinnedStandby, Policies, PolicyStatus, ProtectionType, Record, RecordPosition,
-                    Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session, Site,
-                    SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging, StorageActivity,
-                    StorageId, StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Term,
-                    Text, Ticket, Tid, Time, TombstoneSegment, Trail, Trust, Ttid, Undone,
-                    Unfinished, Unreached, Upstream, Uuid, Version, Vitals, VoterId)
+                    PinnedStandby, Policies, PolicyStatus, Problems, ProtectionType, Record,
+                    RecordPosition, Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session,
+                    Site, SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging,
+                    StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal, Swept,
+                    Table, TableKey, Term, Text, Ticket, Tid, Time, TombstoneSegment, Trail, Trust,
+                    Ttid, Undone, Unfinished, Unreached, Upstream, Uuid, Version, Vitals, VoterId)
 from .versions import NEO_2_5, NEO_2_6
 
 
@@ -127,6 +127,7 @@ class ConditionChanged:
     disk: Default(Optional(DiskShortage), None)
     lacks_files: FromText(Bool, 'condition', older_texts.lacks_files)   # of large values
     server: New(Optional(DatabaseServer), None, since=NEO_2_6)
+    problems: New(Problems, (), since=NEO_2_6)      # the parts of `condition`
 
 
 @packet(code=103, route='admin -> master, master -> master')
@@ -134,6 +135,7 @@ class ProtectionTold:
     """Report how the sender authenticates connections, and any problem with its certificate."""
     protection: ProtectionType
     condition: Text
+    problems: New(Problems, (), since=NEO_2_6)      # the parts of `condition`
 
 
 @packet(code=379, since=5, route='storage -> master, master -> master')

@@ -7,7 +7,7 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, Bu
                     Conflicts, Copies, DatabaseServer, DiskShortage, DiskUse, Durations, Entry,
                     Filling, Found, HolderInfo, Imported, JobProblem, Lag, LastRevision, Loaded,
                     MasterList, Member, Metadata, NodeInfo, NodeProtocol, Note, ObjectSerial,
-                    Origin, Pack, Packing, PinnedStandby, Policies, PolicyStatus, Record,
+                    Origin, Pack, Packing, PinnedStandby, Policies, PolicyStatus, Problem, Record,
                     RecordPosition, Revision, RowCopy, RowDigest, RowTid, SentAlert, Site,
                     SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging, StorageActivity,
                     StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Ticket,
@@ -89,10 +89,12 @@ class ConditionChanged(_Packet):
     disk: DiskShortage | None = ...
     lacks_files: bool = ...
     server: DatabaseServer | None = ...
+    problems: tuple[Problem, ...] = ...
 
 class ProtectionTold(_Packet):
     protection: int
     condition: str
+    problems: tuple[Problem, ...] = ...
 
 class TrustChanged(_Packet):
     trust: Trust

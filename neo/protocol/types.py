@@ -104,6 +104,12 @@ class Reach(IntEnum):
     OK, PARTIAL, BLOCKING = range(3)
 
 
+class Severity(IntEnum):
+    """WARNING: something needs attention.  CRITICAL: applications cannot commit, or both sites do.
+    The values are the exit statuses of monitoring plugins."""
+    OK, WARNING, CRITICAL = range(3)
+
+
 class Departure(IntEnum):
     """How a storage left the cluster: DROPPED by the operator, or REPLACED automatically.  A
     replaced storage keeps its data if it returns."""
@@ -172,6 +178,7 @@ NodeKindType = Enum(NodeKind)
 NodeStateType = Enum(NodeState)
 ProtectionType = Enum(Protection)
 ReachType = Enum(Reach)
+SeverityType = Enum(Severity)
 DepartureType = Enum(Departure)
 CellStateType = Enum(CellState)
 ClusterStateType = Enum(ClusterState)
@@ -298,11 +305,20 @@ UNKNOWN_DISK = DiskUse(None, None, None)
 DatabaseServer = Struct('DatabaseServer', """The machine of a storage's database server, as the
 server reports it.  The `id` distinguishes machines that have the same `host` name.""",
                         host=Label, id=Label)
+Figure = Struct('Figure', """A number for monitoring, which may concern one `node`.""",
+                name=Name, node=Optional(NodeId), value=Count)
+Problem = Struct('Problem', """Something that needs the operator's attention.  Its `subject` is a
+node id or a keyword, and empty where a node's problems are listed.  Its `item` names what several
+nodes have in common, such as a certificate.""",
+                 kind=Name, subject=Label, severity=SeverityType, text=Text,
+                 figures=Default(List(Figure, limits.MAX_FIGURES), ()), item=Default(Label, ''))
+Problems = List(Problem, limits.MAX_PROBLEMS)
 NodeInfo = Struct('NodeInfo', """`topology` is the machine of a daemon, as far as known,
 `condition` describes the node's problem, if any, and `database` names a storage's backend.  The
 partitions in `broken` lack some records until they are repaired.  A client's `identity` acts as its
 credential, and is sent only to storages.  Unless `reach` is OK, `condition` begins with the peers
-that cannot reach the node.  If peers have `refused` its certificate, it begins with that.""",
+that cannot reach the node.  If peers have `refused` its certificate, it begins with that.
+`problems` has its parts as fields, unless an older node has sent or relayed it.""",
                   id=NodeId, kind=NodeKindType, address=Optional(Address),
                   state=NodeStateType, name=Label, topology=Machine, condition=Text,
                   database=Database, broken=Default(Rows, ()),
@@ -310,7 +326,8 @@ that cannot reach the node.  If peers have `refused` its certificate, it begins 
                   reach=Default(ReachType, 0), disk=Default(Optional(DiskShortage), None),
                   refused=New(Bool, False, since=5),
                   lacks_files=FromText(Bool, 'condition', older_texts.lacks_files),
-                  server=New(Optional(DatabaseServer), None, since=NEO_2_6))
+                  server=New(Optional(DatabaseServer), None, since=NEO_2_6),
+                  problems=New(Problems, (), since=NEO_2_6))
 NodeProtocol = Struct('NodeProtocol', """The protocol `version` that a node or client speaks with
 the primary.""", id=NodeId, version=Count)
 Certificate = Struct('Certificate', """The common `name` of a TLS certificate, and when its validity
@@ -360,8 +377,6 @@ SiteStatus = Struct('SiteStatus', """A fence or a drill (`problem`), the last sw
 a recent report of the `other` site.  If the pair `is_split`, both sites accept writes.""",
                     problem=Text, attempt=Optional(Attempt), other=Optional(SiteReport),
                     is_split=New(Bool, False, since=6))
-Figure = Struct('Figure', """A number for monitoring, which may concern one `node`.""",
-                name=Name, node=Optional(NodeId), value=Count)
 PolicyStatus = Struct('PolicyStatus', """What the policy `name` is doing and will do next (`text`),
 and what needs the operator's attention (`problem`).  Either may be empty.""",
                       name=Name, text=Text, problem=Text,

@@ -75,6 +75,11 @@ class Reach(IntEnum):
     PARTIAL = 1
     BLOCKING = 2
 
+class Severity(IntEnum):
+    OK = 0
+    WARNING = 1
+    CRITICAL = 2
+
 class Departure(IntEnum):
     NONE = 0
     DROPPED = 1
@@ -154,6 +159,7 @@ NodeKindType: Type
 NodeStateType: Type
 ProtectionType: Type
 ReachType: Type
+SeverityType: Type
 DepartureType: Type
 CellStateType: Type
 ClusterStateType: Type
@@ -351,6 +357,21 @@ class DatabaseServer(NamedTuple):
     host: str
     id: str
 
+class Figure(NamedTuple):
+    name: str
+    node: str | None
+    value: int
+
+class Problem(NamedTuple):
+    kind: str
+    subject: str
+    severity: int
+    text: str
+    figures: tuple[Figure, ...] = ...
+    item: str = ...
+
+Problems: Type
+
 class NodeInfo(NamedTuple):
     id: str
     kind: int
@@ -368,6 +389,7 @@ class NodeInfo(NamedTuple):
     refused: bool = ...
     lacks_files: bool = ...
     server: DatabaseServer | None = ...
+    problems: tuple[Problem, ...] = ...
 
 class NodeProtocol(NamedTuple):
     id: str
@@ -452,11 +474,6 @@ class SiteStatus(NamedTuple):
     attempt: Attempt | None
     other: SiteReport | None
     is_split: bool = ...
-
-class Figure(NamedTuple):
-    name: str
-    node: str | None
-    value: int
 
 class PolicyStatus(NamedTuple):
     name: str

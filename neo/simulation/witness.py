@@ -4,6 +4,7 @@ from itertools import chain
 from operator import attrgetter
 
 from ..cluster.ids import term_of
+from ..cluster.monitoring.problems import COPIES_DIFFER
 from ..protocol.limits import LOCK_PATIENCE
 from ..protocol.packets import (ClientIsSilent, Error, Filled, Finish, Load, Lock,
                                 OrderPack, NodesChanged, RemoveAbove, RequestTerm, ReserveOids,
@@ -152,7 +153,7 @@ def throws_away(process, packet):
 
 def doubts(process, packet):
     for info in packet.nodes if process.world.intact else ():
-        if 'copies differ' in info.condition:
+        if any(problem.kind == COPIES_DIFFER.name for problem in info.problems):
             process.world.violation('%s says of %s: %s' % (process.label, info.id, info.condition))
 
 

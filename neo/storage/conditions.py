@@ -1,15 +1,17 @@
 """What is wrong with a storage, in words for the operator: its log, and `neoctl`."""
 import logging
+from collections.abc import Sequence
 
+from ..cluster.monitoring import problems
 from ..cluster.nodes.node import Refused
 from ..protocol.limits import MAX_MESSAGE
 from ..protocol.packets import ConditionChanged
-from ..protocol.types import DiskShortage, ErrorCode, Protection
+from ..protocol.types import DiskShortage, ErrorCode, Problem, Protection
 
 PLACES = 1000                   # so many broken places are told apart
-BROKEN = 'corrupt data'         # condition
-INDEX = 'damaged index'         # condition
-FILES = 'lost files'            # condition
+BROKEN = problems.CORRUPT.name          # condition
+INDEX = problems.DAMAGED_INDEX.name     # condition
+FILES = 'lost files'                    # condition
 LOST_FILES = 'files of large values are missing, unreadable or too short'
 
 
@@ -18,44 +20,53 @@ class Conditions:
     def __init__(self, node, masters, damage):
         self._node, self._masters, self._damage = node, masters, damage
         self._disk = None           # a DiskShortage
-        self._texts = {}            # what is wrong -> in words
+        self._problems = {}         # what is wrong -> its Problems
         # message -> position, or None.  What was broken before is not looked for again.
         self._broken = {broken_text(*place): tuple(place) for place in node.state.broken}
         if self._broken:
-            self._texts[BROKEN] = self._broken_text()
+            self._problems[BROKEN] = self._corruption()
 
     @property
     def text(self):
-        # NEO 2.3 looks for the lost files, so they must not be cut off.
-        names = sorted(self._texts, key=lambda name: name != FILES)
-        return '; '.join([self._texts[name] for name in names])[:MAX_MESSAGE]
+        return problems.joined(self._listed())
 
-    def change(self, name, text, is_news=True):
-        """`text` says what is wrong with `name`; an empty one: nothing is any more."""
-        if text:
-            self._texts[name] = text
+    def _listed(self) -> tuple[Problem, ...]:
+        # NEO 2.3 looks for the lost files, so they must not be cut off.
+        names = sorted(self._problems, key=lambda name: name != FILES)
+        return problems.shortened(problem for name in names for problem in self._problems[name])
+
+    def report(self, name: str, found: Sequence[Problem], is_news: bool = True) -> None:
+        """Replace the problems of `name`, log the change, and notify the masters."""
+        if found:
+            self._problems[name] = found
             if is_news:
-                self._node.log('%s', text, level=logging.WARNING)
-        elif self._texts.pop(name, None):
+                self._node.log('%s', problems.joined(found), level=logging.WARNING)
+        elif self._problems.pop(name, None):
             self._node.log('resolved: %s', name)
         self.tell()
 
+    def change(self, name, text, is_news=True):
+        """`text` says what is wrong with `name`; an empty one: nothing is any more."""
+        self.report(name, [problems.Kind(name).problem(text=text)] if text else [], is_news)
+
     def update(self, name: str, text: str, is_news: bool = True) -> None:
         """As `change`, unless `name` already has this text."""
-        if text != self._texts.get(name, ''):
+        if text != problems.joined(self._problems.get(name, ())):
             self.change(name, text, is_news)
 
     def change_disk(self, text, full=False):
         self._disk = DiskShortage(full, text[:MAX_MESSAGE]) if text else None
-        self.change('disk', text)
+        kind = problems.FULL if full else problems.NEARLY_FULL
+        self.report('disk', [kind.problem(text=text)] if text else [])
 
     def tell(self):
         """To each master what it does not know yet."""
         node = self._node
         told = (self.text, self._damage.partitions(), self._damage.useless_copies(),
-                node.protection, self._disk, FILES in self._texts, node.engine.database_server)
+                node.protection, self._disk, FILES in self._problems,
+                node.engine.database_server, self._listed())
         for link in self._masters.joined():
-            if told != (link.told or ('', (), (), Protection.UNKNOWN, None, False, None)):
+            if told != (link.told or ('', (), (), Protection.UNKNOWN, None, False, None, ())):
                 link.told = told
                 node.send(link.peer, ConditionChanged(*told))
 
@@ -77,22 +88,24 @@ class Conditions:
         text = '' if not paths else (
             '%s (%d, such as %s). Put them back, or repair them from other copies: `neoctl check :`'
             % (LOST_FILES, len(paths), paths[0]))
-        self.update(FILES, text, FILES not in self._texts)
+        self.update(FILES, text, FILES not in self._problems)
 
     def damaged_index(self, tid, oid):
         """Report a record that one of the indexes lacks.  No repair in place is possible."""
-        if INDEX not in self._texts:
-            self.change(INDEX, 'an index of the database is damaged (object %#x at %#x), so reads'
-                        ' may be wrong: replace this storage with an empty one' % (oid, tid))
+        if INDEX not in self._problems:
+            self.report(INDEX, [problems.DAMAGED_INDEX.problem(oid=oid, tid=tid)])
 
     def _tell_broken(self):
         count = len(self._broken)       # a damaged page has many, which need no line each
-        self.change(BROKEN, self._broken and self._broken_text(), count & (count - 1) == 0)
+        self.report(BROKEN, self._corruption(), count & (count - 1) == 0)
 
-    def _broken_text(self):
+    def _corruption(self) -> list[Problem]:
         count = len(self._broken)
-        return 'corrupt data%s: %s' % (' in %d places, most recently' % count if count > 1 else '',
+        if not count:
+            return []
+        text = 'corrupt data%s: %s' % (' in %d places, most recently' % count if count > 1 else '',
                                        next(reversed(self._broken)))
+        return [problems.CORRUPT.problem(text=text, places=count)]
 
     def filled(self, rows):
         """These have been copied from elsewhere."""

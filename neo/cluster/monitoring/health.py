@@ -1,15 +1,20 @@
 """The status of a cluster for monitoring, its problems, and the recommended actions."""
 from collections.abc import Collection
+from itertools import groupby
 
 from ...protocol.limits import FOLLOWER_LAG
 from ...protocol.packets import DescribeCluster
-from ...protocol.types import ClusterState, NodeInfo, NodeKind, NodeState, Reach, Rebuild
+from ...protocol.types import (ClusterState, NodeInfo, NodeKind, NodeState, Problem, Reach, Rebuild,
+                               Severity)
 from ..formatting import rows_text
 from ..table.incomplete import ACCEPT
 from ..table.partition_table import PartitionTable
 from ..table.policies import REBUILD_AFTER, REPLACES
+from . import problems as kinds
 from .machines import machines
-from .summary import Data, Security, drained, has_room, is_damaged, may_lose, security, summary
+from .older_problems import problems_of
+from .summary import (Data, Security, condition_of_master, drained, has_room, is_damaged, may_lose,
+                      security, summary)
 
 RESTORING = 'a restore has not finished: keep the applications stopped'
 UNFINISHED = 'a migration has not finished'
@@ -29,19 +34,20 @@ NAMES = 'OK', 'WARNING', 'CRITICAL'
 SERVES = 'cluster'                      # subject of a problem of the whole cluster
 SPLIT_BRAIN = 'split brain'
 DOWN = '%s is down'
+GENERAL = 'general'                     # kind of a problem that its subject identifies
 MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
 
 
 def check(description: DescribeCluster.Answer) -> tuple[int, str]:
     """Return `(status, why)`: WARNING if something needs attention, CRITICAL if applications cannot
     commit, or if both sites do."""
-    wrong = problems(description)
+    wrong = find_problems(description)
     if not wrong:
         ids = ', '.join(in_maintenance(description))
         return OK, 'storages running: %d%s' % (summary(description)['storages_running'],
                                                ids and '; in maintenance: ' + ids)
-    is_critical = is_stalled(description) or SPLIT_BRAIN in dict(wrong)
-    return (CRITICAL if is_critical else WARNING), '; '.join([text for _, text in wrong])
+    is_critical = any(problem.severity == CRITICAL for problem in wrong)
+    return (CRITICAL if is_critical else WARNING), '; '.join([text for _, text in _lines(wrong)])
 
 
 def is_stalled(description: DescribeCluster.Answer) -> bool:
@@ -51,7 +57,8 @@ def is_stalled(description: DescribeCluster.Answer) -> bool:
 
 def unreachable(description: DescribeCluster.Answer) -> dict[str, str]:
     """Return {node id: which peers cannot reach it, and what to do}."""
-    return {node.id: node.condition.partition('; ')[0] for node in description.nodes if node.reach}
+    return {node.id: problem.text for node in description.nodes for problem in problems_of(node)
+            if problem.kind == kinds.UNREACHABLE.name}
 
 
 def in_maintenance(description: DescribeCluster.Answer) -> list[str]:
@@ -67,19 +74,64 @@ def in_maintenance(description: DescribeCluster.Answer) -> list[str]:
 
 
 def problems(description: DescribeCluster.Answer, silences: bool = True) -> list[tuple[str, str]]:
-    """Return `(subject, text)` of each problem; the subject is a node id or a keyword.  While the
-    cluster is not serving, nothing else is known for certain.  Unless it `silences` them, this
-    includes the problems of nodes in maintenance."""
+    """Return `(subject, text)` for `find_problems`, with one text for the condition of a node."""
+    return _lines(find_problems(description, silences))
+
+
+def find_problems(description: DescribeCluster.Answer, silences: bool = True) -> list[Problem]:
+    """Return the problems, whose subject is a node id or a keyword.  While the cluster is not
+    serving, nothing else is known for certain.  Unless it `silences` them, this includes the
+    problems of nodes in maintenance."""
     if not is_serving(description):
-        return [(SERVES, why_not_serving(description))]
-    found = summary(description)
-    wrong = [(node.id, DOWN % node.id) for node in _down(description)]
-    wrong += [(id, '%s: %s' % (id, text)) for id, text in found['trouble'].items()]
+        return [Problem(GENERAL, SERVES, Severity.CRITICAL, why_not_serving(description))]
     silenced = in_maintenance(description) if silences else []
-    wrong = [(id, text) for id, text in wrong if id not in silenced]
-    wrong += [('filling', '%s is catching up' % storage['id']) for storage in found['filling']
-              if storage['state'] == 'RUNNING' and storage['id'] not in unreachable(description)
-              and storage['id'] not in silenced]
+    found = [problem for problem in _node_problems(description) if problem.subject not in silenced]
+    for subject, text in _general_problems(description, silenced):
+        severity = Severity.CRITICAL if subject == SPLIT_BRAIN else Severity.WARNING
+        found.append(Problem(GENERAL, subject, severity, text))
+    return found
+
+
+def line(problem: Problem) -> str:
+    """Return the text of a problem, so that it names its subject."""
+    if _is_in_condition(problem):
+        return '%s: %s' % (problem.subject, problem.text)
+    return problem.text
+
+
+def _is_in_condition(problem: Problem) -> bool:
+    return problem.kind not in (GENERAL, kinds.DOWN.name)
+
+
+def _lines(found: list[Problem]) -> list[tuple[str, str]]:
+    lines = []
+    for (subject, is_condition), group in groupby(
+            found, lambda problem: (problem.subject, _is_in_condition(problem))):
+        if is_condition:
+            lines.append((subject, '%s: %s' % (subject, kinds.joined(group))))
+        else:
+            lines += [(subject, problem.text) for problem in group]
+    return lines
+
+
+def _node_problems(description: DescribeCluster.Answer) -> list[Problem]:
+    found = [kinds.DOWN.problem(text=DOWN % node.id)._replace(subject=node.id)
+             for node in _down(description)]
+    for node in description.nodes:
+        own = problems_of(node)
+        if not own and (text := condition_of_master(description, node)):
+            own = (kinds.NO_VOTE.problem(text=text),)
+        found += [problem._replace(subject=node.id) for problem in own]
+    return found
+
+
+def _general_problems(description: DescribeCluster.Answer,
+                      silenced: Collection[str]) -> list[tuple[str, str]]:
+    """Return `(keyword, text)` of each problem that is not one of a single node."""
+    found = summary(description)
+    wrong = [('filling', '%s is catching up' % storage['id']) for storage in found['filling']
+             if storage['state'] == 'RUNNING' and storage['id'] not in unreachable(description)
+             and storage['id'] not in silenced]
     if found['lacking']:
         wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (

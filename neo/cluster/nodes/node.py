@@ -21,7 +21,7 @@ from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, DescribeMaster, Error, Identify, MastersKnown,
                                  Ping, MasterListKnown)
-from ...protocol.types import ErrorCode, NodeKind, Protection
+from ...protocol.types import ErrorCode, NodeKind, Problem, Protection
 from . import events, liveness, roles
 from .context import Context
 from .log_throttle import Complaints
@@ -104,7 +104,7 @@ class Node:
     slice_limit = limits.SLICE_MOST         # the last slice did no more units, whatever its amount
     protection = Protection.UNKNOWN         # of its connections: told by who runs it …
     meter: Any = None                       # … as is what measures its process, for reports only
-    condition = ''                          # of a master or admin: what is wrong with it, in words
+    problems: tuple[Problem, ...] = ()      # of a master or admin: what is wrong with it
 
     def __init__(self, rnd):
         self.rnd = rnd              # random.Random: the only source of chance

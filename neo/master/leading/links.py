@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from ...cluster.addresses import readable
+from ...cluster.monitoring.problems import joined
 from ...cluster.nodes.context import Context
 from ...cluster.nodes.discovery import FINAL, BackOff
 from ...cluster.nodes.master_list import words
@@ -168,14 +169,15 @@ class Links:
         fellow.protection = answer.protection
         self._members.name_masters()
         self._node.log('%s is connected', self._members.describe(peer.id))
-        if self._node.condition:
+        if self._node.problems:
             self.tell_condition(peer)
         self._membership.tell(peer)
         self._on_joined(peer)
 
     def tell_condition(self, peer: Peer) -> None:
         """Send this master's problems to a peer master, which may be or become the primary."""
-        self._node.send(peer, ProtectionTold(self._node.protection, self._node.condition))
+        problems = self._node.problems
+        self._node.send(peer, ProtectionTold(self._node.protection, joined(problems), problems))
 
     def inquire(self, peer: Peer, greeting: Greeting) -> None:
         """Compare lists with a master that has refused this one: either may be outdated."""
@@ -276,7 +278,7 @@ class Links:
             self._voter.lost(former)
         self._fellows.recognize(fellow, packet.identity)
         fellow.name, fellow.topology = packet.name, packet.topology
-        fellow.condition = ''           # it will report that again
+        fellow.problems = ()            # it will report that again
         fellow.term = max(fellow.term, packet.term)
         fellow.cluster_id = packet.cluster_id or fellow.cluster_id
         peer.data = fellow

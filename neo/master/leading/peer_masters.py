@@ -6,7 +6,7 @@ from ...cluster.addresses import readable
 from ...cluster.nodes.discovery import BackOff
 from ...cluster.nodes.master_list import addresses_in, words
 from ...cluster.nodes.node import Peer
-from ...protocol.types import NO_LIST, Address, Listed, MasterList, TableKey
+from ...protocol.types import NO_LIST, Address, Listed, MasterList, Problem, TableKey
 
 
 class PeerMaster:
@@ -27,7 +27,7 @@ class PeerMaster:
         self.held: TableKey | None = None
         self.canvassed: Any = None          # its Canvass.Answer
         self.protection = 0                 # Protection, once it was asked
-        self.condition = ''                 # the problems that it has reported
+        self.problems: tuple[Problem, ...] = ()     # as it has reported them
         self.back_off = BackOff()
         self.trouble: str | None = None     # why it is unreachable; already logged
 

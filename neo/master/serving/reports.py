@@ -1,8 +1,9 @@
 """What clients report about themselves and storages, and storages about clients."""
 import logging
 
+from ...cluster.monitoring.older_problems import reported
+from ...cluster.monitoring.problems import shortened
 from ...cluster.nodes.node import Peer, handles
-from ...protocol.limits import MAX_MESSAGE
 from ...protocol.packets import (ConditionChanged, CopiedFrom, DiskUseChanged, FoundBroken,
                                  ProtectionTold, TableTaken, TransactionBlocks, UndosTaken)
 from ...protocol.types import NodeKind
@@ -47,7 +48,8 @@ def found_broken(master: MasterWithServing, peer: Peer, packet: FoundBroken,
 def condition_changed(master: MasterWithServing, peer: Peer, packet: ConditionChanged,
                       request_id: int) -> None:
     # Also if this master does not lead yet: the report is not repeated when it does.
-    peer.data.condition, peer.data.disk = packet.condition, packet.disk
+    peer.data.problems = shortened(reported(packet.problems, packet.condition, packet.disk))
+    peer.data.disk = packet.disk
     peer.data.lacks, peer.data.without = packet.broken, packet.without
     peer.data.lacks_files = packet.lacks_files
     peer.data.server = packet.server
@@ -69,7 +71,7 @@ def disk_use_changed(master: MasterWithServing, peer: Peer, packet: DiskUseChang
 def protection_told(master: MasterWithServing, peer: Peer, packet: ProtectionTold,
                     request_id: int) -> None:
     peer.data.protection = packet.protection
-    peer.data.condition = packet.condition[:MAX_MESSAGE]
+    peer.data.problems = shortened(reported(packet.problems, packet.condition))
     if peer.kind == NodeKind.MASTER:
         master.announcements.masters_changed()
     else:

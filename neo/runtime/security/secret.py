@@ -144,6 +144,10 @@ class Secrets:
         """Return why peers with the same file may be refused, whatever this node's address."""
         return self._warning
 
+    def warnings(self, host: str, kind: int) -> list[str]:
+        """Return the `warning` as a list."""
+        return [self._warning] if self._warning else []
+
 
 class Session:
     """One connection's handshake, with the interface of a TLS session."""

@@ -139,12 +139,16 @@ class Certificates:
         return Session(self._contexts[CLIENT], self.names.get(host, host).partition('%')[0])
 
     def warning(self, host: str, kind: int) -> str | None:
+        """Return the `warnings` as one text, or None."""
+        return '; '.join(self.warnings(host, kind)) or None
+
+    def warnings(self, host: str, kind: int) -> list[str]:
         """Return why peers with the same CA refuse, or will soon refuse, a node of this kind that
         listens on `host`."""
         try:
             context = self._read()[CLIENT]
         except CertificateError as error:
-            return str(error)
+            return [str(error)]
         context.check_hostname = host not in EVERYWHERE  # the name that peers will use is unknown
         client, server = Session(context, host.partition('%')[0]), self.session(None)
         _connect(client, server)
@@ -155,7 +159,7 @@ class Certificates:
         if fault is not None:
             found.insert(0, 'other nodes will reject %s: %s' % (
                 cert, fault.removeprefix(REFUSED).rstrip('.')))
-        return '; '.join(found) or None
+        return found
 
     def verified(self, cached: bool = True) -> Certificate | None:
         """Return the certificate in the files, or None if a node with the same CA refuses it."""

@@ -5,11 +5,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from ...cluster.monitoring.problems import CERTIFICATE, joined, shortened
 from ...cluster.nodes import roles
 from ...cluster.nodes.node import Node, Peer
-from ...protocol.limits import MAX_MESSAGE
 from ...protocol.packets import TrustChanged
-from ...protocol.types import Trust
+from ...protocol.types import Problem, Trust
 from ...runtime.security import validity
 from ...runtime.security.secret import Secrets
 from ...runtime.security.tls import Certificates
@@ -31,7 +31,8 @@ class CertificateWatch:
     def __init__(self, node: Node, secured: Certificates | Secrets | None, host: str,
                  log: Callable[[int, str], None], upstream: Callable[[], list[str]] = list) -> None:
         self._secured, self._host, self._log = secured, host, log
-        self._upstream, self._reported = upstream, ''
+        self._upstream = upstream
+        self._reported: list[Problem] = []
         node.set_timer(NAME, 0., self._check)
         self._sent: dict[Peer, Trust] = {}      # to each master
         self._loaded: object = None             # which files were parsed
@@ -73,17 +74,17 @@ class CertificateWatch:
 
     def _check(self, node: Node) -> None:
         node.set_timer(NAME, node.now + INTERVAL, self._check)
-        own = None
+        own = []
         if self._secured is not None:
             self._secured.reload(self._log)
-            own = self._secured.warning(self._host, node.kind)
-        found = '; '.join(filter(None, [own, *self._upstream()]))
+            own = self._secured.warnings(self._host, node.kind)
+        found = [CERTIFICATE.problem(text=text) for text in own + self._upstream()]
         if found != self._reported:
             self._reported = found
             if hasattr(node, 'conditions'):
-                node.conditions.change(NAME, found)
+                node.conditions.report(NAME, found)
                 return
             if found:
-                node.log('%s', found, level=logging.WARNING)
-            node.condition = found[:MAX_MESSAGE]
+                node.log('%s', joined(found), level=logging.WARNING)
+            node.problems = shortened(found)
             cast('Master | Admin', node).tell_condition()

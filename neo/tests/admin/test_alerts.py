@@ -6,11 +6,10 @@ from typing import Any
 import pytest
 
 from neo.admin.alert_polling import TIMER, Watch
-from neo.admin.alert_timing import LASTS, MOST_OVER, OVER, RELEARNED, SERVES, Alert, Alerts
+from neo.admin.alert_timing import LASTS, MOST_OVER, OVER, RELEARNED, SERVES, Alerts
 from neo.admin.lagging_storages import LAGS
 from neo.admin.node import Admin
 from neo.cluster.formatting import MARK, size_text
-from neo.cluster.monitoring.alert_merging import merged
 from neo.cluster.monitoring.certificate_expiry import application_warning
 from neo.cluster.nodes import events
 from neo.cluster.table.policies import CHECK_EVERY, COLLECT_EVERY
@@ -19,34 +18,7 @@ from neo.protocol.types import (Backup, BackupAge, Certificate, ClusterState, Di
                                 SentAlert)
 
 from ..cluster.test_health import described
-
-STEP = 5
-LONG_STEP = 60          # once the short delays after a change have passed
-
-
-def subject(text: str) -> str:
-    assert text.startswith('[NEO test] ')
-    return text.partition('\n')[0].removeprefix('[NEO test] ')
-
-
-class Clock:
-    def __init__(self) -> None:
-        self.alerts, self.now = Alerts(), 0.0
-
-    def check(self, interrupted: Any = (), **options: Any) -> Alert | None:
-        return self.alerts.check(self.now, described(**options), interrupted=interrupted)
-
-    def told(self, seconds: float, **options: Any) -> list[str]:
-        """The first lines, while the cluster is like this."""
-        texts = []
-        start = self.now
-        end = start + seconds // STEP * STEP
-        while self.now < end:
-            step = STEP if self.now - start < RELEARNED + OVER else LONG_STEP
-            self.now = min(self.now + step, end)
-            alert = self.check(**options)
-            texts += [subject(alert.text)] if alert else []
-        return texts
+from .alert_clock import STEP, Clock, Remembering, subject
 
 
 def test_once_when_it_is_wrong_and_once_when_it_is_over() -> None:
@@ -277,23 +249,6 @@ def test_a_new_primary_gets_time_to_notice_a_problem_again() -> None:
 
 
 # -- records of delivered alerts ------------------------------------------------------------------
-class Remembering(Clock):
-    """Learns what was delivered before each check, as an admin node does."""
-    records: tuple[SentAlert, ...] = ()
-    delivers = True
-
-    def check(self, interrupted: Any = (), **options: Any) -> Alert | None:
-        self.alerts.learn(self.now, self.records)
-        alert = super().check(interrupted, **options)
-        if alert and self.delivers:
-            self.records = merged(self.records, alert.records)
-        return alert
-
-    def hours_later(self) -> list[str]:
-        self.now += 2 * MOST_OVER
-        return self.told(2 * OVER)
-
-
 @pytest.mark.parametrize('restarts', [False, True])
 def test_a_rare_problem_does_not_count_as_flapping(restarts: bool) -> None:
     clock = Remembering()

@@ -8,7 +8,7 @@ import re
 import shlex
 
 PROGRAM = re.compile(r'(?<![\w/.-])neo(?:ctl|backup|migrate|storage|master|admin) (?=[-a-z%])')
-FORMAT = re.compile(r'%[#0-9.]*[sdxgrf]')
+FORMAT = re.compile(r'%(?:\(\w+\))?[#0-9.]*[sdxgrf]')
 
 
 def advised(message, quote, source='', **placeholders):

@@ -152,8 +152,8 @@ def test_the_only_intact_record_is_given_up(is_lost):
 
 @pytest.mark.parametrize('choose', [
     lambda site: advised(site.log(), 'neoctl check %d:STORAGE', 'findings.py', STORAGE='S2'),
-    lambda site: advised(site.neoctl('print', 'node'), 'neoctl check %d:STORAGE',
-                         'announcements.py', STORAGE='S2'),
+    lambda site: advised(site.neoctl('print', 'node'), 'neoctl check %(first)d:STORAGE',
+                         STORAGE='S2'),
     lambda site: advised(site.neoctl.problems(), '`neoctl check PARTITION:STORAGE`',
                          'check_every.py', PARTITION=1, STORAGE='S2')],
     ids=['log', 'node', 'policy'])
@@ -179,7 +179,7 @@ def test_each_copy_lacks_something_else(chooses):
     for said in site.log(), nodes:
         assert 'discards the records and transactions that only the other copies have' in said
     if chooses:
-        site.neoctl(*advised(nodes, 'neoctl check %d:STORAGE', 'announcements.py', STORAGE='S2'))
+        site.neoctl(*advised(nodes, 'neoctl check %(first)d:STORAGE', STORAGE='S2'))
         site.sim.run_for(30)
         assert content(site.sim, 'S1') == content(site.sim, 'S3') == chosen
     else:

@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from neo.master.announcements import condition_of
 from neo.master.serving.commit.blocking_clients import IDLE, LOOK
 from neo.protocol.limits import LOCK_PATIENCE
 from neo.protocol.packets import (DescribeIds, EndIdle, Fill, Filled, Finish, NodesChanged,
@@ -78,7 +79,7 @@ def test_who_denies_what_storages_say_is_named() -> None:
         storage.say(TransactionBlocks(client.id, ttid, 0))
         pass_time(talk, LOOK)
         client.reply(EndIdle, (), None, 0, 0)
-        assert told in talk.node.members.clients[client.id].data.condition
+        assert told in condition_of(talk.node.members.clients[client.id])
     assert '%#x holds up' % ttid in condition(admin)
     pass_time(talk, LOOK)                       # it has ended
     assert condition(admin) == '' and not client.hears(EndIdle)

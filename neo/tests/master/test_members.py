@@ -2,6 +2,7 @@
 import pytest
 
 from neo.cluster.ids import MAX_NUMBER
+from neo.cluster.monitoring.problems import FULL, Kind
 from neo.protocol import limits
 from neo.protocol.packets import (ConditionChanged, Error, Identify, NodesChanged, Settle,
                                   TableChanged, WriteTable)
@@ -173,6 +174,25 @@ def test_the_condition_of_a_storage_is_told_to_admins():
     assert nodes(admin)['S1'].disk == (True, 'disk full')
     assert nodes(admin)['S1'].condition == 'disk full' and not client.heard
     assert nodes(talk.admin())['S1'].condition == 'disk full'
+
+
+def test_admins_receive_the_problems_of_a_storage_as_fields() -> None:
+    talk, (storage,) = running()
+    admin = talk.admin()
+    storage.say(ConditionChanged('old key; tight', disk=DiskShortage(False, 'tight')))  # NEO 2.5
+    assert [problem.kind for problem in nodes(admin)['S1'].problems] == ['other', 'nearly full']
+    full = FULL.problem(text='no room')
+    storage.say(ConditionChanged(full.text, problems=(full,)))
+    slow = Kind('slow', 'takes %(seconds)d s').problem(seconds=2)
+    talk.node.announcements.set_measured('S1', [slow])
+    talk.node.announcements.set_measured('M1', [slow])
+    known = nodes(talk.admin())
+    assert known['S1'].condition == 'no room; takes 2 s'
+    assert known['S1'].problems == nodes(admin)['S1'].problems == (full, slow)
+    assert known['M1'].problems == nodes(admin)['M1'].problems == (slow,)
+    talk.node.announcements.set_measured('S1', [])
+    talk.admin()
+    assert nodes(admin)['S1'].problems == (full,)
 
 
 def test_clients_are_told_with_name_and_address():

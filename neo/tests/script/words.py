@@ -6,7 +6,7 @@ from neo.protocol.types import CellState, NodeKind, NodeState
 
 # Nothing that a reader of a conversation misses.
 UNTOLD = {'clock', 'identity', 'candidate', 'cluster', 'cluster_id', 'history', 'encoding',
-          'checksum', 'name', 'address', 'condition', 'disk',
+          'checksum', 'name', 'address', 'condition', 'problems', 'disk',
           'status', 'user', 'description', 'extension',
           'members', 'kind', 'session', 'partitions', 'replicas', 'topology', 'digest', 'slowest',
           'microseconds', 'spent', 'encodings', 'checksums', 'sizes', 'protocols',

@@ -36,6 +36,18 @@ def test_what_was_solved_is_told(tmp_path: Path) -> None:
     assert master.take(ConditionChanged).condition == ''
 
 
+def test_each_warning_is_a_problem_of_its_own() -> None:
+    script = Script()
+    master = script.serve()
+    CertificateWatch(script.node, None, '', lambda level, text: None, lambda: ['ca', 'cert'])
+    script.act()
+    script.wait(1)
+    packet = master.take(ConditionChanged)
+    assert packet.condition == 'ca; cert'
+    assert [(problem.kind, problem.text) for problem in packet.problems] == [
+        ('certificate', 'ca'), ('certificate', 'cert')]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize('name', ['M1', 'M2', 'A1'])
 def test_people_hear_of_masters_and_admins_too(tmp_path: Path, name: str) -> None:

@@ -3,10 +3,10 @@ import logging
 
 from ....cluster.durations import period_words
 from ....cluster.formatting import duration, rows_text
+from ....cluster.monitoring.problems import DISCARDS
 from ....cluster.nodes.node import Node
 from ....cluster.table.policies import CHECK_EVERY, POLICIES
 from ....protocol.types import MAX_ID, ClusterState, Figure, PolicyStatus, RecordPosition
-from ...announcements import DISCARDS
 from ...members import Members
 from ...notes import Notes
 from ...tables import Tables

@@ -9,10 +9,11 @@
 import logging
 from collections.abc import Collection
 
+from ....cluster.monitoring.problems import DISCARDS
 from ....cluster.nodes.node import Node, Peer
 from ....protocol.packets import FoundEqual
 from ....protocol.types import MAX_TID, ClusterState
-from ...announcements import DISCARDS, Announcements
+from ...announcements import Announcements
 from ...members import Members
 from ...tables import Tables
 from .condemned_cells import Untouched, condemned

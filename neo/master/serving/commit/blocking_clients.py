@@ -10,6 +10,7 @@ from collections.abc import Callable
 from math import inf
 from typing import Any
 
+from ....cluster.monitoring.problems import BLOCKS_OTHERS
 from ....cluster.nodes.context import Context
 from ....cluster.nodes.node import Node, Peer
 from ....protocol import limits
@@ -110,8 +111,9 @@ class BlockingClients:
     def _say(self, peer: Peer, text: str) -> None:
         if text and peer.data.name:
             text = '%s: %s' % (peer.data.name, text)        # its process and machine
-        if text != peer.data.condition:
-            peer.data.condition = text
+        problems = (BLOCKS_OTHERS.problem(text=text),) if text else ()
+        if problems != peer.data.problems:
+            peer.data.problems = problems
             self._announcements.condition_changed(peer)
 
     # -- locks --------------------------------------------------------------------------------

@@ -1,0 +1,110 @@
+"""The kinds of problems that a node can have, and their texts.
+
+A node's `condition` is the texts of its problems, joined.  It is for people and for older releases:
+code decides by the fields.  Alerts are recorded by the wording of these texts, so do not reword
+them (older_problems.py).
+"""
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from ...protocol.limits import MAX_MESSAGE, MAX_PROBLEMS, MAX_REASON
+from ...protocol.types import Figure, NodeInfo, Problem, Severity, as_reason
+
+SEPARATOR = '; '
+# The price of choosing a reference copy.
+DISCARDS = ('That discards the records and transactions that only the other copies have. With three'
+            ' copies or more, first let a pass of check-every repair what it can')
+
+
+class Kind(NamedTuple):
+    """A kind of problem.  The fields of `template` are the arguments of `problem`."""
+    name: str
+    template: str = '%(text)s'
+    is_damage: bool = False     # known only to a node that has read the data since it started
+    # The primary measures it, so a new primary needs time to notice it again.  Its template must
+    # have only decimal numbers as fields: each wording is an alert of its own.
+    is_measured: bool = False
+
+    def problem(self, severity: Severity = Severity.WARNING, **fields: int | str) -> Problem:
+        """Return a problem of this kind.  The integers among the `fields` become its figures."""
+        figures = tuple(Figure(name, None, value) for name, value in fields.items()
+                        if isinstance(value, int))
+        return Problem(self.name, '', severity, self.template % fields, figures)
+
+    @property
+    def example(self) -> str:
+        """Return the text of a problem whose figures are 0."""
+        return self.template % defaultdict(int)
+
+
+KINDS: dict[str, Kind] = {}
+
+
+def _declare(kind: Kind) -> Kind:
+    KINDS[kind.name] = kind
+    return kind
+
+
+# Observed by the primary or an admin node.
+DOWN = _declare(Kind('down'))
+SILENT = _declare(Kind('silent', 'no answer since %(time)s'))
+UNREACHABLE = _declare(Kind('unreachable'))
+REFUSED = _declare(Kind('refused certificate'))
+NO_VOTE = _declare(Kind('no vote'))
+BLOCKS_OTHERS = _declare(Kind('blocking transaction'))
+APPLICATION_CERTIFICATE = _declare(Kind('application certificate'))
+RIVAL = _declare(Kind(
+    'rival cluster',
+    'another cluster of the same name lists this master. If this machine has lost its disk, it has'
+    ' created a second cluster: stop its nodes, move their files aside, and start them with all'
+    ' masters in `masters`'))
+FOUND_CORRUPT = _declare(Kind(
+    'corrupt records',
+    'clients have found %(count)d corrupt %(records)s here, the last of object %(oid)#x at'
+    ' %(tid)#x', is_damage=True))
+COPIES_DIFFER = _declare(Kind(
+    'copies differ',
+    '%(partitions)s: copies differ or are corrupt, and the correct one is unknown. To choose it:'
+    ' neoctl check %(first)d:STORAGE. ' + DISCARDS, is_damage=True))
+
+# Reported by the node itself.  A storage also has kinds that only `Conditions.change` names.
+CERTIFICATE = _declare(Kind('certificate'))
+FULL = _declare(Kind('full'))
+NEARLY_FULL = _declare(Kind('nearly full'))
+CORRUPT = _declare(Kind('corrupt data', is_damage=True))
+DAMAGED_INDEX = _declare(Kind(
+    'damaged index',
+    'an index of the database is damaged (object %(oid)#x at %(tid)#x), so reads may be wrong:'
+    ' replace this storage with an empty one', is_damage=True))
+
+# Read from the text of an older release.
+OTHER = _declare(Kind('other'))
+OTHER_DAMAGE = _declare(Kind('other damage', is_damage=True))
+
+
+def kind_of(problem: Problem) -> Kind:
+    """Return the kind of a problem, which may be one that only a newer release declares."""
+    return KINDS.get(problem.kind) or Kind(problem.kind)
+
+
+def joined(problems: Iterable[Problem]) -> str:
+    """Return the condition of a node that has these problems."""
+    return SEPARATOR.join(problem.text for problem in problems)
+
+
+def shortened(problems: Iterable[Problem], room: int = MAX_MESSAGE) -> tuple[Problem, ...]:
+    """Return as much of the problems as fits into a packet, with `room` characters of text."""
+    kept: list[Problem] = []
+    for problem in problems:
+        if room <= 0 or len(kept) == MAX_PROBLEMS:
+            break
+        kept.append(problem._replace(text=problem.text[:room]))
+        room -= len(problem.text) + len(SEPARATOR)
+    return tuple(kept)
+
+
+def with_problems(node: NodeInfo, problems: Iterable[Problem]) -> NodeInfo:
+    """Return the description of a node with these problems, and the condition that they make."""
+    kept = shortened(problems, MAX_REASON)
+    return node._replace(problems=kept, condition=as_reason(joined(kept)))
