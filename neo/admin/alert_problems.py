@@ -15,7 +15,8 @@ UNREACHABLE = kinds.UNREACHABLE.name
 FULL = kinds.FULL.name
 NEARLY_FULL = kinds.NEARLY_FULL.name
 CORRUPT = kinds.CORRUPT.name
-NAMED = DOWN, UNREACHABLE, FULL, NEARLY_FULL, CORRUPT
+MEASURED = tuple(kind.name for kind in kinds.KINDS.values() if kind.is_measured)
+NAMED = DOWN, UNREACHABLE, FULL, NEARLY_FULL, CORRUPT, *MEASURED
 
 Key = tuple[str, str]                   # subject and kind
 CERTIFICATE = 'application certificate'         # a subject, whose kind is the certificate's name
@@ -63,5 +64,4 @@ def problems(description: DescribeCluster.Answer, silences: bool = True) -> dict
 def is_measured(key: Key) -> bool:
     """Return whether a new primary needs time to notice this problem of a node again."""
     _, name = key
-    return name == UNREACHABLE or any(
-        name in wordings(kind.example) for kind in kinds.KINDS.values() if kind.is_measured)
+    return name == UNREACHABLE or name in MEASURED

@@ -1,5 +1,5 @@
 """When a storage that is catching up counts as lagging, which raises an alert."""
-from ..cluster.monitoring import health, summary
+from ..cluster.monitoring import health
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol.packets import DescribeCluster
 from .alert_problems import Key
@@ -19,8 +19,8 @@ class Lags:
     def check(self, now: float, description: DescribeCluster.Answer) -> dict[Key, str]:
         progress_at, missed, found = {}, {}, {}
         silenced = health.in_maintenance(description)
-        for storage in summary.filling(description):
-            if storage['state'] != 'RUNNING' or storage['id'] in silenced:
+        for storage in health.catching_up(description):
+            if storage['id'] in silenced:
                 continue
             id, progress = storage['id'], (storage['rows'], storage['bytes'])
             before, since = self._progress_at.get(id, (progress, now))

@@ -203,6 +203,7 @@ class Admin(Node):
             self.primary.id if self.primary else None, self._node_infos(), self.partitions,
             self.table, *told, protocols=() if ids is None else ids.protocols,
             jobs=() if ids is None else ids.jobs,
+            bypass_slow=None if ids is None else ids.bypass_slow,
             staging=None if ids is None else ids.staging,
             pack_awaits_standby=ids is not None and ids.pack_awaits_standby,
             configured_masters=tuple([Address(*address) for address in self.seek.given]),

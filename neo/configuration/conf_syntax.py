@@ -18,7 +18,8 @@ from ..saved_files import text_bytes
 
 DEFAULT, INCLUDE = 'DEFAULT', 'include'
 NODE_SECTIONS = 'master', 'storage', 'admin'        # those that daemons read without --section
-STORED = *POLICIES, BLOB_GRACE, 'blob-store', 'pack-gc', 'pack-metadata'    # by the cluster
+# By the cluster.
+STORED = *POLICIES, BLOB_GRACE, 'blob-store', 'bypass-slow', 'pack-gc', 'pack-metadata'
 MAX_PASSWORD = 4096             # bytes
 
 

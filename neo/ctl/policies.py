@@ -59,12 +59,16 @@ def maintenance_period(text: str) -> int:
     return seconds
 
 
-def summary_lines(policies: dict[str, Data], prunes: bool | None) -> list[tuple[str, str]]:
+def summary_lines(policies: dict[str, Data], prunes: bool | None,
+                  bypasses_slow: bool | None = None) -> list[tuple[str, str]]:
     """Return `(label, text)` of each line."""
     if not policies:
         return []
-    lines = [('policies', ', '.join([
-        *['%s %s%s' % (name, value_words(policy), ' (suspended)' * policy['suspended'])
-          for name, policy in policies.items()], 'pack-metadata ' + str(prunes).lower()]))]
+    values = ['%s %s%s' % (name, value_words(policy), ' (suspended)' * policy['suspended'])
+              for name, policy in policies.items()]
+    values.append('pack-metadata ' + str(prunes).lower())
+    if bypasses_slow is False:
+        values.append('bypass-slow false')
+    lines = [('policies', ', '.join(values))]
     return lines + [(LABELS[name], policy['status']) for name, policy in policies.items()
                     if policy['status']]

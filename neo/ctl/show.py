@@ -160,7 +160,7 @@ def summary_lines(description):
                                       else 'no ' + nouns[:-1] for nouns, number in lose.items())
     rows = found.pop('lacking')
     settings = found.pop('policies')
-    extra = policies.summary_lines(settings, found.pop('pack_metadata'))
+    extra = policies.summary_lines(settings, found.pop('pack_metadata'), found.pop('bypass_slow'))
     first = '' if enough else 'start a new storage, run `neoctl add all`, then '
     extra += [('lacking', 'copies of %s: %srun `neoctl tweak`' % (
         rows_text(rows), first))] * bool(rows)

@@ -33,6 +33,9 @@ class Announcements:
         self._rival: tuple[Problem, ...] = ()   # RIVAL, while that is so
         self._measured: dict[str, tuple[Problem, ...]] = {}     # by node id
         self.unreachable: dict[str, tuple[Reach, str]] = {}     # by node id; who cannot reach it
+        # Ids of storages that clients take for down, and that hear of no client.
+        self.bypassed: frozenset[str] = frozenset()
+        self.awaited: frozenset[str] = frozenset()      # ids of storages: see NodeInfo
 
     def _is_served(self) -> bool:
         """Does the cluster serve, with a table of this master?"""
@@ -42,10 +45,9 @@ class Announcements:
     def _info(self, id: str) -> NodeInfo:
         info = self._roster.completed(self._plain_info(id))
         reach, text = Reach.OK, ''
-        measured: tuple[Problem, ...] = ()
+        measured = self._measured.get(id, ())
         if info.state != NodeState.DOWN:
             reach, text = self.unreachable.get(id, (reach, text))
-            measured = self._measured.get(id, ())
         text = self._members.refused.get(id, text)
         if not text and not measured:
             return info
@@ -82,6 +84,12 @@ class Announcements:
         client = self._members.clients.get(id)
         info = self._info(id)
         return info if client is None else info._replace(identity=client.data.identity)
+
+    def _info_for_clients(self, id: str) -> NodeInfo:
+        info = self._info(id)
+        if id in self.bypassed:
+            return info._replace(state=NodeState.DOWN)
+        return info._replace(is_awaited=id in self.awaited)
 
     def _protection_of(self, peer: Peer) -> Protection:
         """Of a node that says nothing of it: as it has connected."""
@@ -126,9 +134,27 @@ class Announcements:
             to_storages = NodesChanged((self._info_for_storages(id),), ())
         else:
             packet = to_storages = NodesChanged((), (id,))
+        packets = {NodeKind.STORAGE: to_storages}
+        if packet.nodes and (id in self.bypassed or id in self.awaited):
+            packets[NodeKind.CLIENT] = NodesChanged((self._info_for_clients(id),), ())
         for peer in self._hearing(id):
             if peer.id != id:
-                self._node.send(peer, to_storages if peer.kind == NodeKind.STORAGE else packet)
+                self._node.send(peer, packets.get(peer.kind, packet))
+
+    def set_awaited(self, ids: frozenset[str]) -> None:
+        before, self.awaited = self.awaited, ids
+        for id in sorted(before ^ ids):
+            self.changed(id)
+
+    def bypass_ended(self, id: str) -> None:
+        """Introduce this storage and the clients to each other."""
+        peer = self._members.storages.get(id)
+        if peer is None:
+            return
+        if peer.data.settled:           # otherwise it is about to receive everything
+            clients = tuple(map(self._info_for_storages, self._members.clients))
+            self._node.send(peer, NodesChanged(clients, ()))
+        self.changed(id)
 
     def places_changed(self, *announced: str) -> None:
         """Update the roster, and notify the admin nodes of what that changes, except for the nodes
@@ -168,7 +194,7 @@ class Announcements:
             if id[0] == LETTERS[NodeKind.CLIENT]:
                 # Clients are announced in the order of their numbers: who has not been told of
                 # those that are there hears of none.
-                yield from settled
+                yield from [peer for peer in settled if peer.id not in self.bypassed]
             elif id[0] == LETTERS[NodeKind.STORAGE]:
                 yield from members.clients.values()
                 yield from settled
@@ -207,12 +233,12 @@ class Announcements:
 
     def set_measured(self, id: str, problems: Iterable[Problem]) -> None:
         """Replace the problems that this primary has measured of a storage or a master, and notify
-        the admin nodes of a change.  They are not shown while the node is down."""
+        the admin nodes of a change.  They last while the node is down, since it may be flapping."""
         before = self._measured.pop(id, ())
         after = tuple(problems)
         if after:
             self._measured[id] = after
-        is_listed = id in self._members.joined or id in self._master_ids()
+        is_listed = id in self._storages.all() or id in self._master_ids()
         if after != before and is_listed:
             self._tell_admins(NodesChanged((self._info(id),), ()))
 
@@ -233,8 +259,11 @@ class Announcements:
         info = self._info
         removed: list[str] = []
         if peer.kind == NodeKind.STORAGE:
-            ids, info = [*members.clients, *ids], self._info_for_storages
-        elif peer.kind != NodeKind.CLIENT:
+            clients = () if peer.id in self.bypassed else members.clients
+            ids, info = [*clients, *ids], self._info_for_storages
+        elif peer.kind == NodeKind.CLIENT:
+            info = self._info_for_clients
+        else:
             # An admin node that joined before the election has the storages of an older table.
             removed = [id for id in members.known
                        if KINDS[id[0]] == NodeKind.STORAGE and id not in ids]

@@ -28,6 +28,7 @@ from .members import Members
 from .notes import Notes
 from .roster import Roster
 from .serving.history.truncation import Order
+from .serving.reachability.delay_probes import DelayProbes
 from .starting.creation import Creation
 from .starting.recovery import Recovery
 from .starting.start_requests import StartRequests
@@ -62,6 +63,7 @@ class MasterBase(Node, ABC):
     conflicts: ConflictHistory
     acknowledged: Acknowledged
     vitals: AllVitals
+    delays: DelayProbes
     notes: Notes
     imports: Imports
     backups: Backups

@@ -65,6 +65,7 @@ from .serving.history import retirement
 from .serving.history import staging, truncation
 from .serving.parts import MasterWithServing, Serving
 from .serving.reachability import handlers as reachability_handlers
+from .serving.reachability.delay_probes import DelayProbes
 from .serving.settings import handlers as settings_handlers
 from .serving.settings import facts, finalize, placeholders, resume
 from .serving.sites import handlers as sites_handlers
@@ -99,6 +100,7 @@ class Master(MasterWithServing):
 
     kind = NodeKind.MASTER
     verifies_addresses = False          # of storages (address_checks.py); a daemon does
+    measures_delays = False             # of other nodes (delay_probes.py); likewise
     delays_autostart = False            # its cluster may have grown beyond this machine
 
     def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',
@@ -137,6 +139,7 @@ class Master(MasterWithServing):
         self.conflicts = ConflictHistory()
         self.acknowledged = Acknowledged(self, members)
         self.vitals = AllVitals(self, members)
+        self.delays = DelayProbes(self, members, lambda: self.measures_delays)
         tables.learn()
         members.name_masters()
         if state.is_member:
@@ -272,6 +275,8 @@ class Master(MasterWithServing):
         if self.members.joined.get(peer.id) is not peer:
             return
         self.announcements.condition_changed(peer)
+        if peer.id in self.announcements.bypassed:
+            return                      # no commit waits for it
         if peer.kind == STORAGE and disconnections.can_leave_behind(self, peer):
             # Commits wait for it: they go on once it is out of date.
             Suspicion(self, self.members, peer, partial(disconnections.can_leave_behind, self))

@@ -294,6 +294,10 @@ PROBE_INTERVAL = 15.0           # between verifications of an address: a failure
 # twice as long after each relapse.
 REACHABLE_FOR = 15.0
 REACHABLE_FOR_MAX = 600.0
+# The primary times an answer of each storage and master so often; more often after a late one.
+DELAY_INTERVAL, DELAY_INTERVAL_SHORT = 0.5, 0.05
+DELAY_FLOOR = 0.1               # an answer is not late before this, which is also TURN_TIME
+SUSPECTED_FOR = 30.0            # a node that is suspected of being slow measures itself so long
 # A client that cannot reach the primary asks the other masters more often than this.
 REDIRECTED_EXPIRY = 20.0
 # A master that has to recover again asks for another term after so long, doubled each time, until

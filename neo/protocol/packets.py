@@ -872,6 +872,7 @@ class DescribeCluster:
         used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
         staging: New(Optional(Staging), None, since=NEO_2_5)
         configured_masters: New(List(Address), (), since=NEO_2_6)   # the admin node's `masters`
+        bypass_slow: New(Optional(Bool), None, since=NEO_2_6)       # None: unknown
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
@@ -930,6 +931,7 @@ class DescribeIds:
         pack_awaits_standby: New(Bool, False, since=4)
         used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
         staging: New(Optional(Staging), None, since=NEO_2_5)
+        bypass_slow: New(Optional(Bool), None, since=NEO_2_6)
 
 
 @request(code=104, route='master -> client, master -> storage')
@@ -981,6 +983,37 @@ class TellVitals:
     """Return the receiver's process statistics."""
     class Answer:
         vitals: Optional(Vitals)    # None: it is not measured
+
+
+@request(code=620, route='master -> storage, master -> master', since=NEO_2_6)
+class MeasureDelay:
+    """Answer at once, or after a durable write if the primary asks a storage to `sync`.  A receiver
+    that `is_suspect` measures its own pauses for a while; a master then also probes its peers.  All
+    times are microseconds since the receiver started."""
+    syncs: Bool
+    is_suspect: Bool
+
+    class Answer:
+        computed: Count         # CPU time
+        worked: Count           # what its writes and scans may take on a slow but healthy disk
+        paused: Count           # by which its timers came late
+        on_disk: Count          # in long waits for its database
+        is_busy: Bool           # with a pack, replication or other background work
+        prompt: List(NodeId, MAX_NODES)     # the nodes that a master has found prompt
+
+
+@packet(code=621, route='storage -> master', since=NEO_2_6)
+class StorageStops:
+    """The sender is about to exit on request: the loss of its connection is no fault."""
+
+
+@request(code=622, route='ctl -> admin, admin -> master', since=NEO_2_6)
+class SetBypassSlow:
+    """Set whether the cluster bypasses a slow storage and moves a slow primary, or only warns."""
+    is_on: Bool
+
+    class Answer:
+        message: Text
 
 
 @request(code=58, route='admin -> master')

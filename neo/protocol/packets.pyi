@@ -513,6 +513,7 @@ class DescribeCluster(_Packet):
         used: int = ...
         staging: Staging | None = ...
         configured_masters: tuple[Address, ...] = ...
+        bypass_slow: bool | None = ...
 
 class SetClusterState(_Packet):
     state: int
@@ -550,6 +551,7 @@ class DescribeIds(_Packet):
         pack_awaits_standby: bool = ...
         used: int = ...
         staging: Staging | None = ...
+        bypass_slow: bool | None = ...
 
 class TellActivity(_Packet):
     class Answer(_Packet):
@@ -582,6 +584,24 @@ class DescribeConflicts(_Packet):
 class TellVitals(_Packet):
     class Answer(_Packet):
         vitals: Vitals | None
+
+class MeasureDelay(_Packet):
+    syncs: bool
+    is_suspect: bool
+    class Answer(_Packet):
+        computed: int
+        worked: int
+        paused: int
+        on_disk: int
+        is_busy: bool
+        prompt: tuple[str, ...]
+
+class StorageStops(_Packet): ...
+
+class SetBypassSlow(_Packet):
+    is_on: bool
+    class Answer(_Packet):
+        message: str
 
 class DescribeVitals(_Packet):
     class Answer(_Packet):

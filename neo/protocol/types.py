@@ -318,7 +318,8 @@ NodeInfo = Struct('NodeInfo', """`topology` is the machine of a daemon, as far a
 partitions in `broken` lack some records until they are repaired.  A client's `identity` acts as its
 credential, and is sent only to storages.  Unless `reach` is OK, `condition` begins with the peers
 that cannot reach the node.  If peers have `refused` its certificate, it begins with that.
-`problems` has its parts as fields, unless an older node has sent or relayed it.""",
+`problems` has its parts as fields, unless an older node has sent or relayed it.  Clients wait
+for the vote of a slow storage that `is_awaited`, although it is only catching up.""",
                   id=NodeId, kind=NodeKindType, address=Optional(Address),
                   state=NodeStateType, name=Label, topology=Machine, condition=Text,
                   database=Database, broken=Default(Rows, ()),
@@ -327,7 +328,8 @@ that cannot reach the node.  If peers have `refused` its certificate, it begins 
                   refused=New(Bool, False, since=5),
                   lacks_files=FromText(Bool, 'condition', older_texts.lacks_files),
                   server=New(Optional(DatabaseServer), None, since=NEO_2_6),
-                  problems=New(Problems, (), since=NEO_2_6))
+                  problems=New(Problems, (), since=NEO_2_6),
+                  is_awaited=New(Bool, False, since=NEO_2_6))
 NodeProtocol = Struct('NodeProtocol', """The protocol `version` that a node or client speaks with
 the primary.""", id=NodeId, version=Count)
 Certificate = Struct('Certificate', """The common `name` of a TLS certificate, and when its validity

@@ -18,9 +18,9 @@ from ..procedures.call import Risk
 from ..procedures.runner import Entry, lazy
 from ..procedures.surveys import described
 from ..protocol.limits import MAINTENANCE, TOP_ROWS
-from ..protocol.packets import (Drill, Finalize, KillNode, ReleaseHold, SetClusterState,
-                                SetDeletion, SetMaintenance, SetPackGc, SetPackMetadata,
-                                SetReplicas, Shrink, Takeover, UnmarkStaging)
+from ..protocol.packets import (Drill, Finalize, KillNode, ReleaseHold, SetBypassSlow,
+                                SetClusterState, SetDeletion, SetMaintenance, SetPackGc,
+                                SetPackMetadata, SetReplicas, Shrink, Takeover, UnmarkStaging)
 from ..protocol.types import NO_BUCKETS, ClusterState, NodeKind
 from ..setup.grammar import CLUSTER, DATA, OUT
 
@@ -295,6 +295,10 @@ TABLE = {
               destroys='transaction metadata, if it is turned on',
               make=lambda options: message(SetPackMetadata(options.prunes)),
               survey=described(losses.pack_metadata)),
+        Entry('set bypass-slow', 'whether the cluster continues without a slow or flapping machine,'
+              ' and so with one copy fewer, or only warns',
+              argument('is_on', type=boolean, metavar='true|false'),
+              make=lambda options: message(SetBypassSlow(options.is_on))),
         Entry('shrink', 'return unused space of the databases to the file systems, in the'
               ' background. Useful after a pack', make=lambda options: message(Shrink())),
         query('print holds',

@@ -54,7 +54,7 @@ def make(options, address):
         run=1 if options.placement == MODULO else RUN, needs_run=options.placement == RUNS,
         policies=NEW_CLUSTER,
         cluster_version=OLDEST if options.cluster_version == PREVIOUS else FINALIZED))
-    master.verifies_addresses = True
+    master.verifies_addresses = master.measures_delays = True
     is_trial = is_loopback(address[0]) and store is None
     master.delays_autostart = len(options.masters) == 1 and not is_trial
     master.topology = options.topology or ''

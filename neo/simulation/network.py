@@ -103,6 +103,7 @@ class Network:
         self.mean_delay = .001
         self.split = .02            # chance that a chunk arrives in two pieces
         self.slow = {}              # machine name -> factor of its delays
+        self.detours = []           # functions(from, to machine names): further seconds on the way
         self.cuts = {}              # (from, to) machine names -> how many cuts
         self.held = {}              # (from, to) -> Ends that something waits for
         self.unheard = {}           # machine name, without power -> Ends that were sent something
@@ -118,6 +119,8 @@ class Network:
             delay *= 30
         if self.slow:
             delay *= max(self.slow.get(source.name, 1), self.slow.get(target.name, 1))
+        for detour in self.detours:
+            delay += detour(source.name, target.name)
         return delay if delay < SLOWEST else SLOWEST
 
     def fly(self, end, chunk):

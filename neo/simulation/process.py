@@ -1,6 +1,6 @@
 """One run of a node: takes its turns as neo.runtime does, and may die within one of them."""
 from ..cluster.nodes import events
-from ..cluster.nodes.turn import take_turn
+from ..cluster.nodes.turn import carry_out, take_turn
 from ..protocol import codec
 from ..protocol.versions import OLDEST, PRESENT, preamble
 from .disk import DiskFailure
@@ -33,6 +33,7 @@ class Process:
         self.node = None
         self.dead = False
         self.frozen = 0
+        self.syncing = None         # the Batch of effects that wait for a slow disk
         self.doom = None
         self.inbox = []             # what the next turn finds
         self.ends = {}              # connection -> End
@@ -88,7 +89,7 @@ class Process:
             self.wake()
 
     def wake(self):
-        if not (self._turn_comes or self.frozen or self.dead):
+        if not (self._turn_comes or self.frozen or self.syncing or self.dead):
             self._turn_comes = True
             self.world.scheduler.after(self.machine.turn_delay(), self._turn)
 
@@ -105,6 +106,8 @@ class Process:
         self.table_before_turn = getattr(self.node, 'table', None)
         try:
             effects = self._effects if self.doom is None else self._doomed()
+            if self.machine.sync_time and self.doom is None:
+                effects = dict.fromkeys(effects, self._do_after_sync)
             take_turn(self.node, self._happened(items), self._commit, effects)
         except Crash as crash:
             self.world.kill(self.name, 'crash: %s' % crash)
@@ -127,6 +130,23 @@ class Process:
         self._point('commit')
         self.node.commit()
         self._point('committed')
+        if self.machine.sync_time and self.doom is None:
+            self.syncing = events.Batch()
+            self.world.disturb(self.name)
+            self.world.scheduler.after(self.machine.sync_time, self._synced)
+
+    def _do_after_sync(self, effect):
+        if self.syncing is None:
+            self._effects[type(effect)](effect)
+        else:
+            self.syncing.effects.append(effect)
+
+    def _synced(self):
+        batch, self.syncing = self.syncing, None
+        if not self.dead:
+            self.world.disturb(self.name)
+            carry_out(batch, self._commit, self._effects)
+            self.wake()
 
     def _doomed(self):
         """The effects, with a chance to die after each."""

@@ -3,6 +3,7 @@
     boot        without faults, or with them from the beginning
     disturb     workloads run while things go wrong: nothing false may ever be said
     heal        no faults any more: within bounded time every client commits again
+    recover     in some seeds machines were slow, and may be bypassed: they return
     fill        all cells are up to date, and those that were only kept for that are gone
     mend        in some seeds disks break records, or lose them without a trace: all are whole again
     calm        nothing fails any more, and nothing takes long; where a seed has no faults, it is
@@ -29,6 +30,7 @@ from .application import load
 from .old_disk import LONG_ENOUGH
 from .packs import put_back
 from .scenario import SELDOM, SLICE, Scenario
+from .sickness import LONGEST_HOLD
 from .upgrades import in_new_format
 
 # Virtual seconds.  Nothing may last until silent clients are dropped (LOCK_PATIENCE): that is not
@@ -48,6 +50,7 @@ REMOVE = RETIREMENT + WAIT + 1
 # Connections to who died silently are found to be broken, and attempts to connect time out.
 NOTICE = PING_INTERVAL + CONNECT_TIMEOUT + RECONNECT_DELAY_MAX
 EVENTS = 12_000                 # as many of a busy cluster are as good as more
+SICK_EVENTS = 60_000            # most are probes
 CALM_EVENTS = 3_000
 REST = 3.0                      # seconds between transactions while others are waited for
 
@@ -80,6 +83,7 @@ class Run(Scenario):
             self._boot()
             self._disturb()
             self._heal()
+            self._recover()
             self._fill()
             self._mend()
             self._be_calm()
@@ -168,7 +172,12 @@ class Run(Scenario):
             self.rebuilds.begin()
         if self.upgrade is not None:
             self.upgrade.begin()
-        self._pass(self.seconds, EVENTS)
+        if self.sickness is None:
+            self._pass(self.seconds, EVENTS)
+        else:
+            self.sickness.begin(self.seconds)
+            self._pass(self.seconds, SICK_EVENTS)
+            self.sickness.cure()
         self.disturbed = False
         if self.upgrade is not None:
             self.upgrade.complete()
@@ -211,6 +220,12 @@ class Run(Scenario):
             else:
                 sim.world.violation('not within %s s: %s' % (HEAL, goal()))
         self._check()
+
+    def _recover(self):
+        if self.sickness is not None:
+            with self._quiet():
+                self._require(self.sickness.has_subsided, LONGEST_HOLD,
+                              lambda: 'slow machines are in use again')
 
     def _fill(self):
         """Whatever has copies elsewhere is copied.  Some may stay until what is broken is whole."""

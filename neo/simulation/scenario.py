@@ -23,6 +23,7 @@ from .packs import Packer
 from .retention import choose_retention
 from .rebuilds import Rebuilds
 from .saved_caches import SavedCaches
+from .sickness import Sickness
 from .simulation import Simulation
 from .upgrades import OLDER, Upgrade
 from .workers import Workers
@@ -41,6 +42,8 @@ REBUILDING = .4                 # of those with replicas
 MOVING = .5                     # of those in which disks are damaged, if nothing else is in the way
 OFTEN, SELDOM = .5, 3.0         # seconds between two orders then, on average, and afterwards
 RETRYING = .6                   # of those without planted bugs
+SICK = .1                       # of the seeds with faults that are not aimed: machines get slow
+SICK_SECONDS = 60               # for which these are disturbed
 AIMED = .25                     # of all seeds
 UPGRADED = .2                   # of all seeds
 FINALIZING = .7                 # of those; the others may stay mixed to the end
@@ -52,12 +55,13 @@ class Scenario:
     disturbed.  Where the faults are `aimed` (None: the seed decides), they are those of Ambush, and
     the cluster is one in which they matter.  If the operator `truncates`, it does so often.
     If the cluster `prunes` (None: the seed decides), packs remove transaction metadata.  Likewise
-    the operator `changes_masters`."""
+    the operator `changes_masters`, and machines get `sick`."""
 
     def __init__(self, seed: int, show: Callable[[str], None] | None = None,
                  seconds: float | None = None, faults: bool = True, aimed: bool | None = None,
                  truncates: bool = False, prunes: bool | None = None,
-                 changes_masters: bool | None = None, **overrides: Any) -> None:
+                 changes_masters: bool | None = None, sick: bool | None = None,
+                 **overrides: Any) -> None:
         self.seed = seed
         rnd = self.rnd = Random('run %s' % seed)
         options = choose_cluster(rnd)
@@ -152,7 +156,19 @@ class Scenario:
         may_finalize = is_mixed and self.faults and not options.get('nodes')
         self.upgrade = Upgrade(sim, versions) if (
             may_finalize and versions.random() < FINALIZING) else None
+        illness = Random('sickness %s' % seed)
+        if sick is None:
+            sick = illness.random() < SICK and not (aimed or overrides or seconds)
+        self.sickness = self._choose_sickness(illness) if sick and self.faults else None
         sim.on_application = self.workers.give
+
+    def _choose_sickness(self, rnd: Random) -> Sickness:
+        """A verdict takes time, which fewer transactions and other faults leave to it."""
+        self.sim.measures_delays = True
+        self.seconds = SICK_SECONDS
+        self.workers.think = max(self.workers.think, 1.0)
+        self.faults.pause = rnd.choice([3, 10, 30])
+        return Sickness(self.sim, rnd)
 
     def _choose_collecting(self, rnd: Random, aimed: bool) -> Collecting | None:
         """Not where the past changes, nor where it is read so slowly that commits are faster."""

@@ -101,6 +101,7 @@ class Simulation:
         self.resetting = set()          # names of the nodes that start with --reset-masters
         self.introduced = True          # everybody is given all masters, and not only one
         self.verifies_addresses = False         # as daemons do; it takes messages and timers
+        self.measures_delays = False            # likewise
         self.admin = 'a1' + site, 10000
         self._operators = {}            # machine name -> function(process): it has ended
         for name in self.master_names:
@@ -167,6 +168,7 @@ class Simulation:
             cluster_version=min(self.cluster_version, max(machine.versions)),
             **self._resets(machine))
         master.verifies_addresses = self.verifies_addresses
+        master.measures_delays = self.measures_delays
         return master
 
     def masters_given(self, machine):

@@ -28,6 +28,7 @@ class Machine:
         self.make_process = Process     # that drives its nodes
         self.incarnations = 0
         self.slowness = 1.0         # factor of the time between an event and its turn
+        self.sync_time = 0.0        # seconds for which a durable commit stops its process
         self.disturbed = None       # when something was done to it last
         self.world = None
 

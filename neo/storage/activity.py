@@ -3,6 +3,7 @@ from collections.abc import Collection
 
 from ..cluster.monitoring.activity import NONE, Histogram
 from ..cluster.nodes.node import Peer, handles
+from ..protocol.limits import DELAY_FLOOR
 from ..protocol.packets import Lock, TellActivity
 from ..protocol.types import Loaded, NodeKind, Spent
 from .base import StorageBase
@@ -51,12 +52,13 @@ class Stopwatch:
     """Times slow requests.  The answer carries the times, so that the client can explain the wait.
     Nothing is measured on a node without a `meter`."""
 
-    __slots__ = '_node', '_locks', 'syncs'
+    __slots__ = '_node', '_locks', 'syncs', 'in_long_commits'
 
     def __init__(self, node: StorageBase) -> None:
         self._node = node
         self._locks: list[tuple[Lock.Answer, float]] = []   # of this turn, and when each was asked
         self.syncs = Histogram()        # how long the commits of the engine took
+        self.in_long_commits = 0.0      # seconds
 
     def spent(self, for_locks: float = 0.0) -> Spent | None:
         """Return the times of the current request, which waited `for_locks` seconds."""
@@ -78,6 +80,8 @@ class Stopwatch:
         self._node.engine.commit()
         ended = meter.now()
         self.syncs.add(ended - began)
+        if ended - began > DELAY_FLOOR:
+            self.in_long_commits += ended - began
         for answer, asked in self._locks:
             if ended - asked >= NOTABLE:
                 answer.spent = _spent(0.0, began - asked, ended - began)

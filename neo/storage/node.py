@@ -3,10 +3,10 @@ from ..cluster.monitoring import vitals
 from ..cluster.nodes.node import handler_table
 from ..cluster.table.cluster_version import TOO_OLD, is_too_old
 from ..protocol import limits
-from ..protocol.packets import Identify
+from ..protocol.packets import Identify, StorageStops
 from ..protocol.types import ClusterState, NodeKind
 from . import (activity, garbage_list, growth, masters, notes, reads, reference_index, restores,
-               serve_clients, serve_master, serve_pruning, shrinking, undo, usage)
+               serve_clients, serve_master, serve_pruning, shrinking, undo, usage, workload)
 from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT
 from .commit.large_transactions import PREPARE, Preparing
@@ -42,7 +42,7 @@ RELEASE = 'release'             # background work: return the space of large val
 RETIREMENT = 'retirement'       # timer
 
 
-class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried):
+class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried, workload.Timed):
     """Keeps what its primary tells it to, in `engine`, and serves the clients it announces.
 
     Each base class declares the parts that one group of handlers uses.
@@ -102,6 +102,10 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         self.cleanup = Cleanup(self, transactions, conditions)
         self.compared = digests.Compared(self)
         self.throttle, self.scans = Throttle(), Throttle(SCAN, background_share)
+        self.workload = workload.Workload(
+            self, self.stopwatch, stored=lambda: transactions.written,
+            replicated=lambda: self.filling.written,
+            scanned=lambda: self.throttle.seconds + self.scans.seconds)
 
         self._timers = {
             SPACE: self._watch_space, LEFTOVERS: self.cleanup.next_pass, REPAIR: self.repair.timer,
@@ -259,7 +263,14 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
             self.set_timer(CHECKPOINT, self.now)        # after the answers of this turn
         if self.batch.commit and self.engine.has_dropped:
             self.want_slices(RELEASE)
+        if self.workload.is_watched:
+            self.workload.turn_ends()
         return super().ready()
+
+    def before_end(self):
+        if self.master is not None:
+            self.send(self.master, StorageStops())
+        return False
 
     def stop(self):
         """A clean end of this process: commit what nobody has waited for."""
@@ -347,4 +358,4 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried)
         garbage_list,
         reference_index, restores, serve_pruning,
         activity, digests, links, masters, notes, reads, serve_clients, serve_master, shrinking,
-        growth, undo, usage, vitals)
+        growth, undo, usage, vitals, workload)

@@ -169,6 +169,12 @@ def set_deadline(client: C, transaction: Open[C], parts: Iterable[Part],
     _set_timer(client, transaction)
 
 
+def grant_grace(client: C, transaction: Open[C], parts: Sequence[Part]) -> None:
+    """Give a deadline to parts that are late, and not needed."""
+    seconds = max(client.links.grace(part.storage) for part in parts)
+    set_deadline(client, transaction, parts, seconds)
+
+
 def _set_timer(client: C, transaction: Open[C]) -> None:
     ends = [part.until for part in transaction.parts.values() if part.until is not None]
     if ends:

@@ -248,7 +248,7 @@ class Transaction:
     def _wait_for_room(self, client: Committer, parts: list[Part]) -> None:
         """Wait for room in these parts; only briefly if none of them is needed."""
         if not any(outages.must_wait_for(client, self, part) for part in parts):
-            outages.set_deadline(client, self, parts, limits.BLIND_GRACE)
+            outages.grant_grace(client, self, parts)
 
     def wait(self, client: Committer, internal: bool) -> Operation:
         previous, operation = self.operation, Waiting(self, internal)
@@ -391,7 +391,7 @@ class Transaction:
                     return
                 late.append(part)
         if late:
-            outages.set_deadline(client, self, late, limits.BLIND_GRACE)
+            outages.grant_grace(client, self, late)
         elif self.without and not outages.has_complete_copy(client, self):
             self.fail(client, StoreAgain(
                 'storages failed one after another, and none has the whole transaction',

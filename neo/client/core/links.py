@@ -24,7 +24,7 @@ class Link(Context):
 
     __slots__ = ('id', 'name', 'address', 'running', 'connecting', 'peer', 'session', 'back_off',
                  'trouble', 'aborted', 'late', 'readers', 'topology', 'same_host', 'nearness',
-                 'stalls')
+                 'stalls', 'is_awaited')
 
     def __init__(self, info):
         self.id, self.name, self.address = info.id, info.name, info.address
@@ -36,6 +36,7 @@ class Link(Context):
         self.trouble = None             # why there is no connection; in the log already
         self.aborted = deque()          # (when, ttid): lately, on this connection
         self.late = False               # it keeps others waiting who do not need it
+        self.is_awaited = False         # as in its NodeInfo
         self.readers = None             # as in its answer to Identify
         self.topology = ''
         self.same_host = False          # its address is one of the client's machine
@@ -200,6 +201,11 @@ class Links:
         link = self.connected_to(id)
         return link is not None and not link.late
 
+    def grace(self, id):
+        """Return for how many seconds a transaction waits for it that could do without."""
+        link = self.connected_to(id)
+        return limits.SILENCE_TOLD if link is not None and link.is_awaited else limits.BLIND_GRACE
+
     def is_late(self, client, id):
         """Nobody waits for it again until it has shown that it has done all it was told so far."""
         link = self.connected_to(id)
@@ -254,6 +260,7 @@ class Links:
             link = self._links[info.id] = Link(info)
             check_announced(self._links)
         link.name, link.address, link.topology = info.name, info.address, info.topology
+        link.is_awaited = info.is_awaited
         link.nearness = nearness(link.same_host, self._topology, link.topology)
         link.running = info.address is not None and (
             info.state in (NodeState.RUNNING, NodeState.PENDING))

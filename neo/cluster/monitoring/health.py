@@ -13,8 +13,8 @@ from ..table.policies import REBUILD_AFTER, REPLACES
 from . import problems as kinds
 from .machines import machines
 from .older_problems import problems_of
-from .summary import (Data, Security, condition_of_master, drained, has_room, is_damaged, may_lose,
-                      security, summary)
+from .summary import (Data, Security, condition_of_master, drained, filling, has_room, is_damaged,
+                      may_lose, security, summary)
 
 RESTORING = 'a restore has not finished: keep the applications stopped'
 UNFINISHED = 'a migration has not finished'
@@ -59,6 +59,19 @@ def unreachable(description: DescribeCluster.Answer) -> dict[str, str]:
     """Return {node id: which peers cannot reach it, and what to do}."""
     return {node.id: problem.text for node in description.nodes for problem in problems_of(node)
             if problem.kind == kinds.UNREACHABLE.name}
+
+
+def bypassed(description: DescribeCluster.Answer) -> list[str]:
+    """Return the ids of the storages that get no commits because they are slow."""
+    return [node.id for node in description.nodes
+            if any(problem.kind == kinds.BYPASSED.name for problem in node.problems)]
+
+
+def catching_up(description: DescribeCluster.Answer) -> list[Data]:
+    """Return the entries of `filling` for the storages that will become readable by themselves."""
+    held = bypassed(description)
+    return [storage for storage in filling(description)
+            if storage['state'] == 'RUNNING' and storage['id'] not in held]
 
 
 def in_maintenance(description: DescribeCluster.Answer) -> list[str]:
@@ -129,9 +142,9 @@ def _general_problems(description: DescribeCluster.Answer,
                       silenced: Collection[str]) -> list[tuple[str, str]]:
     """Return `(keyword, text)` of each problem that is not one of a single node."""
     found = summary(description)
-    wrong = [('filling', '%s is catching up' % storage['id']) for storage in found['filling']
-             if storage['state'] == 'RUNNING' and storage['id'] not in unreachable(description)
-             and storage['id'] not in silenced]
+    wrong = [('filling', '%s is catching up' % storage['id'])
+             for storage in catching_up(description)
+             if storage['id'] not in unreachable(description) and storage['id'] not in silenced]
     if found['lacking']:
         wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (
@@ -246,6 +259,9 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     result += ['Make %s reachable at its address%s.' % (
         id, ', or move the primary with `neoctl set primary MASTER`' * (id == description.primary))
         for id in cut_off if id not in refused]
+    result += ['Repair the machine of %s, which then returns by itself. To keep all copies up to'
+               ' date at the cost of speed, run `neoctl set bypass-slow false`.' % id
+               for id in bypassed(description)]
     if found['storages_pending'] > _replacements(found):
         result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
     elif found['lacking']:

@@ -4,7 +4,6 @@ A node's `condition` is the texts of its problems, joined.  It is for people and
 code decides by the fields.  Alerts are recorded by the wording of these texts, so do not reword
 them (older_problems.py).
 """
-from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -22,20 +21,13 @@ class Kind(NamedTuple):
     name: str
     template: str = '%(text)s'
     is_damage: bool = False     # known only to a node that has read the data since it started
-    # The primary measures it, so a new primary needs time to notice it again.  Its template must
-    # have only decimal numbers as fields: each wording is an alert of its own.
-    is_measured: bool = False
+    is_measured: bool = False   # by the primary, so a new primary needs time to notice it again
 
     def problem(self, severity: Severity = Severity.WARNING, **fields: int | str) -> Problem:
         """Return a problem of this kind.  The integers among the `fields` become its figures."""
         figures = tuple(Figure(name, None, value) for name, value in fields.items()
                         if isinstance(value, int))
         return Problem(self.name, '', severity, self.template % fields, figures)
-
-    @property
-    def example(self) -> str:
-        """Return the text of a problem whose figures are 0."""
-        return self.template % defaultdict(int)
 
 
 KINDS: dict[str, Kind] = {}
@@ -50,6 +42,11 @@ def _declare(kind: Kind) -> Kind:
 DOWN = _declare(Kind('down'))
 SILENT = _declare(Kind('silent', 'no answer since %(time)s'))
 UNREACHABLE = _declare(Kind('unreachable'))
+SLOW = _declare(Kind('slow', is_measured=True))
+BYPASSED = _declare(Kind(
+    'bypassed',
+    'bypassed: it gets no commits, replicates in the background, and returns once it has been well'
+    ' for %(seconds)d s', is_measured=True))
 REFUSED = _declare(Kind('refused certificate'))
 NO_VOTE = _declare(Kind('no vote'))
 BLOCKS_OTHERS = _declare(Kind('blocking transaction'))

@@ -446,6 +446,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             if description.table else None,
             'placeholders': Policies.of(description.table.policies).placeholders
             if description.table else None,
+            'bypass_slow': description.bypass_slow,
             'staging': staging(description),
             'policies': policies(description),
             'blob_store': blob_store(description),

@@ -81,6 +81,11 @@ class HandOver(Context):
         """Hand over to a master that can lead, without answering an operator."""
         self._begin([successor])
 
+    def successors(self) -> list[Peer]:
+        """Return the masters to which an operator could hand over now."""
+        return [peer for peer in self._who_may_lead({self._node.id})
+                if peer.id in self._members.masters() and not self._why_not(peer.id, chosen=True)]
+
     def _why_not(self, id: str, chosen: bool) -> str:
         """Return why master `id` cannot lead, or ''.  One without a vote can lead while its process
         runs, but an operator may not choose it."""

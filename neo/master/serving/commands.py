@@ -28,6 +28,7 @@ from .checks import departing_cells
 from .checks.comparison import Task
 from .copies.retiring import dismiss
 from .parts import MasterWithServing
+from .reachability.slow_storages import bypasses_slow
 
 ADMIN = NodeKind.ADMIN
 
@@ -89,6 +90,7 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
                           serving.transactions.last_told if serving else None,
                           serving.completeness.reason if serving else Incomplete.NO),
         staging=serving.staging.read() if serving else None,
+        bypass_slow=bypasses_slow(master.notes) if serving else None,
         pack_awaits_standby=bool(serving and serving.packing.awaits_standby())))
 
 

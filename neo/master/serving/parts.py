@@ -38,7 +38,11 @@ from .history.registry import Registry
 from .history.staging_mark import StagingMark
 from .history.standby_waits import StandbyWaits
 from .history.truncation import Truncation
+from .reachability.bypass import Bypass
+from .reachability.exclusions import Exclusions
 from .reachability.reachability import REACH, Reachability
+from .reachability.slow_primary import SlowPrimary
+from .reachability.slow_storages import SlowStorages
 from .settings.pending_commands import PendingCommands
 from .settings.policy_interface import PolicyPart
 from .sites.standby import Standby
@@ -85,10 +89,15 @@ class Serving:
                                           self.registry, master.notes, limits, last_told)
 
         # Copies.
+        exclusions = Exclusions(node, members, storages, master.notes)
+        bypass = Bypass(
+            node, members, tables, announcements, master.delays, exclusions,
+            SlowStorages(node, members, tables, storages, master.notes, master.delays),
+            SlowPrimary(node, members, master.notes, master.delays, master.hand_over),
+            self._is_steady)
         self.reachability = Reachability(
             node, members, tables, storages, announcements, master.cluster.name,
-            master.verifies_addresses,
-            may_exclude=lambda: master.phase == ClusterState.RUNNING and not master.hand_over.begun,
+            master.verifies_addresses, exclusions, bypass, self._is_steady,
             on_change=self._reachability_changed)
         self.departures = Departures(tables)
         self.standby_waits = StandbyWaits(node, tables, self.holds, master.notes,
@@ -108,7 +117,8 @@ class Serving:
                                       lambda id: self.replication.is_catching_up(id))
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
         self.replication = Replication(node, tables, transactions, self.oids, self.checking,
-                               self.departures, self.kept_cells, self.reachability.bars)
+                               self.departures, self.kept_cells, self.reachability.bars,
+                               exclusions.is_bypassed)
 
         # Commands.
         self.commands = PendingCommands(node, tables)
@@ -136,7 +146,7 @@ class Serving:
             MaintenanceWindows(node, tables, master.notes),
             Replacing(node, members, tables, storages, announcements, self.last_copies,
                       self.checking.read),
-            self.reachability.bars, self.replication.settle)
+            self.reachability.bars, exclusions.is_bypassed, self.replication.settle)
         self.continuous_check = ContinuousCheck(
             node, members, tables, transactions, master.notes, self.turns, self.findings,
             self.checking, master.amounts.fill_chunk)
@@ -152,6 +162,9 @@ class Serving:
             PRUNE: self.pruning.timer,
             IDLE: self._poll_clients, FILL: self.replication.taken, PACK: self.packing.advance,
             CHECK: self.checking.timer, MEND: self.findings.repair, REACH: self.reachability.timer}
+
+    def _is_steady(self) -> bool:
+        return self._master.phase == ClusterState.RUNNING and not self._master.hand_over.begun
 
     def _reachability_changed(self) -> None:
         self.replication.resume()

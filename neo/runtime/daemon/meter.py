@@ -10,6 +10,7 @@ from ..system import clock
 class Meter:
 
     now = staticmethod(clock.now)       # advances during a turn too
+    own_processor = staticmethod(time.process_time)     # seconds, without the readers
     readers: Any = None                 # the supervisor of a storage's readers, which count too
 
     def __init__(self, release: str) -> None:

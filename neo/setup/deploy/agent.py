@@ -145,7 +145,7 @@ class Agent:
             'text': '%s (%s: %s)' % (summary.state_of(found), health.NAMES[status], reason),
             'portrait': portrait(found),
             'serves': restarts.serves(found),
-            'catches_up': any(entry['state'] == 'RUNNING' for entry in summary.filling(found)),
+            'catches_up': bool(health.catching_up(found)),
             'lacks_backup': lacks_backup(found),
             'is_finalized': version_of(found.table) == FINALIZED,
             'primary': [host for host in self._bundle.layout.hosts

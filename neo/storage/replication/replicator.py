@@ -57,6 +57,7 @@ class Filling:
         self._written_at: float | None = None   # a page whose cost shows in the next turn
         self._until = 0.0                   # no page is written before
         self._uncommitted = 0               # bytes of pages, at most
+        self.written = 0                    # bytes of all pages
 
     # -- what the primary says ------------------------------------------------------------------
     def table_in_force(self, node: StorageBase, before: PartitionTable | None,
@@ -286,6 +287,7 @@ class Filling:
         self._until = node.now + (size / node.fill_rate if node.fill_rate else 0.0)
         node.set_timer(FILL, node.now)
         self._progress.bytes += size
+        self.written += size
         self.jobs.remove(job)
         if job.ended:
             self._end(node, job)

@@ -106,10 +106,3 @@ def test_problems_are_cut_to_fit_a_packet() -> None:
     long = [kinds.OTHER.problem(text='\u20ac' * MAX_TEXT)] * 2
     for problems in many, long:
         assert health.check(troubled(*problems))[0] == health.WARNING
-
-
-def test_a_measured_kind_has_one_wording() -> None:
-    for kind in kinds.KINDS.values():
-        if kind.is_measured:
-            text = kind.template % defaultdict(lambda: 1234567)
-            assert wordings(text) == wordings(kind.example)[:1], kind.name

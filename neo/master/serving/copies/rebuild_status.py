@@ -16,7 +16,7 @@ NO_SPACE = 'the other storages lack the free space'
 
 
 class Absence(NamedTuple):
-    why: str                    # away, full or unreachable
+    why: str                    # away, full, unreachable or bypassed
     seconds: float
     due: float                  # seconds until the rebuild
     in_maintenance: bool

@@ -1,6 +1,7 @@
 """The policy `rebuild-after` (docs/design/policies.md).
 
-    away       a storage is disconnected, or cannot catch up because it is full or unreachable
+    away       a storage is disconnected, or cannot catch up because it is full, unreachable or
+               bypassed
     lost       it has been away for that long, and is not in maintenance
     rebuild    an empty storage takes its place (replacing.py), or others get stand-ins
     release    stand-ins that are no longer needed go like any surplus copy (kept_cells.py)
@@ -46,11 +47,12 @@ class Rebuilding:
     def __init__(self, node: Node, members: Members, tables: Tables, storages: Storages,
                  notes: Notes, kept_cells: KeptCells, departures: Departures,
                  maintenance: MaintenanceWindows, replacing: Replacing,
-                 is_barred: Callable[[Peer], bool], settle: Callable[[], None]) -> None:
+                 is_barred: Callable[[Peer], bool], is_bypassed: Callable[[str], bool],
+                 settle: Callable[[], None]) -> None:
         self._node, self._members, self._tables, self._storages = node, members, tables, storages
         self._kept_cells, self._departures = kept_cells, departures
         self._maintenance, self._replacing = maintenance, replacing
-        self._is_barred, self._settle = is_barred, settle
+        self._is_barred, self._is_bypassed, self._settle = is_barred, is_bypassed, settle
         self._watches = Stopwatches(node, notes, REBUILD)       # by the number of the storage
         self._outlook: tuple[float, Outlook] | None = None      # and when it was made
         self._problem = ''              # the last one that was logged
@@ -93,6 +95,8 @@ class Rebuilding:
             return 'away'
         if id not in self._tables.in_force.out_of_date:
             return None
+        if self._is_bypassed(id):
+            return 'bypassed'
         return 'unreachable' if peer.data.unreachable else 'full' if _is_full(peer) else None
 
     def _time_absences(self) -> None:

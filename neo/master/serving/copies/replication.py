@@ -31,6 +31,8 @@ REVIEW = 'review kept cells'    # timer
 # A new cell starts replicating once all open transactions write to it, or after this many seconds.
 # What the others commit is replicated afterwards.
 ROUTING_GRACE = 2.0
+TRAIL = 'trail'                 # timer
+TRAIL_INTERVAL = 3.0            # seconds between two requests to a bypassed storage
 
 
 class Cell:
@@ -48,11 +50,13 @@ class Replication:
 
     def __init__(self, node: Node, tables: Tables, transactions: Transactions, oids: Oids,
                  checking: Checking, departures: Departures, kept_cells: KeptCells,
-                 is_barred: Callable[[Peer], bool]) -> None:
+                 is_barred: Callable[[Peer], bool], is_bypassed: Callable[[str], bool]) -> None:
         self._node, self._tables = node, tables
         self._transactions, self._oids = transactions, oids
         self._checking, self._departures, self._kept_cells = checking, departures, kept_cells
         self._is_barred = is_barred     # of a Peer: it is not known to be reachable
+        self._is_bypassed = is_bypassed         # of an id: it is barred, but replicates
+        self._is_trailing = False       # the timer is set
         self._table = tables.in_force   # the last one seen
         # Cells that not all clients write to yet: the table that added each, and a deadline.
         self._new: dict[tuple[int, str], tuple[TableKey, float]] = {}
@@ -152,6 +156,9 @@ class Replication:
             return                      # it would not know what that is about
         self._late.pop(peer, None)
         if self._is_barred(peer):
+            if self._is_bypassed(peer.id) and not self._is_trailing:
+                self._is_trailing = True
+                self._tables.term.set_timer(TRAIL, self._node.now + TRAIL_INTERVAL, self._trail)
             return                      # until `resume`
         transactions = self._transactions
         told = transactions.last_told
@@ -167,6 +174,32 @@ class Replication:
         for since, partitions in orders.items():
             self._node.send(peer, Fill(self._tables.in_force.key, tuple(sorted(partitions)),
                                        since, told, self._oids.reserved_up_to))
+
+    def _trail(self) -> None:
+        self._is_trailing = False
+        for peer in self.storages():
+            if self._is_bypassed(peer.id) and peer.data.holds(self._tables.in_force):
+                self._order_all(peer)
+
+    def _order_all(self, peer: Peer) -> None:
+        """Request one range for all cells of a bypassed storage.  It misses every commit, and could
+        not keep up with a transfer for each commit and partition."""
+        cells = {partition: cell for partition, cell in self._cells[peer].items()
+                 if (partition, peer.id) not in self._new}
+        told = self._transactions.last_told
+        starts = [min(cell.since, told) for cell in cells.values() if cell.since is not None]
+        if starts:
+            for partition, cell in cells.items():
+                self._ready.pop((partition, peer.id), None)
+                cell.upto = told
+                if self._transactions.are_over(cell.missed):
+                    cell.since, cell.missed = None, min(cell.missed, told)
+                else:
+                    cell.since = told + 1
+            self._node.send(peer, Fill(self._tables.in_force.key, tuple(sorted(cells)),
+                                       min(starts), told, self._oids.reserved_up_to))
+        if any(cell.since is not None for cell in self._cells[peer].values()):
+            self._order(peer)
 
     def resume(self) -> None:
         """Continue with the storages that are no longer barred."""
@@ -212,6 +245,8 @@ class Replication:
         return any(self.is_catching_up(peer.id) for peer in self.storages())
 
     def is_catching_up(self, id: str) -> bool:
+        if self._is_bypassed(id):
+            return False                # it never finishes, so nothing may wait for that
         return any(peer.id == id and self._node.now - self._moved[peer] < limits.FILL_STUCK
                    for peer in self.storages())
 

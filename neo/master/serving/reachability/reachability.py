@@ -5,11 +5,12 @@
                addresses, and other masters name the clients that cannot reach the primary
     exclude    the cells of a storage that most applications cannot reach become out of date
     hold       they stay so until the storage has been reachable for a while, longer each time
+
+A storage that is slow is held out in the same way (bypass.py).
 """
 import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from ....cluster.addresses import readable
@@ -23,6 +24,8 @@ from ...members import Members
 from ...storages import Storages
 from ...tables import Tables
 from .address_checks import AddressChecks, is_quiet
+from .bypass import Bypass
+from .exclusions import Exclusion, Exclusions
 from .writers import is_writer, kind_by_name, writers_text
 
 REACH = 'reach'                 # timer
@@ -48,20 +51,12 @@ class Stranded(NamedTuple):
     kind: int | None
 
 
-@dataclass
-class Exclusion:
-    """What is remembered of a storage that was excluded in this term."""
-    address: Any
-    quiet: float                # seconds for which it must be reachable again
-    seen: float                 # when it was last unreachable, or away
-    held: bool = True
-
-
 class Reachability:
     """Of one term.  `on_change()` is called when a storage may have become able to take data."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, storages: Storages,
                  announcements: Announcements, cluster: str, verifies: bool,
+                 exclusions: Exclusions, bypass: Bypass,
                  may_exclude: Callable[[], bool], on_change: Callable[[], None]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._storages, self._announcements = storages, announcements
@@ -71,7 +66,7 @@ class Reachability:
         self._complaints: dict[Peer, dict[str, Complaint]] = {}     # client -> storage id -> ...
         self._stranded: dict[bytes, Stranded] = {}                  # by identity
         self._arrived: dict[bytes, float] = {}      # when clients last identified themselves here
-        self._exclusions: dict[str, Exclusion] = {}
+        self._exclusions, self._bypass = exclusions, bypass
         self._barred: set[Peer] = set()             # storages that get no data
         self._standing: dict[Peer, tuple[bool, bool]] = {}      # when `on_change` was last called
         self._logged: dict[str, tuple[Reach, str, float]] = {}
@@ -81,9 +76,8 @@ class Reachability:
     # -- what others ask ------------------------------------------------------------------------
     def bars(self, peer: Peer) -> bool:
         """Return whether this storage must wait before it replicates or becomes readable."""
-        exclusion = self._exclusions.get(peer.id)
         return (peer in self._barred or self.checks.is_open(peer)
-                or exclusion is not None and exclusion.held)
+                or self._exclusions.held(peer.id) is not None)
 
     def separates(self, client: Peer, storage: Peer) -> bool:
         """Return whether this client has reported that it cannot reach this storage."""
@@ -96,6 +90,7 @@ class Reachability:
 
     def give_up(self) -> None:
         """End with the term, whose reports no longer count."""
+        self._bypass.give_up()
         for peer in self._members.storages.values():
             peer.data.unreachable = False
         for id in list(self._announcements.unreachable):
@@ -135,12 +130,16 @@ class Reachability:
 
     def timer(self) -> None:
         self._timer_is_set = False
+        if not self._term.is_over:
+            self._bypass.review()
         self.review()
 
     def storage_came(self) -> None:
         if any(map(self.checks.is_open, self._members.storages.values())):
             self._timer_is_set = True
             self._node.set_timer(REACH, self._node.now)
+        elif self._bypass.is_enabled:
+            self._review_soon()
 
     def review(self) -> None:
         if self._term.is_over:
@@ -157,14 +156,15 @@ class Reachability:
         self._exclude([peer for peer in by_most
                        if _processes(writers[peer]) + self.checks.has_failed(peer) > 1], by_most)
         self._release(by_most, bool(clients))
+        self._bypass.exclusions_changed()
         self._barred = {peer for peer in storages if peer in by_most or self.checks.has_failed(peer)
                         and not self._has_clients(peer, clients)}
         for peer in storages:
             peer.data.unreachable = self.bars(peer) and not self.checks.is_open(peer)
             self._report(peer.id, *self._describe_storage(peer, cut_off[peer], by_most))
         self._report(self._node.id, *self._describe_primary(clients))
-        if self.checks.enabled or self._complaints or self._stranded or any(
-                exclusion.held for exclusion in self._exclusions.values()):
+        is_watching = self.checks.enabled or self._bypass.is_enabled
+        if is_watching or self._complaints or self._stranded or self._exclusions.are_any_held():
             self._review_soon()
         standing = {peer: (self.checks.is_open(peer), self.bars(peer)) for peer in storages}
         if standing != self._standing:
@@ -236,7 +236,7 @@ class Reachability:
             self._tables.outdate(cells, concerned=ids)
         for peer in confirmed:
             if peer.id not in self._tables.newest.readers():
-                self._hold(peer)
+                self._exclusions.hold(peer.id)
 
     def _are_dispensable(self, ids: list[str], by_most: list[Peer]) -> bool:
         """Return whether each of their partitions has an intact copy that clients reach."""
@@ -250,36 +250,20 @@ class Reachability:
         return table.operational(others) and all(
             is_complete_elsewhere(partition) for partition, _ in table.cells_of(ids))
 
-    def _hold(self, storage: Peer) -> None:
-        now, before = self._node.now, self._exclusions.get(storage.id)
-        if before is None or not before.held:
-            quiet = limits.REACHABLE_FOR
-            if before is not None and now - before.seen < 2 * limits.REACHABLE_FOR_MAX:
-                quiet = min(2 * before.quiet, limits.REACHABLE_FOR_MAX)
-            self._exclusions[storage.id] = Exclusion(storage.data.address, quiet, now)
-
     def _release(self, by_most: list[Peer], has_clients: bool) -> None:
-        now = self._node.now
-        for id, exclusion in list(self._exclusions.items()):
-            peer = self._members.storages.get(id)
-            if not self._storages.belongs(id) and peer is None or (
-                    peer is not None and peer.data.address != exclusion.address):
-                del self._exclusions[id]
-            elif not exclusion.held:
-                continue
-            elif peer is None or peer in by_most or (
-                    self.checks.has_failed(peer) and not has_clients):
-                exclusion.seen = now
-            elif now - exclusion.seen >= exclusion.quiet:
-                exclusion.held = False
+        def is_unwell(peer: Peer, exclusion: Exclusion) -> bool:
+            if exclusion.is_bypass and self._bypass.is_unwell(peer):
+                return True
+            return peer in by_most or self.checks.has_failed(peer) and not has_clients
+        self._exclusions.release_recovered(is_unwell)
 
     # -- for the operator -----------------------------------------------------------------------
     def _describe_storage(self, storage: Peer, cut_off: dict[Peer, str],
                           by_most: list[Peer]) -> tuple[Reach, str]:
         failures = self.checks.failures(storage)
-        exclusion = self._exclusions.get(storage.id)
+        exclusion = self._exclusions.held(storage.id)
         if not cut_off and not failures:
-            if exclusion is not None and exclusion.held:
+            if exclusion is not None and not exclusion.is_bypass:
                 return Reach.PARTIAL, ('was unreachable, and will be used again once applications'
                                        ' have reached it for %.0f s' % exclusion.quiet)
             return Reach.OK, ''

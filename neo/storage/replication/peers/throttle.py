@@ -23,6 +23,7 @@ class Throttle:
         self._until = 0.0                   # clients have their time until then
         self._waiting: deque[tuple[Peer, Any, int]] = deque()   # (peer, packet, request id)
         self._next: tuple[Peer, int] | None = None      # the delayed request being served
+        self.seconds = 0.0                  # that chunks have taken while clients were active
 
     def must_wait(self, node: StorageBase, peer: Peer, packet: Any, request_id: int) -> bool:
         """Return whether this request was queued, to be served later."""
@@ -44,6 +45,7 @@ class Throttle:
 
     def _resume(self, node: StorageBase) -> None:
         if self._began is not None:
+            self.seconds += node.now - self._began
             self._until = node.now + pause_after(node.now - self._began, self._share)
             self._began = None
         elif self._waiting:

@@ -1,0 +1,193 @@
+"""How long one node keeps its callers waiting, and whether that makes it slow
+(docs/design/slow-machines.md).
+
+A request is late by what it takes beyond an allowance.  The node is charged for that time, unless
+its work explains it, and the charge fades.  A charge is thus the share of the time in which the
+node has kept others waiting, multiplied by MEMORY.
+"""
+from collections import deque
+from enum import Enum
+from math import exp, inf
+from typing import NamedTuple
+
+from ....protocol import limits
+
+MEMORY = 15.0                   # seconds in which a charge fades to 1/e
+SLOW = 3.5                      # the charge that makes a node slow …
+HEALTHY = 1.0                   # … and below which it is healthy again
+MOST = 6.0                      # so that a cured node is healthy within half a minute
+LONGEST_STALL = 1.5             # what one request adds at most: it takes three to be slow
+ACUTE = 5.0                     # seconds after a late answer in which it may lead to an action
+FARTHEST = 0.3                  # seconds: a longer round trip is not explained by distance
+BUSY_ALLOWANCE = 1.0            # seconds, during a pack, a rebuild or other background work
+BUSY_FOR = 5.0                  # seconds after it was last reported: its writes are synced later
+MOST_CREDIT = 10.0              # seconds of delay that recent work can excuse
+UNUSUAL = 3                     # times the usual delay, and times the charge of any other storage
+FIRST_SAMPLES = 3               # commits, of which the quickest is the first usual delay
+USUAL_WEIGHT = 0.01             # of each later one
+FLAP_WINDOW = 300.0             # seconds within which lost connections add up
+FLAPS = 3                       # lost connections that make a node flap …
+STALLING_FLAPS = 2              # … or so many that have kept callers waiting
+STALL = 1.0                     # seconds of such a wait
+STABLE = 20.0                   # seconds for which a connection must last to end the flapping
+
+
+class Cause(Enum):
+    DISK, PROCESS, NETWORK = range(3)
+
+
+class Excuses(NamedTuple):
+    """What a node has done since its previous answer, in seconds: see MeasureDelay."""
+    computed: float = 0.0
+    worked: float = 0.0
+    paused: float = 0.0
+    on_disk: float = 0.0
+    is_busy: bool = False
+
+
+class Fading:
+    """A sum whose terms fade with their age."""
+
+    def __init__(self, most: float = inf) -> None:
+        self._most = most
+        self._value = 0.0
+        self._time = 0.0
+
+    def read(self, now: float) -> float:
+        return self._value * exp(min(0.0, self._time - now) / MEMORY)
+
+    def add(self, now: float, amount: float) -> None:
+        self._value = min(self.read(now) + amount, self._most)
+        self._time = now
+
+
+class Loss(NamedTuple):
+    time: float
+    has_stalled: bool
+
+
+class Delays:
+    """The record of one node, across its connections."""
+
+    def __init__(self) -> None:
+        self.round_trip: float | None = None    # the quickest answer
+        self.usual: float | None = None         # seconds that a commit takes on a good day
+        self.recent = 0.0                       # seconds that late requests have taken lately
+        self.last_late = -inf
+        self._first: list[float] = []           # commits, until there is a `usual`
+        self._charge = Fading(MOST)
+        self._credit = Fading(MOST_CREDIT)
+        self._is_slow = False
+        self._busy_until = -inf
+        # For the cause: all lateness, and how much of it the node itself has noticed.
+        self._waited, self._paused, self._on_disk = Fading(), Fading(), Fading()
+        self._losses: deque[Loss] = deque(maxlen=2 * FLAPS)
+        self._connected: float | None = None    # since when
+        self._is_settled = True                 # a connection has lasted since the last loss
+
+    # -- what happens ---------------------------------------------------------------------------
+    def answered(self, now: float, seconds: float, excuses: Excuses) -> None:
+        """Account for a request that took so many `seconds`."""
+        if self.round_trip is None or seconds < self.round_trip:
+            self.round_trip = seconds
+        if excuses.is_busy:
+            self._busy_until = now + BUSY_FOR
+        self._credit.add(now, excuses.worked)
+        self._paused.add(now, excuses.paused)
+        self._on_disk.add(now, excuses.on_disk)
+        late = seconds - self.allowance(now) - excuses.computed
+        if late > 0:
+            excused = min(late, self._credit.read(now))
+            self._credit.add(now, -excused)
+            if late > excused:
+                self._add(now, seconds, late - excused)
+
+    def _add(self, now: float, seconds: float, late: float) -> None:
+        is_first = self.charge(now) < HEALTHY / 10
+        self.recent = seconds if is_first else (3 * self.recent + seconds) / 4
+        self.last_late = now
+        self._is_slow = self.is_slow(now - late)
+        self._waited.add(now, late)
+        faded = self.charge(now - late) - self.charge(now)      # nothing is forgiven during a stall
+        self._charge.add(now, faded + min(late, LONGEST_STALL))
+        if self.charge(now) >= SLOW:
+            self._is_slow = True
+
+    def committed(self, now: float, seconds: float) -> None:
+        """Learn the usual delay from a request that has waited for the disk."""
+        if self.usual is None:
+            self._first.append(seconds)
+            if len(self._first) >= FIRST_SAMPLES:
+                self.usual = min(self._first)
+        elif seconds < self.allowance(now) and not self.is_busy(now):
+            self.usual += (seconds - self.usual) * USUAL_WEIGHT
+
+    def connected(self, now: float) -> None:
+        self._connected = now
+
+    def lost(self, now: float, waited: float, is_planned: bool) -> None:
+        """Account for the end of a connection, on which a request had `waited` so many seconds."""
+        self._is_settled = is_planned and not self._is_unsettled(now)
+        self._connected = None
+        if is_planned:
+            return
+        self._losses.append(Loss(now, waited >= STALL))
+        if waited >= STALL:
+            self._add(now, waited, waited)
+
+    def presume_slow(self, now: float) -> None:
+        """Take it for slow until its answers have been prompt for a while."""
+        self._charge.add(now, max(0.0, 2 * HEALTHY - self.charge(now)))
+        self._is_slow = True
+
+    # -- what follows from it -------------------------------------------------------------------
+    def allowance(self, now: float) -> float:
+        """Return the seconds that a request may take."""
+        distance = min(self.round_trip or 0.0, FARTHEST)
+        return 2 * distance + (BUSY_ALLOWANCE if self.is_busy(now) else limits.DELAY_FLOOR)
+
+    def is_busy(self, now: float) -> bool:
+        return now < self._busy_until
+
+    def charge(self, now: float) -> float:
+        return self._charge.read(now)
+
+    def is_slow(self, now: float) -> bool:
+        return self._is_slow and self.charge(now) >= HEALTHY
+
+    def is_acute(self, now: float) -> bool:
+        """Return whether it has kept callers waiting so recently that acting on it would help."""
+        return now - self.last_late < ACUTE or self._stalls_by_flapping(now)
+
+    def is_unusual(self) -> bool:
+        """Return whether the recent delays are known to be well above the usual ones."""
+        return self.usual is not None and self.recent >= UNUSUAL * self.usual
+
+    def losses(self, only_stalling: bool = False) -> int:
+        """Count the lost connections within FLAP_WINDOW before the last one."""
+        return sum(self._losses[-1].time - loss.time < FLAP_WINDOW for loss in self._losses
+                   if loss.has_stalled or not only_stalling)
+
+    def is_flapping(self, now: float) -> bool:
+        return self._stalls_by_flapping(now) or self._is_unsettled(now) and self.losses() >= FLAPS
+
+    def stalls(self, now: float) -> bool:
+        """Return whether it keeps callers waiting, by slow answers or by falling silent."""
+        return self.is_slow(now) or self._stalls_by_flapping(now)
+
+    def _stalls_by_flapping(self, now: float) -> bool:
+        return self._is_unsettled(now) and self.losses(only_stalling=True) >= STALLING_FLAPS
+
+    def _is_unsettled(self, now: float) -> bool:
+        """Return whether the last lost connection is recent, and no other has proved stable."""
+        if self._is_settled or now - self._losses[-1].time >= FLAP_WINDOW:
+            return False
+        return self._connected is None or now - self._connected < STABLE
+
+    def cause(self, now: float) -> Cause:
+        """Return the likely cause.  What the node itself has not noticed arose on the way."""
+        on_disk = self._on_disk.read(now)
+        noticed = max(on_disk, self._paused.read(now))
+        if 2 * noticed < self._waited.read(now):
+            return Cause.NETWORK
+        return Cause.DISK if 2 * on_disk >= noticed > 0 else Cause.PROCESS

@@ -1,0 +1,86 @@
+"""Storages that the cluster does without although they run, and when they may return."""
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from typing import Any
+
+from ....cluster.nodes.node import Node, Peer
+from ....protocol import limits
+from ...members import Members
+from ...notes import Notes
+from ...storages import Storages
+
+NOTE = 'bypassed storages'      # records of an id, and the seconds for which it must be well
+
+
+@dataclass
+class Exclusion:
+    """What is remembered of a storage that was excluded in this term."""
+    address: Any
+    quiet: float                # seconds for which it must be well again
+    seen: float                 # when it was last unwell, or away
+    is_bypass: bool             # it is slow; otherwise, applications cannot reach it
+    held: bool = True
+
+
+class Exclusions:
+    """Of one term.  Bypasses are noted for the next primary."""
+
+    def __init__(self, node: Node, members: Members, storages: Storages, notes: Notes) -> None:
+        self._node, self._members, self._storages, self._notes = node, members, storages, notes
+        self._all: dict[str, Exclusion] = {}
+
+    def inherit(self, readers: Collection[str]) -> None:
+        """Continue the bypasses of the previous primary, except of these readable storages."""
+        for (id,), (quiet,) in self._notes.records(NOTE, 1, 1):
+            if self._storages.belongs(id) and id not in readers:
+                self._all[id] = Exclusion(
+                    self._address(id), min(quiet, limits.REACHABLE_FOR_MAX), self._node.now, True)
+
+    def _address(self, id: str) -> Any:
+        peer = self._members.storages.get(id)
+        return self._members.known[id].address if peer is None else peer.data.address
+
+    def held(self, id: str) -> Exclusion | None:
+        exclusion = self._all.get(id)
+        return exclusion if exclusion is not None and exclusion.held else None
+
+    def are_any_held(self) -> bool:
+        return any(exclusion.held for exclusion in self._all.values())
+
+    def is_bypassed(self, id: str) -> bool:
+        exclusion = self.held(id)
+        return exclusion is not None and exclusion.is_bypass
+
+    def bypassed(self) -> list[str]:
+        return list(filter(self.is_bypassed, self._all))
+
+    def hold(self, id: str, is_bypass: bool = False) -> None:
+        """Exclude a storage, for twice as long as the last time if that was recent."""
+        now, before = self._node.now, self._all.get(id)
+        if before is not None and before.held:
+            return
+        quiet = limits.REACHABLE_FOR
+        if before is not None and now - before.seen < 2 * limits.REACHABLE_FOR_MAX:
+            quiet = min(2 * before.quiet, limits.REACHABLE_FOR_MAX)
+        self._all[id] = Exclusion(self._address(id), quiet, now, is_bypass)
+
+    def release(self, id: str) -> None:
+        self._all[id].held = False
+
+    def release_recovered(self, is_unwell: Callable[[Peer, Exclusion], bool]) -> None:
+        now = self._node.now
+        for id, exclusion in list(self._all.items()):
+            peer = self._members.storages.get(id)
+            if not self._storages.belongs(id) and peer is None or (
+                    peer is not None and peer.data.address != exclusion.address):
+                del self._all[id]
+            elif not exclusion.held:
+                continue
+            elif peer is None or is_unwell(peer, exclusion):
+                exclusion.seen = now
+            elif now - exclusion.seen >= exclusion.quiet:
+                exclusion.held = False
+
+    def save(self) -> None:
+        self._notes.put_records(NOTE, [((id,), (int(self._all[id].quiet),))
+                                       for id in self.bypassed()])

@@ -1,0 +1,268 @@
+"""Slow and flapping machines: what is reported, when one is bypassed, and when it returns."""
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from neo.cluster.monitoring import health, summary
+from neo.cluster.monitoring.may_stop import why_not_stop
+from neo.protocol.packets import SetBypassSlow, SetPolicy
+from neo.protocol.versions import NEO_2_2, NEO_2_5
+
+from ..advice import advised
+from ..advice.following import Simulated
+from .clusters import letters
+from .sick_sites import Site
+
+Fault = Callable[[Any], None]
+M2 = 'M2', 'S2'
+FAULTS: dict[str, tuple[Fault, str]] = {
+    'fsync takes 0.3 s': (lambda sick: sick.slow_disk('S2', .3), 'slow on m2'),
+    'fsync takes 2 s': (lambda sick: sick.slow_disk('S2', 2), 'slow on m2'),
+    'fsync takes 7 s': (lambda sick: sick.slow_disk('S2', 7), ' on m2'),
+    'swapping': (lambda sick: sick.stutter('S2'), 'cause is its process'),
+    'packet loss': (lambda sick: sick.lose_packets(M2), 'cause is its network'),
+    'flapping link': (lambda sick: sick.flap(M2), 'flapping on m2'),
+}
+
+
+@pytest.mark.parametrize('name', FAULTS)
+def test_a_sick_machine_is_named_and_bypassed_until_it_is_cured(name: str) -> None:
+    fault, words = FAULTS[name]
+    site = Site().start()
+    fault(site.sickness)
+    site.sim.run_for(30)
+    for _ in range(4):
+        text = site.check()
+        assert text.startswith('WARNING') and words in text and 'bypassed: it gets no' in text
+        assert 'catching up' not in text
+        assert site.rate() > .95
+    assert len(site.logged('bypassing')) == 1 and not site.logged('handing over')
+    site.recovers()
+
+
+def bypassing(**options: Any) -> Site:
+    site = Site(**options).start()
+    site.sickness.slow_disk('S2', .5)
+    assert site.becomes_bypassed('S2')
+    site.sim.run_for(10)
+    return site
+
+
+def test_a_bypassed_storage_stays_close_behind_and_counts_as_absent() -> None:
+    site = bypassing()
+    tid = site.sim.primary().serving.transactions.last_told
+    site.sim.run_for(10)
+    assert min(site.sim.world.node('S2').cells.positions().values()) >= tid
+    assert 'U' not in site.sim.primary().tables.in_force.letters('S2')
+    description = site.describe()
+    assert summary.may_lose(description) == {'storages': 0, 'machines': 0}
+    assert 'only readable copy' in why_not_stop(description, 'S3')
+    assert why_not_stop(description, 'S2') is None
+    assert not site.sim.primary().serving.replication.is_advancing()    # or no pack would start
+
+
+def test_the_cluster_waits_if_the_remaining_copy_fails() -> None:
+    site = bypassing()
+    site.sim.kill('S3')
+    site.sim.run_for(1)
+    assert site.rate() == 0 and site.check().startswith('CRITICAL')
+    site.sim.restart('S3')
+    site.recovers()
+
+
+def test_each_relapse_doubles_the_time_until_it_returns() -> None:
+    site = Site().start()
+    for seconds in 15, 30, 60:
+        site.sickness.slow_disk('S2', 2)
+        assert site.becomes_bypassed('S2')
+        site.sickness.cure()
+        assert 'well for %d s' % seconds in site.check()
+        site.sim.run_for(seconds)
+        assert site.bypassed()
+        assert site.sim.run_for(35, lambda: letters(site.sim) <= {'U', '.'})
+
+
+def test_the_next_primary_continues_the_bypass() -> None:
+    site = bypassing()
+    site.sim.world.machines['M1'].process.stop()
+    site.sim.run_for(3)
+    assert site.sim.primary().id != 'M1'
+    assert site.rate(60) > .95 and site.bypassed() == {'S2'}
+    assert len(site.logged('bypassing')) == 1
+    site.sim.restart('M1')
+    site.recovers()
+
+
+def test_the_policy_ends_a_bypass_and_survives_a_crash_of_all_nodes() -> None:
+    site = bypassing()
+    neoctl = Simulated(site.sim)
+    neoctl(*advised(neoctl.advice(), 'run `neoctl set bypass-slow false`'))
+    daemons = *site.sim.master_names, *site.sim.storage_names
+    site.sim.kill(*daemons)
+    site.sim.restart(*daemons)
+    site.sim.run_for(60)
+    assert letters(site.sim) <= {'U', '.'}
+    assert 'It is not bypassed, because bypass-slow is false' in site.check()
+    assert 'bypass-slow false' in neoctl('print', 'summary')
+    site.neoctl.ask(SetBypassSlow(True))
+    assert site.becomes_bypassed('S2')
+    assert summary.summary(site.describe())['bypass_slow'] is True
+
+
+def test_a_bypass_ends_when_its_copies_are_needed() -> None:
+    site = bypassing(storages=4, partitions=2)
+    table = site.sim.primary().tables.in_force
+    other = next(id for id in table.storages() if all(
+        'S2' not in table.rows[partition] for partition in table.rows_of(id)))
+    site.sim.kill(other)
+    assert site.sim.run_for(20, lambda: 'S2' in site.sim.primary().tables.in_force.readers())
+    site.sim.run_for(30)
+    assert 'not bypassed, because other copies are missing' in site.check()
+
+
+def test_rebuild_after_replaces_the_copies_of_a_bypassed_storage() -> None:
+    site = bypassing()
+    site.neoctl.ask(SetPolicy('rebuild-after', 20))
+    status = summary.policies(site.describe())['rebuild-after']['status']
+    assert status.startswith('S2 has been bypassed for 10 s; 2 partitions will be rebuilt')
+    assert site.rate(40) > .95
+    assert summary.may_lose(site.describe())['storages'] == 1 and site.bypassed() == {'S2'}
+    site.recovers(90)
+
+
+def stays_in_use(site: Site, why: str, seconds: float = 40) -> None:
+    site.sim.run_for(seconds)
+    assert why in site.check()
+    assert not site.logged('bypassing') and not site.logged('handing over')
+
+
+def test_nobody_is_bypassed_if_all_disks_are_slow() -> None:
+    site = Site().start()
+    for name in site.sim.storage_names:
+        site.sickness.slow_disk(name, .5)
+    stays_in_use(site, 'S1: slow on m1')
+    assert 'S2: slow on m2' in site.check() and 'S3: slow on m3' in site.check()
+
+
+def test_two_slow_machines_are_only_named() -> None:
+    site = Site(storages=5, partitions=5, replicas=2).start()
+    site.sickness.slow_disk('S2', 2)
+    site.sickness.slow_disk('S3', 2)
+    stays_in_use(site, 'because several machines are slow')
+
+
+def test_a_single_machine_is_named_even_if_it_seldom_commits() -> None:
+    site = Site(masters=1, storages=1, replicas=0).start(is_loaded=False)
+    site.sickness.slow_disk('S1', 2)
+    site.sim.wait(site.sim.commit('C1', o0=1))
+    for _ in range(6):
+        stays_in_use(site, 'because no other storage has all its data', 20)
+    site.recovers(30)
+
+
+def test_the_remaining_voters_must_keep_a_quorum() -> None:
+    site = Site(storages=2).start()
+    site.sim.kill('M3')
+    site.sickness.stutter('M2')
+    site.sickness.stutter('S2')
+    stays_in_use(site, 'because too few healthy voters would remain')
+
+
+@pytest.mark.parametrize('older', ['M3', 'S3'])
+def test_nobody_is_bypassed_beside_a_daemon_of_neo_2_5(older: str) -> None:
+    site = Site()
+    site.sim.world.machines[older].versions = NEO_2_2, NEO_2_5
+    site.start().sickness.slow_disk('S2', 2)
+    stays_in_use(site, 'because a master or a storage runs a release before NEO 2.6')
+
+
+def test_applications_of_neo_2_5_bypass_it_too() -> None:
+    site = Site()
+    for name in 'C1', 'C2', 'A1':
+        site.sim.world.machines[name].versions = NEO_2_2, NEO_2_5
+    site.start().sickness.slow_disk('S2', 2)
+    site.sim.run_for(20)
+    assert site.rate() > .95 and 'S2: slow on m2' in site.check()
+    site.recovers()
+
+
+def test_a_disk_that_was_always_slow_is_only_named() -> None:
+    site = Site()
+    site.sickness.slow_disk('S2', .3)
+    stays_in_use(site.start(), 'because it is not known to have been much faster')
+
+
+def test_a_storage_that_keeps_crashing_is_only_named() -> None:
+    site = Site().start()
+    for _ in range(3):
+        site.sim.kill('S2')
+        site.sim.run_for(2)
+        site.sim.restart('S2')
+        site.sim.run_for(8)
+    stays_in_use(site, 'flapping on m2: it has lost its connection 3 times', 0)
+    site.recovers(20)
+
+
+def test_planned_restarts_are_no_flapping() -> None:
+    site = Site().start()
+    for _ in range(4):
+        site.sim.world.machines['S2'].process.stop()
+        site.sim.run_for(2)
+        site.sim.restart('S2')
+        site.sim.run_for(5)
+    stays_in_use(site, 'OK', 0)
+
+
+@pytest.mark.parametrize('seconds', [4, 30])
+def test_one_long_pause_is_no_sickness(seconds: float) -> None:
+    site = Site().start()
+    site.sim.freeze('S2')
+    site.sim.run_for(seconds)
+    site.sim.thaw('S2')
+    stays_in_use(site, 'OK', 5)
+
+
+# -- the primary --------------------------------------------------------------------------------
+def test_a_primary_that_swaps_hands_over_and_is_still_named() -> None:
+    site = Site().start()
+    site.sickness.stutter('M1')
+    site.sim.run_for(30)
+    assert site.sim.primary().id != 'M1' and site.rate(30) > .95
+    assert 'M1: slow on m1' in site.check() and 'cause is its process' in site.check()
+    assert not site.logged('bypassing') and len(site.logged('handing over')) == 1
+    site.recovers()
+
+
+def test_a_primary_that_loses_packets_hands_over_and_its_storage_is_bypassed() -> None:
+    site = Site().start()
+    site.sickness.lose_packets(['M1', 'S1'])
+    site.sim.run_for(30)
+    assert site.sim.primary().id != 'M1' and site.rate(30) > .95
+    assert len(site.logged('bypassing')) == 1 and site.bypassed() == {'S1'}
+    site.recovers()
+
+
+def test_the_role_does_not_bounce_if_each_primary_becomes_slow() -> None:
+    site = Site().start(is_loaded=False)
+    primaries = []
+    for _ in range(4):
+        primaries.append(site.sim.primary().id)
+        site.sickness.stutter(primaries[-1])
+        site.sim.run_for(40)
+        site.sickness.cure()
+        site.sim.run_for(600 * (len(primaries) > 1) + 30)
+    assert primaries[1] == primaries[2] != primaries[0]         # too soon
+    assert len({primaries[0], primaries[2], primaries[3]}) == 3
+    assert site.sim.primary().id == primaries[3]                # the others have had their turn
+
+
+@pytest.mark.parametrize('why', ['policy', 'everywhere', 'alone'])
+def test_a_slow_primary_stays_if_no_other_may_do_better(why: str) -> None:
+    site = Site(masters=1 if why == 'alone' else 3).start()
+    if why == 'policy':
+        site.neoctl.ask(SetBypassSlow(False))
+    for number in '123' if why == 'everywhere' else '1':
+        site.sickness.lose_packets(['M' + number, 'S' + number])
+    stays_in_use(site, 'It remains the primary', 60)
+    assert health.check(site.describe())[1].startswith('M1: slow on m1')
