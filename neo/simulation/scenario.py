@@ -31,6 +31,7 @@ from .workloads import Keepsakes, LongUploads, Pages
 
 SLICE = 300                     # rows
 BULK_RUNS = 4, 16, 64           # keys
+SICK_SECONDS = 50               # for which a run with sick machines is disturbed
 # Shares of the seeds.
 PAGES = .4                      # of those that are not aimed have them
 PRUNES = .6                     # of those with packs remove transaction metadata
@@ -42,8 +43,6 @@ REBUILDING = .4                 # of those with replicas
 MOVING = .5                     # of those in which disks are damaged, if nothing else is in the way
 OFTEN, SELDOM = .5, 3.0         # seconds between two orders then, on average, and afterwards
 RETRYING = .6                   # of those without planted bugs
-SICK = .1                       # of the seeds with faults that are not aimed: machines get slow
-SICK_SECONDS = 60               # for which these are disturbed
 AIMED = .25                     # of all seeds
 UPGRADED = .2                   # of all seeds
 FINALIZING = .7                 # of those; the others may stay mixed to the end
@@ -55,13 +54,12 @@ class Scenario:
     disturbed.  Where the faults are `aimed` (None: the seed decides), they are those of Ambush, and
     the cluster is one in which they matter.  If the operator `truncates`, it does so often.
     If the cluster `prunes` (None: the seed decides), packs remove transaction metadata.  Likewise
-    the operator `changes_masters`, and machines get `sick`."""
+    the operator `changes_masters`.  Machines get `sick` only on request, because that takes long."""
 
     def __init__(self, seed: int, show: Callable[[str], None] | None = None,
                  seconds: float | None = None, faults: bool = True, aimed: bool | None = None,
                  truncates: bool = False, prunes: bool | None = None,
-                 changes_masters: bool | None = None, sick: bool | None = None,
-                 **overrides: Any) -> None:
+                 changes_masters: bool | None = None, sick: bool = False, **overrides: Any) -> None:
         self.seed = seed
         rnd = self.rnd = Random('run %s' % seed)
         options = choose_cluster(rnd)
@@ -71,6 +69,9 @@ class Scenario:
             aimed = chosen
         if aimed:
             options = choose_contested(aim)
+        if sick:
+            options['storages'] = max(options['storages'], 3)
+            options['replicas'] = max(options['replicas'], 1)
         options |= {'run': choose_run(seed)} | overrides
 
         def maybe(chance: float) -> bool:
@@ -156,17 +157,17 @@ class Scenario:
         may_finalize = is_mixed and self.faults and not options.get('nodes')
         self.upgrade = Upgrade(sim, versions) if (
             may_finalize and versions.random() < FINALIZING) else None
-        illness = Random('sickness %s' % seed)
-        if sick is None:
-            sick = illness.random() < SICK and not (aimed or overrides or seconds)
-        self.sickness = self._choose_sickness(illness) if sick and self.faults else None
+        self.sickness = None
+        if sick and self.faults:
+            self.sickness = self._choose_sickness(Random('sickness %s' % seed))
         sim.on_application = self.workers.give
 
     def _choose_sickness(self, rnd: Random) -> Sickness:
         """A verdict takes time, which fewer transactions and other faults leave to it."""
         self.sim.measures_delays = True
         self.seconds = SICK_SECONDS
-        self.workers.think = max(self.workers.think, 1.0)
+        self.workers.think = max(self.workers.think, 2.0)
+        self.workers.threads = 1
         self.faults.pause = rnd.choice([3, 10, 30])
         return Sickness(self.sim, rnd)
 

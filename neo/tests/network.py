@@ -151,6 +151,7 @@ class Network:
         *self.hosts, self.operator = self._all
         self.operator.name = 'operator'
         self._cuts, self._names = [], {}
+        self._share = 1.0
         self._directory = tempfile.TemporaryDirectory(prefix='neo-names-') if names else None
         for host in self._all if names else ():
             host.own_resolver(self._directory.name)
@@ -160,9 +161,10 @@ class Network:
             cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self._rewire()
 
-    def cut(self, links):
-        """What each `(sender, receiver)` of these hosts sends is lost from now on, and nothing
-        else."""
+    def cut(self, links, share=1.0):
+        """This `share` of what each `(sender, receiver)` of these hosts sends is lost from now on,
+        and nothing else."""
+        self._share = share
         self._cuts = [tuple(map(self._all.index, link)) for link in links]
         self._rewire()
 
@@ -194,7 +196,8 @@ class Network:
 
     def _rewire(self):
         plugs = [(host.public, host.host, list(host.ports.items())) for host in self._all]
-        self._wire.stdin.write(json.dumps({'cuts': self._cuts, 'plugs': plugs}).encode() + b'\n')
+        order = {'cuts': self._cuts, 'share': self._share, 'plugs': plugs}
+        self._wire.stdin.write(json.dumps(order).encode() + b'\n')
         self._wire.stdin.flush()
         assert self._wire.stdout.readline(), 'the wire has ended'
 

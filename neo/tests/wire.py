@@ -7,6 +7,7 @@ acknowledged by another line: between which devices packets are lost, and the Pl
 """
 import json
 import os
+import random
 import select
 import socket
 import sys
@@ -75,6 +76,7 @@ def carry(devices, orders, say):
     for fd in orders, *devices:
         poll.register(fd, select.EPOLLIN)
     cuts, plugs, routes = set(), [], {}
+    share = 1.0                         # of the packets that a cut loses
     read = os.fdopen(orders, 'rb')      # one order at a time: nothing stays in the buffer
     while True:
         for fd, _ in poll.poll():
@@ -84,6 +86,7 @@ def carry(devices, orders, say):
                     return
                 order = json.loads(line)
                 cuts = {tuple(cut) for cut in order['cuts']}
+                share = order['share']
                 plugs = [Plug(*plug) for plug in order['plugs']]
                 routes = {plug.public: number for number, plug in enumerate(plugs)}
                 os.write(say, b'\n')
@@ -92,7 +95,9 @@ def carry(devices, orders, say):
             for packet in packets(fd):
                 receiver = routes.get(packet[DESTINATION:DESTINATION + 4])
                 # No hairpin: a host cannot reach itself at its public address.
-                if receiver in (None, sender) or (sender, receiver) in cuts:
+                if receiver in (None, sender):
+                    continue
+                if (sender, receiver) in cuts and random.random() < share:
                     continue
                 packet = plugs[receiver].received(plugs[sender].sent(packet))
                 if packet is not None:

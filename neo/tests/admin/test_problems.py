@@ -1,5 +1,4 @@
 """Status and alerts decide by the fields of a problem, and share their records with NEO 2.5."""
-from collections import defaultdict
 from typing import Any
 
 import pytest
@@ -9,7 +8,6 @@ from neo.admin.alert_timing import MOST_OVER, OVER
 from neo.cluster.monitoring import health
 from neo.cluster.monitoring import problems as kinds
 from neo.cluster.monitoring.certificate_expiry import application_problem, application_warning
-from neo.cluster.monitoring.older_problems import wordings
 from neo.cluster.monitoring.problems import Kind, with_problems
 from neo.protocol.codec import HEADER_SIZE, decode, encode
 from neo.protocol.limits import MAX_PROBLEMS, MAX_TEXT

@@ -1,14 +1,16 @@
 """A site of three machines under a steady load, whose machines can get sick."""
 from collections.abc import Iterator
+from contextlib import suppress
 from random import Random
 from typing import Any
 
 from neo.cluster.monitoring import health
 from neo.protocol.packets import DescribeCluster
+from neo.simulation.application import GaveUp
 from neo.simulation.sickness import Sickness
 from neo.simulation.simulation import Simulation
 
-from .clusters import Neoctl, letters
+from .clusters import Neoctl, letters, poll
 
 PACE = .2                       # seconds from one commit of a client to its next
 
@@ -28,6 +30,7 @@ class Site:
         self.sickness = Sickness(sim, Random(sim.seed))
         self.neoctl = Neoctl(sim)
         self.commits: list[float] = []      # when each ended
+        self.done = 0                       # transactions of `attempt`
         self._is_loaded = False
 
     def start(self, is_loaded: bool = True) -> 'Site':
@@ -48,6 +51,12 @@ class Site:
             if outcome.error is None:
                 self.commits.append(self.sim.world.now)
             yield max(0.0, began + PACE - self.sim.world.now)
+
+    def attempt(self, work: Any) -> Iterator[Any]:
+        """Commit, and count that unless there is a conflict."""
+        with suppress(GaveUp):
+            yield from work.commit()
+            self.done += 1
 
     def rate(self, seconds: float = 10) -> float:
         """Let time pass, and return the commits of that time as a share of the wanted ones."""
@@ -75,8 +84,9 @@ class Site:
     def recovers(self, seconds: float = 60) -> None:
         """Cure all machines, and check that everything returns to normal, with all oracles."""
         self.sickness.cure()
-        self.sim.run_for(seconds)
-        assert self.check().startswith('OK') and letters(self.sim) <= {'U', '.'}
+        assert poll(self.sim, seconds, lambda: self.check().startswith('OK')), self.check()
+        assert letters(self.sim) <= {'U', '.'}
+        assert not self._is_loaded or self.rate(2) > .8
         self._is_loaded = False
         self.sim.run_for(3)
         assert not self.sim.judge()

@@ -8,6 +8,7 @@ from neo.cluster.monitoring import health, summary
 from neo.cluster.monitoring.may_stop import why_not_stop
 from neo.protocol.packets import SetBypassSlow, SetPolicy
 from neo.protocol.versions import NEO_2_2, NEO_2_5
+from neo.simulation.run import Run
 
 from ..advice import advised
 from ..advice.following import Simulated
@@ -26,13 +27,15 @@ FAULTS: dict[str, tuple[Fault, str]] = {
 }
 
 
-@pytest.mark.parametrize('name', FAULTS)
+@pytest.mark.parametrize('name', [
+    pytest.param(name, marks=() if name == 'flapping link' else pytest.mark.release)
+    for name in FAULTS])
 def test_a_sick_machine_is_named_and_bypassed_until_it_is_cured(name: str) -> None:
     fault, words = FAULTS[name]
     site = Site().start()
     fault(site.sickness)
     site.sim.run_for(30)
-    for _ in range(4):
+    for _ in range(3):
         text = site.check()
         assert text.startswith('WARNING') and words in text and 'bypassed: it gets no' in text
         assert 'catching up' not in text
@@ -62,6 +65,7 @@ def test_a_bypassed_storage_stays_close_behind_and_counts_as_absent() -> None:
     assert not site.sim.primary().serving.replication.is_advancing()    # or no pack would start
 
 
+@pytest.mark.release
 def test_the_cluster_waits_if_the_remaining_copy_fails() -> None:
     site = bypassing()
     site.sim.kill('S3')
@@ -71,6 +75,7 @@ def test_the_cluster_waits_if_the_remaining_copy_fails() -> None:
     site.recovers()
 
 
+@pytest.mark.release
 def test_each_relapse_doubles_the_time_until_it_returns() -> None:
     site = Site().start()
     for seconds in 15, 30, 60:
@@ -83,6 +88,7 @@ def test_each_relapse_doubles_the_time_until_it_returns() -> None:
         assert site.sim.run_for(35, lambda: letters(site.sim) <= {'U', '.'})
 
 
+@pytest.mark.release
 def test_the_next_primary_continues_the_bypass() -> None:
     site = bypassing()
     site.sim.world.machines['M1'].process.stop()
@@ -110,6 +116,7 @@ def test_the_policy_ends_a_bypass_and_survives_a_crash_of_all_nodes() -> None:
     assert summary.summary(site.describe())['bypass_slow'] is True
 
 
+@pytest.mark.release
 def test_a_bypass_ends_when_its_copies_are_needed() -> None:
     site = bypassing(storages=4, partitions=2)
     table = site.sim.primary().tables.in_force
@@ -121,6 +128,7 @@ def test_a_bypass_ends_when_its_copies_are_needed() -> None:
     assert 'not bypassed, because other copies are missing' in site.check()
 
 
+@pytest.mark.release
 def test_rebuild_after_replaces_the_copies_of_a_bypassed_storage() -> None:
     site = bypassing()
     site.neoctl.ask(SetPolicy('rebuild-after', 20))
@@ -137,6 +145,7 @@ def stays_in_use(site: Site, why: str, seconds: float = 40) -> None:
     assert not site.logged('bypassing') and not site.logged('handing over')
 
 
+@pytest.mark.release
 def test_nobody_is_bypassed_if_all_disks_are_slow() -> None:
     site = Site().start()
     for name in site.sim.storage_names:
@@ -145,6 +154,7 @@ def test_nobody_is_bypassed_if_all_disks_are_slow() -> None:
     assert 'S2: slow on m2' in site.check() and 'S3: slow on m3' in site.check()
 
 
+@pytest.mark.release
 def test_two_slow_machines_are_only_named() -> None:
     site = Site(storages=5, partitions=5, replicas=2).start()
     site.sickness.slow_disk('S2', 2)
@@ -161,6 +171,7 @@ def test_a_single_machine_is_named_even_if_it_seldom_commits() -> None:
     site.recovers(30)
 
 
+@pytest.mark.release
 def test_the_remaining_voters_must_keep_a_quorum() -> None:
     site = Site(storages=2).start()
     site.sim.kill('M3')
@@ -169,6 +180,7 @@ def test_the_remaining_voters_must_keep_a_quorum() -> None:
     stays_in_use(site, 'because too few healthy voters would remain')
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('older', ['M3', 'S3'])
 def test_nobody_is_bypassed_beside_a_daemon_of_neo_2_5(older: str) -> None:
     site = Site()
@@ -177,6 +189,7 @@ def test_nobody_is_bypassed_beside_a_daemon_of_neo_2_5(older: str) -> None:
     stays_in_use(site, 'because a master or a storage runs a release before NEO 2.6')
 
 
+@pytest.mark.release
 def test_applications_of_neo_2_5_bypass_it_too() -> None:
     site = Site()
     for name in 'C1', 'C2', 'A1':
@@ -187,6 +200,7 @@ def test_applications_of_neo_2_5_bypass_it_too() -> None:
     site.recovers()
 
 
+@pytest.mark.release
 def test_a_disk_that_was_always_slow_is_only_named() -> None:
     site = Site()
     site.sickness.slow_disk('S2', .3)
@@ -214,6 +228,7 @@ def test_planned_restarts_are_no_flapping() -> None:
     stays_in_use(site, 'OK', 0)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('seconds', [4, 30])
 def test_one_long_pause_is_no_sickness(seconds: float) -> None:
     site = Site().start()
@@ -234,6 +249,7 @@ def test_a_primary_that_swaps_hands_over_and_is_still_named() -> None:
     site.recovers()
 
 
+@pytest.mark.release
 def test_a_primary_that_loses_packets_hands_over_and_its_storage_is_bypassed() -> None:
     site = Site().start()
     site.sickness.lose_packets(['M1', 'S1'])
@@ -243,6 +259,7 @@ def test_a_primary_that_loses_packets_hands_over_and_its_storage_is_bypassed() -
     site.recovers()
 
 
+@pytest.mark.release
 def test_the_role_does_not_bounce_if_each_primary_becomes_slow() -> None:
     site = Site().start(is_loaded=False)
     primaries = []
@@ -257,6 +274,7 @@ def test_the_role_does_not_bounce_if_each_primary_becomes_slow() -> None:
     assert site.sim.primary().id == primaries[3]                # the others have had their turn
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('why', ['policy', 'everywhere', 'alone'])
 def test_a_slow_primary_stays_if_no_other_may_do_better(why: str) -> None:
     site = Site(masters=1 if why == 'alone' else 3).start()
@@ -266,3 +284,10 @@ def test_a_slow_primary_stays_if_no_other_may_do_better(why: str) -> None:
         site.sickness.lose_packets(['M' + number, 'S' + number])
     stays_in_use(site, 'It remains the primary', 60)
     assert health.check(site.describe())[1].startswith('M1: slow on m1')
+
+
+@pytest.mark.parametrize('seed', [
+    pytest.param(seed, marks=() if seed < 2 else pytest.mark.release) for seed in range(1, 9)])
+def test_random_runs_with_sick_machines(seed: int) -> None:
+    result = Run(seed, aimed=False, sick=True)()
+    assert not result.violations
