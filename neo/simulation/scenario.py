@@ -54,7 +54,7 @@ class Scenario:
     disturbed.  Where the faults are `aimed` (None: the seed decides), they are those of Ambush, and
     the cluster is one in which they matter.  If the operator `truncates`, it does so often.
     If the cluster `prunes` (None: the seed decides), packs remove transaction metadata.  Likewise
-    the operator `changes_masters`.  Machines get `sick` only on request, because that takes long."""
+    the operator `changes_masters`.  Machines get `sick` only on request: that takes long."""
 
     def __init__(self, seed: int, show: Callable[[str], None] | None = None,
                  seconds: float | None = None, faults: bool = True, aimed: bool | None = None,
