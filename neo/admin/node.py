@@ -13,6 +13,7 @@ from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, 
                                 Identify, ProtectionTold)
 from ..protocol.types import Address, BackupAge, ClusterState, ErrorCode, NodeKind
 from . import delivered_alerts, primary as follow, serve, worker
+from .lookout import Lookout
 from .throughput import Activity
 
 CTL, MASTER = NodeKind.CTL, NodeKind.MASTER
@@ -50,6 +51,7 @@ class Admin(Node):
         self.backup_max_age = backup_max_age    # seconds; 0: no limit
         self.cluster, self.address, self.name = cluster, address, name
         self.seek = discovery.Seek(masters, remind=True)
+        self.lookout = Lookout(self, cluster, self._other_masters, self._found_primary)
         self.ids = None                 # the last DescribeIds.Answer, if there is a page
         self.activity = Activity()
         self.worker = worker.Worker(self, events.RunWorker, 'the collection')
@@ -63,6 +65,7 @@ class Admin(Node):
     def _forget(self):
         self.phase, self.reason = ClusterState.RECOVERING, ''
         self.awaits_start = False
+        self.lookout.stop()
         self.primary = None             # Peer
         self.nodes = {}                 # node id -> NodeInfo
         self.table = None               # Table, as the protocol has it
@@ -91,6 +94,9 @@ class Admin(Node):
 
     def connected(self, peer):
         peer.kind = MASTER
+        if self.lookout.claims(peer.address):
+            self.lookout.connected(peer)
+            return
         self.ask(peer, Identify(
             NodeKind.ADMIN, self.id, self.identity, self.cluster, self.cluster_id, self.history, 0,
             self.name, self.address, self.now, self.topology, ''))
@@ -109,14 +115,17 @@ class Admin(Node):
         return super().patience(peer)
 
     def connect_failed(self, address, reason):
-        self.away(reason)
+        if not self.lookout.claims(address):
+            self.away(reason)
 
     def lost(self, peer, reason):
-        if peer.kind != MASTER:
+        if peer.kind != MASTER or peer.data is self.lookout:
             return
         if peer is self.primary:
             timed_out = self.now - peer.heard >= limits.MASTER_TIMEOUT
             self.activity.set_serving(peer.heard if timed_out else self.now, False)
+            if timed_out:
+                self.seek.avoid(self.now + limits.SILENT_PRIMARY_AVOIDED)
         if self.phase == ClusterState.STOPPING and not self.reason:
             self.exit(0, 'the cluster has stopped')
             return                      # else its master has died before all had left
@@ -126,6 +135,15 @@ class Admin(Node):
         """There is no primary where it was looked for, and, if `final`, there never will be one."""
         self.seek.failed(self, reason, final)
         self._forget()
+
+    def _other_masters(self) -> list[tuple[str, int]]:
+        own = self.seek.address, self.primary.data
+        return [address for address in self.seek.masters if address not in own]
+
+    def _found_primary(self, address: tuple[str, int], cluster_id: bytes) -> None:
+        if self.cluster_id in (None, cluster_id):
+            self.seek.redirect(address)
+            self.part(self.primary, 'the master at %s is the primary' % readable(address))
 
     def timer(self, name):
         if name == discovery.TIMER:

@@ -35,6 +35,8 @@ def refused(admin, peer, error, context):
 
 @handles(MastersKnown, sender=MASTER)
 def masters_known(admin, peer, packet, request_id):
+    if peer.data is admin.lookout:
+        return
     peer.data = tuple(packet.sender)    # the name that was called may be out of date
     admin.seek.learn(packet, peer.address)
 
@@ -77,6 +79,10 @@ def state_changed(admin, peer, packet, request_id):
         admin.note_state()
         admin.interrupted.add(health.SERVES)
         admin.log('%s%s', admin.phase.name, ': ' + packet.reason if packet.reason else '')
+    if admin.phase == ClusterState.RECOVERING and admin.primary is not None:
+        admin.lookout.start()
+    else:
+        admin.lookout.stop()
     # With a reason, others are still ending; without one, only the master is left, which leaves
     # now: then this node does, so that who sees it leave knows that all others have.
     if told == (ClusterState.STOPPING, ''):

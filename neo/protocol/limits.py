@@ -285,6 +285,9 @@ MUTE_TIMEOUT = 2.0
 # Of several, one that keeps a client waiting for a primary may be cut off from all others: another
 # one is asked after so long.
 KEPT_WAITING = 5.0
+# An admin node does not call a primary that fell silent for so long, as an attempt may take
+# CONNECT_TIMEOUT.  The other nodes may notice the silence this much later, and then elect another.
+SILENT_PRIMARY_AVOIDED = PING_INTERVAL + WATCH_INTERVAL
 # A storage is unreachable when connecting has failed for so long: a restart is announced sooner.
 # The primary waits as long again, to see whether the storage is silent towards everybody.
 UNREACHABLE_AFTER = 3.0

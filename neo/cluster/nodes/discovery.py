@@ -56,6 +56,7 @@ class Seek:
         self._remind = remind
         self._remind_at = self._reminding = 0.0     # when again, and how long after the last time
         self._back_off = BackOff()
+        self._avoided, self._avoided_until = None, 0.0
 
     # -- who there is -------------------------------------------------------------------------
     def learn(self, packet, address=None):
@@ -94,6 +95,14 @@ class Seek:
         self._tried.clear()
         self._told = self._given[attempt % len(self._given)]
 
+    def avoid(self, until: float) -> None:
+        """Try only the other masters until then, even if they name the current one."""
+        self._avoided, self._avoided_until = self.address, until
+
+    def redirect(self, address: tuple[str, int]) -> None:
+        """Try this master next."""
+        self._told = address
+
     def _next(self):
         """Whom to try now; None: all were, since the last pause."""
         told, self._told = self._told, None
@@ -120,11 +129,18 @@ class Seek:
         final = final and self.refusals.is_final(node.now, self.address)
         (self._final.add if final else self._final.discard)(self.address)
         self._tried.add(self.address)
+        avoids = node.now < self._avoided_until and len(self.masters) > 1
+        if avoids:
+            self._tried.add(self._avoided)
         pause, told = 0.0, self._told
         address = self._next()
         if address is None:
-            pause = self._back_off.next()
             self._tried.clear()
+            if avoids:
+                pause = limits.RECONNECT_DELAY      # the election may end at any moment
+                self._tried.add(self._avoided)
+            else:
+                pause = self._back_off.next()
             self._told = told
             address = self._next()
             self._say(node)

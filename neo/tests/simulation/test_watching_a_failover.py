@@ -5,8 +5,9 @@ import pytest
 
 from neo.cluster.monitoring import health
 from neo.cluster.monitoring.activity import INTERVAL
+from neo.protocol.limits import MASTER_TIMEOUT
 from neo.protocol.packets import SetPrimary
-from neo.protocol.types import NodeKind
+from neo.protocol.types import ClusterState, NodeKind
 from neo.simulation.simulation import Simulation
 
 from .clusters import Neoctl
@@ -50,6 +51,49 @@ def test_nor_does_its_id_depend_on_the_order_or_the_address() -> None:
         sim.kill('M1', 'M2')
 
 
+def is_served(sim: Any) -> bool:
+    return health.is_serving(sim.world.node('A1').latest())
+
+
+def has_new_primary(sim: Any) -> bool:
+    primary = sim.primary()
+    return primary is not None and primary.name != 'M1' and primary.phase == ClusterState.RUNNING
+
+
+@pytest.mark.parametrize('offset', [1, 2.75])
+def test_the_admin_node_does_not_wait_for_the_dead_primary(offset: float) -> None:
+    sim = cluster()
+    sim.run_for(offset)
+    sim.wait(sim.commit('C1', o0=1))    # the storages have heard from the primary more recently
+    sim.world.isolate('M1')
+    assert sim.run_for(10, lambda: has_new_primary(sim))
+    admin = sim.world.node('A1')
+    assert sim.run_for(MASTER_TIMEOUT, lambda: not admin.primary or admin.primary.id != 'M1')
+    assert sim.run_for(1, lambda: is_served(sim))
+
+
+def test_the_admin_node_leaves_a_master_that_is_cut_off() -> None:
+    sim = cluster()
+    for other in 'M2', 'M3', *sim.storage_names:
+        sim.world.network.cut('M1', other)
+        sim.world.network.cut(other, 'M1')
+    assert sim.run_for(10, lambda: not is_served(sim))
+    assert sim.run_for(10, lambda: has_new_primary(sim))
+    assert sim.run_for(1, lambda: is_served(sim))
+    assert len(sim.world.node('A1').peers) == 1
+
+
+def test_the_admin_node_stays_with_its_master_while_there_is_no_primary() -> None:
+    sim = cluster()
+    sim.kill('M3', *sim.storage_names)
+    sim.run_for(10)
+    admin = sim.world.node('A1')
+    master = admin.primary
+    assert master is not None
+    assert not sim.run_for(30, lambda: admin.primary is not master)
+    assert sum(len(sim.world.node(name).members.admins) for name in ('M1', 'M2')) == 1
+
+
 def write(sim: Any, seconds: float) -> None:
     end = sim.world.now + seconds
     while sim.world.now < end:
@@ -76,7 +120,6 @@ def test_the_charts_show_the_downtime_after_a_primary_froze(offset: int) -> None
     sim.wait(sim.commit('C1', o0=1))
     stall = sim.world.now - began
     write(sim, 4 * INTERVAL)
-    # The admin node may find the next primary later than the client does.
     assert 3 < stall - 2 < activity.now()['downtime'] < stall + INTERVAL
     assert stall - .5 < activity.now()['commit_max'] < 2 * stall    # also if that commit failed
 
