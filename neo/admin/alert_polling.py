@@ -35,8 +35,9 @@ class Watch:
         self._alerts.learn(node.now, sent.alerts)
         self._machine = machine_names(description.nodes).get(node.id, self._machine)
         interrupted, node.interrupted = node.interrupted, set()
+        begun, node.begun = node.begun, set()
         due = self._alerts.check(node.now, description, 'the admin node %s on %s' % (
-            node.id or node.name, self._machine), sent.rank, interrupted)
+            node.id or node.name, self._machine), sent.rank, interrupted, begun)
         if due is not None:
             node.log('alert: %s', due.text.partition('\n')[0], level=WARNING)
             self._undelivered.append((due, self._send(due.text)))

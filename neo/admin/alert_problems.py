@@ -60,6 +60,14 @@ def problems(description: DescribeCluster.Answer, silences: bool = True) -> dict
     return found
 
 
+def brief_problem(description: DescribeCluster.Answer, key: Key) -> Problem:
+    """Return an outage, or a node's absence, that the description no longer shows."""
+    subject, kind = key
+    if kind != DOWN:
+        return Problem('not serving')
+    return Problem(located(health.DOWN % subject, machine_names(description.nodes)))
+
+
 def is_measured(key: Key) -> bool:
     """Return whether a new primary needs time to notice this problem of a node again."""
     _, name = key

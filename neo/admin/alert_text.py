@@ -11,6 +11,8 @@ from ..protocol.types import NodeState
 SUBJECT = 80                    # characters for the problems in a subject
 DOWN = problems.DOWN.name       # the kind of a problem
 CONSEQUENCES = 'reserve', 'filling', 'security'     # in a subject only if there is nothing else
+RECURRING = ('This keeps returning, so the status may be OK in between. Look for the cause in the'
+             ' logs of the nodes, and check their machines and network links.')
 
 
 class Change(NamedTuple):
@@ -19,6 +21,7 @@ class Change(NamedTuple):
     kind: str
     text: str
     has_begun: bool
+    times: int = 1              # more if it keeps returning
 
 
 def located(text: str, names: dict[str, str]) -> str:
@@ -29,14 +32,26 @@ def located(text: str, names: dict[str, str]) -> str:
 
 def compose(description: DescribeCluster.Answer, changes: list[Change], sender: str) -> str:
     status, reason = health.check(description)
+    advice = health.advice(description)
+    recurring = [change for change in changes if change.times > 1]
+    if recurring:
+        is_outage = any(change.subject == health.SERVES for change in recurring)
+        status = max(status, health.CRITICAL if is_outage else health.WARNING)
+        advice.append(RECURRING)
     lines = [
         '[NEO %s] %s: %s' % (description.cluster, health.NAMES[status],
                              outline(description, changes, sender)), '',
-        *['%s: %s' % ('New' if change.has_begun else 'Resolved', change.text)
-          for change in changes], '',
-        'Now: ' + reason, *health.advice(description), '',
+        *map(_detail, changes), '',
+        'Now: ' + reason, *advice, '',
         'Sent by %s.' % sender, '']
     return '\n'.join(map(printable, lines))
+
+
+def _detail(change: Change) -> str:
+    text = '%s: %s' % ('New' if change.has_begun else 'Resolved', change.text)
+    if change.times > 1:
+        text += ' (%d times in a row)' % change.times
+    return text
 
 
 def outline(description: DescribeCluster.Answer, changes: list[Change], sender: str) -> str:
@@ -46,6 +61,8 @@ def outline(description: DescribeCluster.Answer, changes: list[Change], sender: 
     new = [change for change in changes if change.has_begun]
     resolved = [change for change in changes if not change.has_begun]
     begun = _phrases(description, new, NodeState.DOWN)
+    if any(change.times > 1 for change in new):
+        begun[0] = 'repeatedly: ' + begun[0]
     ended = _phrases(description, resolved, NodeState.RUNNING)
     first, *others = [*begun, *ended]
     text = first if len(first) <= SUBJECT else first[:SUBJECT - 1] + '…'

@@ -1,7 +1,8 @@
 """Decides when an admin node sends an alert about a problem, and about its resolution.
 
-Brief problems, such as a restart, are not reported.  Flapping ones are reported ever less often.
-A problem is resolved only once whatever observed it can observe it again, and does not.
+Brief problems, such as a restart, are not reported, unless they keep returning.  Flapping ones are
+reported ever less often.  A problem is resolved only once whatever observed it can observe it
+again, and does not.
 """
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
@@ -14,20 +15,19 @@ from ..cluster.table.policies import BLOB_GRACE, CHECK_EVERY, POLICIES
 from ..protocol.limits import MAX_NAME
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import MAX_TIME, NodeInfo, NodeState, SentAlert
-from .alert_problems import (FULL, NEARLY_FULL, UNREACHABLE, Key, Problem, is_measured, problems,
-                             subjects)
+from .alert_problems import (FULL, NEARLY_FULL, UNREACHABLE, Key, Problem, brief_problem,
+                             is_measured, problems, subjects)
 from .alert_text import DOWN, Change, compose, located
 from .lagging_storages import Lags
+from .recurrences import LASTS, LOST_PRIMARY, SERVES, Recurrences
 
-LASTS = 30.0                    # seconds until a problem is reported
-CONFIRMED = 5.0                 # ... if the primary has already observed it for a while
+CONFIRMED = 5.0                 # instead of LASTS, if the primary has observed it for a while
 OVER = 60.0                     # seconds until its resolution is reported; doubled each time …
 MOST_OVER = 3600.0              # … that the problem recurs before it is forgotten
 RELEARNED = 300.0               # seconds that a new primary gets to notice a problem again
 TURN = 20.0                     # seconds that each admin node gets to deliver before the next one
 
 EXPECTED = 'filling', 'security'        # consequences of other problems, or intended
-SERVES = health.SERVES, ''
 
 
 class Alert(NamedTuple):
@@ -81,6 +81,7 @@ class Alerts:
         self._events: dict[Key, Event] = {}
         self._recorded: set[Key] = set()    # their events stay, or `learn` would bring them back
         self._lags, self._passes = Lags(), Passes()
+        self._recurrences = Recurrences()
 
     def learn(self, now: float, alerts: Iterable[SentAlert]) -> None:
         """Adopt what was delivered by other admin nodes, or before a restart."""
@@ -97,10 +98,11 @@ class Alerts:
                 event.times = alert.times if alert.is_open or now - alert.time < MOST_OVER else 0
 
     def check(self, now: float, description: DescribeCluster.Answer, sender: str = '',
-              rank: int = 0, interrupted: Collection[str] = ()) -> Alert | None:
+              rank: int = 0, interrupted: Collection[str] = (),
+              begun: Collection[Key] = ()) -> Alert | None:
         """Return the alert that is due, if any.  `rank` other admin nodes get their turn first.
         `interrupted` has the nodes that were down since the last call, and SERVES if the cluster
-        was."""
+        was.  `begun` has those that went down in that time, as keys."""
         nodes = subjects(description)
         found = problems(description)
         if SERVES not in found:
@@ -108,13 +110,17 @@ class Alerts:
             found |= {key: Problem(located(text, names))
                       for key, text in self._lags.check(now, description).items()}
             self._passes.observe(now, description)
+        silenced = health.in_maintenance(description)
+        self._recurrences.observe(now, found, begun, silenced)
+        # These may be over already, and are reported only because they keep returning.
+        found = {key: brief_problem(description, key) for key in begun
+                 if key[1] != LOST_PRIMARY and self._recurrences.persistent(key)} | found
         for key, problem in found.items():
             event = self._events.setdefault(key, Event(problem, now))
             event.problem, event.doubted = problem, None
             if not event.active:
                 event.active, event.changed = True, now
         # Maintenance resolves nothing that was reported, and cancels the alerts that are to come.
-        silenced = health.in_maintenance(description)
         unsilenced = problems(description, silences=False) if silenced else {}
         older_keys = {key for problem in (found | unsilenced).values()
                       for key in problem.older_keys}
@@ -140,10 +146,21 @@ class Alerts:
         keys = self._news(now - rank * TURN, found, machine_names(description.nodes))
         if not keys:
             return None
-        text = compose(description, [Change(*key, self._events[key].problem.text, key in found)
-                                     for key in keys], sender)
+        text = compose(description, [self._change(key, key in found) for key in keys], sender)
         keys += [key for key in found if key[0] in EXPECTED and not self._events[key].reported]
         return Alert(text, [self._record(now, key) for key in keys])
+
+    def _change(self, key: Key, has_begun: bool) -> Change:
+        streak = self._recurrences.persistent(key)
+        times = streak.times if streak and has_begun else 1
+        return Change(*key, self._events[key].problem.text, has_begun, times)
+
+    def _due(self, key: Key, event: Event) -> float:
+        due = event.due(key)
+        streak = self._recurrences.persistent(key)
+        if streak and event.active and due < inf:
+            return min(due, streak.due)
+        return due
 
     def _may_last(self, now: float, key: Key, event: Event, description: DescribeCluster.Answer,
                   node: NodeInfo | None) -> bool:
@@ -166,7 +183,7 @@ class Alerts:
 
     def _news(self, now: float, found: Collection[Key], names: dict[str, str]) -> list[Key]:
         """Return the changes to report.  Those with a common cause go into one alert."""
-        due = {key: event.due(key) for key, event in self._events.items()
+        due = {key: self._due(key, event) for key, event in self._events.items()
                if event.active == (key in found)}
         begun = [key for key in due if key in found and due[key] <= now]
         down = {names.get(subject) for subject, kind in begun if kind == DOWN}

@@ -14,6 +14,7 @@ from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, 
 from ..protocol.types import Address, BackupAge, ClusterState, ErrorCode, NodeKind
 from . import delivered_alerts, primary as follow, serve, worker
 from .lookout import Lookout
+from .recurrences import LOST_PRIMARY, SERVES
 from .throughput import Activity
 
 CTL, MASTER = NodeKind.CTL, NodeKind.MASTER
@@ -58,6 +59,7 @@ class Admin(Node):
         self.sweeper = worker.Worker(self, events.RunSweeper, 'the round of blob deletion')
         self.sent_alerts = delivered_alerts.SentAlerts(self)
         self.interrupted = set()        # for alerts: what was down since they last looked
+        self.begun = set()              # … and the keys of what went down in that time
         self.id = None
         self.cluster_id = self.history = None
         self._forget()
@@ -124,6 +126,9 @@ class Admin(Node):
         if peer is self.primary:
             timed_out = self.now - peer.heard >= limits.MASTER_TIMEOUT
             self.activity.set_serving(peer.heard if timed_out else self.now, False)
+            if self.is_served():
+                self.note_disconnection(peer.id, LOST_PRIMARY)
+                self.begun.add(SERVES)
             if timed_out:
                 self.seek.avoid(self.now + limits.SILENT_PRIMARY_AVOIDED)
         if self.phase == ClusterState.STOPPING and not self.reason:
@@ -185,9 +190,17 @@ class Admin(Node):
         if peer is self.primary:
             self.note_state()
 
+    def is_served(self) -> bool:
+        return self.phase == ClusterState.RUNNING and not self.reason
+
+    def note_disconnection(self, id: str, kind: str) -> None:
+        """Record for alerts and metrics that a serving cluster has lost a master or a storage."""
+        self.begun.add((id, kind))
+        self.activity.disconnections[id] += 1
+
     def note_state(self):
         """Record for the charts whether the primary reports that the cluster serves."""
-        self.activity.set_serving(self.now, self.phase == ClusterState.RUNNING and not self.reason)
+        self.activity.set_serving(self.now, self.is_served())
 
     def why(self):
         """What the cluster waits for and since when, in words; empty if it does not."""

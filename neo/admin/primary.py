@@ -7,6 +7,8 @@ from ..protocol.packets import (ClusterStateChanged, Error, Identify, Leave, Mas
                                 NodesChanged, TableChanged)
 from ..protocol.types import ClusterState, NodeKind, NodeState
 from ..protocol.versions import NEO_2_4
+from .alert_text import DOWN
+from .recurrences import SERVES
 
 MASTER = NodeKind.MASTER
 
@@ -44,12 +46,19 @@ def masters_known(admin, peer, packet, request_id):
 @handles(NodesChanged, sender=MASTER)
 def nodes_changed(admin, peer, packet, request_id):
     for info in packet.nodes:
+        before = admin.nodes.get(info.id)
         admin.nodes[info.id] = info
         if info.state == NodeState.DOWN:
             admin.interrupted.add(info.id)
+            # During an election, nodes disconnect without any fault of their own.
+            was_up = before is not None and before.state != NodeState.DOWN
+            if was_up and info.kind in (MASTER, NodeKind.STORAGE) and admin.is_served():
+                admin.note_disconnection(info.id, DOWN)
     for id in packet.removed:
         admin.nodes.pop(id, None)
         admin.interrupted.discard(id)
+        admin.begun.discard((id, DOWN))
+        admin.activity.disconnections.pop(id, None)
     check_announced(admin.nodes)
     # Without its state file, the primary gets another id once the storages have told who had that.
     for info in packet.nodes:
@@ -75,6 +84,8 @@ def state_changed(admin, peer, packet, request_id):
         admin.awaits_start = older_texts.awaits_start(packet.reason)
     told = ClusterState(packet.state), packet.reason
     if told != (admin.phase, admin.reason):
+        if admin.is_served():
+            admin.begun.add(SERVES)
         admin.phase, admin.reason = told
         admin.note_state()
         admin.interrupted.add(health.SERVES)

@@ -1,5 +1,5 @@
 """Cluster metrics in the Prometheus text format."""
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from itertools import accumulate
 
 from ..cluster.formatting import escaped
@@ -12,10 +12,13 @@ from ..protocol.types import BOUNDS, ClusterState, Durations, NodeKind, NodeStat
 from .policy_metrics import Samples, policy_gauges
 
 
-def text(description: DescribeCluster.Answer, activity: DescribeActivity.Answer | None) -> str:
+def text(description: DescribeCluster.Answer, activity: DescribeActivity.Answer | None,
+         disconnections: Mapping[str, int] | None = None) -> str:
     lines = []
     for name, help, samples in gauges(description):
         lines += [*head(name, 'gauge', help), *values(name, samples)]
+    for name, help, samples in node_counters(description, disconnections or {}):
+        lines += [*head(name, 'counter', help), *values(name, samples)]
     if activity is not None:
         for name, help, samples in counters(activity):
             lines += [*head(name, 'counter', help), *values(name, samples)]
@@ -94,6 +97,14 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
     if description.last_tid:
         yield 'neo_last_transaction_timestamp_seconds', 'Time of the last commit', [
             ({}, '%.3f' % time_of(description.last_tid))]
+
+
+def node_counters(description: DescribeCluster.Answer,
+                  disconnections: Mapping[str, int]) -> Iterator[tuple[str, str, Samples]]:
+    ids = [info.id for info in description.nodes
+           if info.kind in (NodeKind.MASTER, NodeKind.STORAGE)]
+    yield 'neo_node_disconnections_total', 'Times that the master or storage was lost', [
+        ({'node': id}, disconnections.get(id, 0)) for id in dict.fromkeys([*ids, *disconnections])]
 
 
 def counters(activity: DescribeActivity.Answer) -> Iterator[tuple[str, str, Samples]]:

@@ -1,5 +1,5 @@
 """Current and past throughput and latency, derived from the primary's counters."""
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable
 from itertools import zip_longest
 from typing import Any, NamedTuple
@@ -48,6 +48,7 @@ class Activity:
         self._unsampled: list[SlowOperation] = []               # not in a sample yet
         self._down_since: float | None = None                   # None: the cluster serves
         self._downtime = 0.0                                    # not in a sample yet
+        self.disconnections: Counter[str] = Counter()           # by master or storage
 
     def set_serving(self, since: float, serves: bool) -> None:
         if not serves and self._down_since is None and self._samples:

@@ -117,7 +117,7 @@ def history(description: DescribeCluster.Answer, activity: Activity,
 
 def metrics(description: DescribeCluster.Answer, activity: Activity,
             query: dict[str, str]) -> Answer:
-    return prometheus.text(description, activity.latest), METRICS, OK
+    return prometheus.text(description, activity.latest, activity.disconnections), METRICS, OK
 
 
 ROUTES: dict[str, Callable[[DescribeCluster.Answer, Activity, dict[str, str]], Answer]] = {

@@ -76,7 +76,8 @@ def pages() -> dict[str, str]:
     direct = list(defined(daemon.metrics))
     of_storage = [metric for metric in direct if metric[0].startswith('neo_storage_')]
     return with_tables('docs/reference/metrics.md', {
-        'cluster': listed(defined(prometheus.gauges), defined(prometheus.counters, 'counter'),
+        'cluster': listed(defined(prometheus.gauges), defined(prometheus.node_counters, 'counter'),
+                          defined(prometheus.counters, 'counter'),
                           defined(prometheus.histograms, 'histogram')),
         'policies': listed(defined(policy_metrics.policy_gauges), [
             ('neo_' + name, 'gauge', ['node'] if name in BY_NODE else [], help)

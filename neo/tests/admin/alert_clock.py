@@ -20,8 +20,8 @@ class Clock:
     def __init__(self) -> None:
         self.alerts, self.now = Alerts(), 0.0
 
-    def check(self, interrupted: Any = (), **options: Any) -> Alert | None:
-        return self.alerts.check(self.now, described(**options), interrupted=interrupted)
+    def check(self, interrupted: Any = (), begun: Any = (), **options: Any) -> Alert | None:
+        return self.alerts.check(self.now, described(**options), '', 0, interrupted, begun)
 
     def told(self, seconds: float, **options: Any) -> list[str]:
         """The first lines, while the cluster is like this."""
@@ -41,9 +41,9 @@ class Remembering(Clock):
     records: tuple[SentAlert, ...] = ()
     delivers = True
 
-    def check(self, interrupted: Any = (), **options: Any) -> Alert | None:
+    def check(self, interrupted: Any = (), begun: Any = (), **options: Any) -> Alert | None:
         self.alerts.learn(self.now, self.records)
-        alert = super().check(interrupted, **options)
+        alert = super().check(interrupted, begun, **options)
         if alert and self.delivers:
             self.records = merged(self.records, alert.records)
         return alert

@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from neo.admin import web
 from neo.admin.alert_polling import Watch
 from neo.admin.node import Admin
 from neo.cluster.monitoring import health
@@ -100,6 +101,44 @@ def test_the_machine_of_the_primary_and_of_the_first_sender_dies(site: Site) -> 
     site.sim.kill('S1', 'M1', 'A1')
     subject, = site.subjects()
     assert subject.startswith('WARNING: db1 is down (')
+
+
+def test_a_storage_that_keeps_crashing_is_one_mail(site: Site) -> None:
+    site.sim.run_for(1)                 # it is up at each check
+    for _ in range(8):
+        site.restart('S2')
+        site.sim.run_for(9)
+    id = site.sim.world.node('S2').id
+    assert site.mails == [('A1', 'WARNING: repeatedly: %s on db2 is down' % id)]
+    admin = site.sim.world.node('A1')
+    metrics, _, _ = web.metrics(admin.latest(), admin.activity, {})
+    assert 'neo_node_disconnections_total{node="%s"} 8' % id in metrics
+    assert site.subjects(80) == ['OK: %s on db2 is up again' % id]
+
+
+@pytest.mark.release
+def test_a_link_that_keeps_failing_is_one_mail(site: Site) -> None:
+    for _ in range(5):
+        site.sim.world.isolate('S2')
+        site.sim.run_for(10)
+        site.sim.world.network.mend_all()
+        site.sim.run_for(10)
+    (_, subject), = site.mails
+    assert subject.startswith('WARNING: repeatedly: %s on db2 is down'
+                              % site.sim.world.node('S2').id)
+
+
+def test_a_deploy_and_its_rollback_send_no_mail(site: Site) -> None:
+    world = site.sim.world
+    terms = set()
+    for name in ['S1', 'M1', 'S2', 'M2', 'S3', 'M3'] * 2:
+        terms.add(site.sim.primary().term)
+        world.machines[name].process.stop()
+        site.sim.run_for(4)
+        site.sim.restart(name)
+        site.sim.run_for(4)
+    assert len(terms) > 3
+    assert not site.mails + site.subjects(60)
 
 
 def test_a_problem_that_ends_while_no_admin_node_runs_gets_its_all_clear(site: Site) -> None:
