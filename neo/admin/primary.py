@@ -37,6 +37,7 @@ def refused(admin, peer, error, context):
 def masters_known(admin, peer, packet, request_id):
     peer.data = tuple(packet.sender)    # the name that was called may be out of date
     admin.seek.learn(packet, peer.address)
+    admin.seek.resolve_others(admin)
 
 
 @handles(NodesChanged, sender=MASTER)

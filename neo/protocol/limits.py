@@ -253,6 +253,7 @@ CLOCK_TOLERANCE = 300.0
 # -- times ----------------------------------------------------------------------------------
 CONNECT_TIMEOUT = 5.0
 SLOW_LOOKUP = 0.5               # seconds after which the last known addresses of a name are tried
+MAX_ADVANCE_LOOKUPS = 2 * MAX_MASTERS       # at a time, for two sites; each one takes a thread
 # After RECHECK_AFTER of silence, a peer's name is looked up again, and then at RECHECK_INTERVAL.
 RECHECK_AFTER, RECHECK_INTERVAL = 3.0, 1.0
 STALE_NAME = 60.0               # seconds for which a host name may still lead to its old address

@@ -77,6 +77,7 @@ class Driver:
         self._do = {
             events.Send: self._send, events.Broadcast: self._broadcast,
             events.Connect: lambda effect: self._caller.call(effect.address),
+            events.Resolve: lambda effect: self._caller.resolve(effect.addresses),
             events.Close: self._close, events.Raise: self._raise, events.Recheck: self._recheck,
             events.Later: lambda effect: self.later(effect.event),
             events.SetTimer: self._set_timer,

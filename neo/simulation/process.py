@@ -47,7 +47,7 @@ class Process:
         self._slice_comes = False
         self._effects = {
             events.Send: self._send, events.Connect: self._connect, events.Close: self._close,
-            events.Recheck: self._recheck,
+            events.Recheck: self._recheck, events.Resolve: lambda effect: None,
             events.Raise: self._raise, events.Later: lambda effect: self._comes(effect.event),
             events.SetTimer: self.set_timer, events.Log: self._log, events.Exit: self._exit,
             events.Broadcast: self._broadcast,

@@ -99,7 +99,9 @@ def state_changed(client, peer, packet, request_id):
 
 @handles(MastersKnown, sender=NodeKind.MASTER)
 def masters_known(client, peer, packet, request_id):
-    (peer.data or client).seek.learn(packet, peer.address)      # `data` is the Watch of a site
+    seek = (peer.data or client).seek       # `data` is the Watch of a site
+    seek.learn(packet, peer.address)
+    seek.resolve_others(client)
 
 
 @handles(HoldFinish, sender=NodeKind.MASTER)

@@ -7,9 +7,10 @@ from ...protocol.limits import MAX_MASTERS
 from ...protocol.packets import ListConfiguredMasters
 from ...protocol.types import ErrorCode, NodeKind
 from ..addresses import readable
+from . import events
 from .master_list import may_be_listed
 from .misdirection import Refusals
-from .node import handles
+from .node import Node, handles
 
 TIMER = 'primary'               # it comes when the next address is to be tried
 # Of what a master answers to who connects: nothing that trying again could change.  After any
@@ -109,7 +110,14 @@ class Seek:
         """Begin, or go on when the timer has come."""
         if self.since is None:
             self.since = node.now
+            self.resolve_others(node)
         node.connect(self.address)
+
+    def resolve_others(self, node: Node) -> None:
+        """Look up the other masters' hosts, so that a failover does not need the name server."""
+        others = tuple([address for address in self.masters if address[0] != self.address[0]])
+        if others:
+            node.batch.effects.append(events.Resolve(others))
 
     def failed(self, node, reason, final=False):
         """There is no primary at `address` (any more), and, if `final`, there will never be one for

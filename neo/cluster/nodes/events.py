@@ -46,6 +46,8 @@ Send = _slots('Send', 'connection', 'packet', 'request_id', doc='Nothing happens
 Broadcast = _slots('Broadcast', 'connections', 'shared', doc="""Send these Shared packets on each of
 the connections, whose peers all know them.""")
 Connect = _slots('Connect', 'address', doc='`(host, port)`; gives Connected or ConnectFailed.')
+Resolve = _slots('Resolve', 'addresses', doc="""Look up these hosts now, in case the name server
+fails before they are needed.  Gives no event.""")
 Close = _slots('Close', 'connection', doc='After all that was sent on it before.')
 Recheck = _slots('Recheck', 'connection', 'address', doc="""Gives Closed if `address`, to which the
 connection was made, now leads elsewhere.""")

@@ -15,7 +15,7 @@ from ..system.greenlets import OUT
 from ..timers import Timers
 from ..waker import Waker
 from .connection import Connection, tune
-from .host_addresses import Address, Candidates, NoNameServer, Reached
+from .host_addresses import Address, Candidates, NoNameServer, Reached, with_port
 
 # A connection attempt continues after a signal.
 UNDER_WAY = 0, errno.EINPROGRESS, errno.EINTR
@@ -102,7 +102,7 @@ class Caller:
     """Opens the connections that a node requests.
 
     `lookup(address, done)` calls `done(candidates, reason)`, possibly later and in another thread.
-    An unresponsive name server does not delay other addresses.  The last answer for each name is
+    An unresponsive name server does not delay other addresses.  The last answer for each host is
     remembered, however late it came, and stands in for a name server that is slow or down.
     """
 
@@ -114,14 +114,25 @@ class Caller:
         self._looked_up: deque[tuple[Question, Candidates, str | None]] = deque()
         self._attempts: dict[Attempt, Callable[[], None]] = {}      # the handler of its timeout
         self.reached = Reached()
-        self._known: dict[Address, Candidates] = {}     # the last result of each lookup
+        self._known: dict[str, Candidates] = {}     # the last result for each host, at any port
+        self._resolving: dict[str, Question] = {}   # lookups in advance, by host
+
+    def resolve(self, addresses: Sequence[Address]) -> None:
+        """Look up the hosts that are not known yet, without connecting."""
+        for address in addresses:
+            host = address[0]
+            if host in self._known or host in self._resolving:
+                continue
+            if len(self._resolving) < limits.MAX_ADVANCE_LOOKUPS:
+                question = self._resolving[host] = Question(address)
+                self._lookup(address, partial(self._found, question))
 
     def call(self, address: Address) -> None:
         """Start connecting; the node will receive Connected or ConnectFailed."""
         question = Question(address)
         question.late = partial(self._slow, question)
         self._questions.add(question)
-        timeout = limits.SLOW_LOOKUP if address in self._known else limits.CONNECT_TIMEOUT
+        timeout = limits.SLOW_LOOKUP if address[0] in self._known else limits.CONNECT_TIMEOUT
         self._driver.deadlines.set(question.late, clock.now() + timeout)
         self._lookup(address, partial(self._found, question))
 
@@ -130,22 +141,31 @@ class Caller:
         self._driver.waker.wake()
 
     def _slow(self, question: Question) -> None:
-        self._connect(question, self._known.get(question.address, []), 'the name lookup timed out')
+        self._connect_to_known(question, 'the name lookup timed out')
 
     def begin(self) -> None:
         """Connect to the addresses whose lookups have finished."""
         while self._looked_up:
             question, candidates, reason = self._looked_up.popleft()
+            host = question.address[0]
+            if self._resolving.get(host) is question:
+                del self._resolving[host]
             self.remember(question.address, candidates)
             if isinstance(reason, NoNameServer) and question in self._questions:
-                self._connect(question, self._known.get(question.address, []), reason)
+                self._connect_to_known(question, reason)
             for waiting in list(self._questions):
-                if waiting is question or candidates and waiting.address == question.address:
+                if waiting is question:
                     self._connect(waiting, candidates, reason)
+                elif candidates and waiting.address[0] == host:
+                    self._connect_to_known(waiting, reason)
 
     def remember(self, address: Address, candidates: Candidates) -> None:
         if candidates:
-            self._known[address] = candidates
+            self._known[address[0]] = candidates
+
+    def _connect_to_known(self, question: Question, reason: str | None) -> None:
+        host, port = question.address
+        self._connect(question, with_port(self._known.get(host, []), port), reason)
 
     def _connect(self, question: Question, candidates: Candidates, reason: str | None) -> None:
         self._questions.discard(question)

@@ -20,6 +20,11 @@ def resolve(address: Address, flags: int) -> Candidates:
     return [(family, sockaddr) for family, _type, _proto, _name, sockaddr in infos]
 
 
+def with_port(candidates: Candidates, port: int) -> Candidates:
+    """Return the same addresses with another port.  IPv6 addresses keep their scope."""
+    return [(family, (sockaddr[0], port, *sockaddr[2:])) for family, sockaddr in candidates]
+
+
 def lookup(address: Address, done: Callable[[Candidates, str | None], Any]) -> None:
     """Resolve an address, and call `done(candidates, reason)`: immediately for an IP address, and
     later, from another thread, for a name, because DNS may be slow."""

@@ -21,6 +21,7 @@ class Seeker(Node):
         super().__init__(random.Random(1))
         self.seek = Seek(masters)
         self.pauses, self.lines, self.tried = [], [], []
+        self.resolved = []
         self.now = 1000.0
         self.seek.connect(self)
         self.effects()
@@ -29,6 +30,8 @@ class Seeker(Node):
         for effect in self.ready().effects:
             if type(effect) is events.Connect:
                 self.tried.append(effect.address)
+            elif type(effect) is events.Resolve:
+                self.resolved += effect.addresses
             elif type(effect) is events.Log:
                 self.lines.append(effect.message)
             else:
@@ -48,6 +51,13 @@ def test_all_masters_are_tried_by_turns():
     seeker = Seeker(A, B, C)
     seeker.fail(times=6)
     assert seeker.tried == [A, B, C, A, B, C, A]
+
+
+def test_the_other_masters_are_looked_up_once_at_the_start() -> None:
+    seeker = Seeker(A, B, C, ('a', 4))
+    assert seeker.resolved == [B, C]
+    seeker.fail(times=6)
+    assert seeker.resolved == [B, C]
 
 
 def test_there_is_a_pause_after_each_round_and_they_grow():

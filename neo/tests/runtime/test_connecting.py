@@ -2,6 +2,8 @@
 import socket
 import threading
 import time
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 
@@ -30,13 +32,14 @@ def full_listener():
 class Reaching(Toy):
     """Connects to one name again and again, till somebody answers a Ping."""
 
-    def __init__(self, accepts=True):
+    def __init__(self, accepts=True, port=1):
         super().__init__()
+        self.port = port
         self.accepts = accepts
 
     def starting(self):
         self.began = time.monotonic()   # after the loop has collected the garbage of all tests
-        self.connect(('name', 1))
+        self.connect(('name', self.port))
 
     def step(self, now, event):
         super().step(now, event)
@@ -44,7 +47,7 @@ class Reaching(Toy):
         if kind is events.Connected:
             self.reply(event.connection, Ping(), 1)
         elif kind in (events.Closed, events.ConnectFailed):
-            self.connect(('name', 1))
+            self.connect(('name', self.port))
 
     def received(self, connection, packet, request_id):
         if self.accepts:
@@ -119,7 +122,7 @@ def test_a_name_server_that_does_not_answer_keeps_nobody_waiting(echo):
         if len(asked) > 1:
             lookup(address, asked[0])
             lookup(address, done)
-    node = Reaching()
+    node = Reaching(port=echo.address[1])
     started = time.monotonic()
     assert Loop(Records(), slow).run(node) == 0
     failed, = events_of(node, events.ConnectFailed)
@@ -145,13 +148,13 @@ def test_a_slow_name_server_does_not_prevent_connecting(echo, in_time):
                 self.exit(0)
             else:
                 self.hang_up(connection)
-                self.connect(('name', 1))
+                self.connect(('name', self.port))
 
     def slow(address, done):
         asked.append(done)
         if in_time and len(asked) == 1:
             lookup(address, done)
-    node = Twice()
+    node = Twice(port=echo.address[1])
     assert Loop(Records(), slow).run(node) == 0
     assert len(events_of(node, events.ConnectFailed)) == (0 if in_time else 1)
 
@@ -212,8 +215,72 @@ def test_known_addresses_stand_in_only_for_a_name_server_that_is_down(echo, reas
 
         def received(self, connection, packet, request_id):
             self.hang_up(connection)
-            self.connect(('name', 1)) if answers else self.exit(0)
+            self.connect(('name', self.port)) if answers else self.exit(0)
 
-    node = Twice()
+    node = Twice(port=echo.address[1])
     assert Loop(Records(), lambda *asked: answers.pop(0)(*asked)).run(node) == 0
     assert len(events_of(node, events.Connected)) == connections
+
+
+class FailingNameServer:
+    """Answers the first lookup with 127.0.0.1, and is down from then on."""
+
+    def __init__(self) -> None:
+        self.asked: list[host_addresses.Address] = []
+
+    def __call__(self, address: host_addresses.Address, done: Callable[..., None]) -> None:
+        self.asked.append(address)
+        if len(self.asked) == 1:
+            done([(socket.AF_INET, ('127.0.0.1', address[1]))], None)
+        else:
+            done([], host_addresses.NoNameServer('temporary failure'))
+
+
+class Once(Toy):
+    """Begins with these effects, and exits with 0 if it then connects to `address`."""
+
+    def __init__(self, address: host_addresses.Address, *effects: object) -> None:
+        super().__init__()
+        self.target = address
+        self.first = effects
+
+    def starting(self) -> None:
+        self.batch.effects += self.first
+        self.connect(self.target)
+
+    def step(self, now: float, event: Any) -> None:
+        if type(event) in (events.Connected, events.ConnectFailed) and event.address == self.target:
+            self.exit(int(type(event) is events.ConnectFailed))
+
+
+def test_a_known_host_is_reached_at_another_port(echo: Any) -> None:
+    with running(Echo()) as ((_, port), _loop, _status):
+        node = Once(('name', echo.address[1]), events.Connect(('name', port)))
+        assert Loop(Records(), FailingNameServer()).run(node) == 0
+
+
+def test_a_host_that_was_looked_up_in_advance_needs_no_name_server(echo: Any) -> None:
+    address = 'name', echo.address[1]
+    name_server = FailingNameServer()
+    node = Once(address, events.Resolve([address]), events.Resolve([address]))
+    assert Loop(Records(), name_server).run(node) == 0
+    assert name_server.asked == [address, address]      # once in advance, once to connect
+
+
+def test_lookups_in_advance_are_bounded_and_delay_nothing(echo: Any) -> None:
+    unanswered = []
+
+    def lookup(address: host_addresses.Address, done: Callable[..., None]) -> None:
+        if address == echo.address:
+            host_addresses.lookup(address, done)
+        else:
+            unanswered.append(address)
+
+    node = Once(echo.address, events.Resolve([('name%d' % number, 1) for number in range(100)]))
+    assert Loop(Records(), lookup).run(node) == 0
+    assert len(unanswered) == limits.MAX_ADVANCE_LOOKUPS
+
+
+def test_another_port_keeps_the_scope_of_an_address() -> None:
+    found = host_addresses.with_port([(socket.AF_INET6, ('fe80::1', 1, 0, 3))], 2)
+    assert found == [(socket.AF_INET6, ('fe80::1', 2, 0, 3))]

@@ -61,7 +61,7 @@ class Driven:
         self._do = {
             events.Send: self.sends, events.Connect: self.connects, events.Close: self.closes,
             events.Raise: lambda effect: None, events.Broadcast: self.broadcasts,
-            events.Recheck: lambda effect: None,
+            events.Recheck: lambda effect: None, events.Resolve: lambda effect: None,
             events.Later: lambda effect: self._later.append([effect.event]),
             events.SetTimer: self.sets_timer, events.Log: self.logs, events.Exit: self.exits}
         self.drive(node)
