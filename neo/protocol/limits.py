@@ -250,6 +250,14 @@ OID_MARGIN = 1 << 30
 # is ahead it is not used for tids.
 CLOCK_TOLERANCE = 300.0
 
+# -- the log of a daemon --------------------------------------------------------------------
+LOG_BUFFER = 1024 * KiB         # bytes that wait for a blocked log; older lines are dropped
+LOG_WAIT = 0.1                  # seconds for which a daemon waits until one line is written
+# All such waits together take this share of the time at most, after a burst of so many seconds.
+LOG_WAIT_SHARE = 0.01
+LOG_WAIT_BURST = 1.0
+LOG_EXIT_WAIT = 5.0             # for the last lines; a longer wait would delay the restart
+
 # -- times ----------------------------------------------------------------------------------
 CONNECT_TIMEOUT = 5.0
 SLOW_LOOKUP = 0.5               # seconds after which the last known addresses of a name are tried

@@ -13,6 +13,7 @@ from ..platforms import exit_if_unsupported
 
 # These pass millions of records, which hold no cycles.
 COPYING = 'neobackup', 'neomigrate'
+DAEMONS = 'neomaster', 'neostorage', 'neoadmin'
 YOUNG_OBJECTS = 20_000          # between two garbage collections
 KEPT_HEAP = 4 << 20             # bytes
 
@@ -48,10 +49,10 @@ def run(command: str) -> int:
     except KeyboardInterrupt:           # a daemon that was still starting
         return 128 + signal.SIGINT
     except Exception:
-        from ..runtime.system import journal
-        if not journal.is_journal(sys.stderr):
+        from ..runtime.system import journal, logs
+        if command not in DAEMONS and not journal.is_journal(sys.stderr):
             raise
-        journal.report(traceback.format_exc().rstrip(), logging.CRITICAL)
+        logs.report(traceback.format_exc().rstrip(), logging.CRITICAL)
         return 1
 
 

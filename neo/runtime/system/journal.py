@@ -24,10 +24,14 @@ def with_priority(text: str, level: int) -> str:
     return '\n'.join('<%d>%s' % (priority, line) for line in text.split('\n'))
 
 
+def for_stderr(text: str, level: int) -> str:
+    """Return the text with its priority if stderr is the journal."""
+    return with_priority(text, level) if is_journal(sys.stderr) else text
+
+
 def report(text: str, level: int) -> None:
     """Print a message to stderr."""
-    print(with_priority(text, level) if is_journal(sys.stderr) else text,
-          file=sys.stderr, flush=True)
+    print(for_stderr(text, level), file=sys.stderr, flush=True)
 
 
 class Handler(logging.StreamHandler):

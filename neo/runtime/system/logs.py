@@ -1,13 +1,17 @@
 """Logging of daemons: a record is a line with time, node and level; tracebacks follow theirs, or
 are part of it in JSON."""
 import logging
+import os
 import sys
 import time
+from collections.abc import Callable
 from datetime import datetime, timezone
+from typing import TextIO
 
 from ...cluster.formatting import json_text, printable
 from ...disk import open_as_owner
 from . import journal
+from .log_writer import LogWriter
 
 
 class Formatter(logging.Formatter):
@@ -49,6 +53,47 @@ class _Json(_Formatter):
         return json_text(found)
 
 
+class _Handler(journal.Handler):
+    """Passes records to a LogWriter."""
+
+    def __init__(self, stream: TextIO, open_again: Callable[[], TextIO] | None) -> None:
+        super().__init__(stream)
+        self.writer = LogWriter(stream, self.describe, open_again)
+        self._process = os.getpid()
+
+    def describe(self, level: int, message: str, created: float) -> str:
+        return self.format(logging.makeLogRecord({
+            'levelno': level, 'levelname': logging.getLevelName(level), 'msg': message,
+            'created': created, 'msecs': created % 1 * 1000}))
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if self._process != os.getpid():
+            # A reader process has neither the thread nor the log file of its storage.
+            self._process = os.getpid()
+            self.writer = LogWriter(sys.stderr, self.describe)
+        try:
+            text = self.format(record)
+        except Exception as error:      # `handleError` would write to stderr, and could block
+            text = self.describe(logging.ERROR, 'cannot log the message of %s:%d: %r' % (
+                record.pathname, record.lineno, error), record.created)
+        self.writer.write(text, record.created)
+
+    def flush(self) -> None:
+        """Leave the stream to the writer."""
+
+    def close(self) -> None:
+        if self._process == os.getpid():
+            self.writer.close()
+        super().close()
+
+
+def report(text: str, level: int) -> None:
+    """Print a message to stderr, but give up after LOG_EXIT_WAIT if that is blocked."""
+    writer = LogWriter(sys.stderr)
+    writer.write(journal.for_stderr(text, level), time.time())
+    writer.close()
+
+
 class Log:
     """The log of one daemon.
 
@@ -59,8 +104,12 @@ class Log:
     def __init__(self, name, logfile=None, verbose=False, as_json=False):
         self.name = name
         self._file = logfile
-        self._stream = self._open() if logfile else None
-        self._handler = journal.Handler(self._stream or sys.stderr)
+        if logfile:
+            self._handler = _Handler(self._open(), self._open)
+            self._stderr = LogWriter(sys.stderr)
+        else:
+            self._handler = _Handler(sys.stderr, None)
+            self._stderr = self._handler.writer
         self._handler.setFormatter((_Json if as_json else _Formatter)(self))
         self._root = logging.getLogger()
         self._root.addHandler(self._handler)
@@ -74,25 +123,16 @@ class Log:
 
     def reopen(self):
         """Go on in a new file of the same name, after the old one has been moved away."""
-        if self._file is None:
-            return
-        try:
-            stream = self._open()
-        except OSError as error:
-            self(logging.ERROR, 'cannot reopen the log file: %s' % error)
-            return
-        self._handler.setStream(stream)
-        self._stream.close()
-        self._stream = stream
+        self._handler.writer.reopen()
 
     def fail(self, message, exc_info=False):
         """Why the daemon stops: one line on stderr, wherever the log goes."""
         self._root.critical(message, exc_info=exc_info)
         if self._file is not None or exc_info:
-            journal.report(printable('%s: %s' % (self.name, message)), logging.CRITICAL)
+            text = printable('%s: %s' % (self.name, message))
+            self._stderr.write(journal.for_stderr(text, logging.CRITICAL), time.time())
 
     def close(self):
         self._root.removeHandler(self._handler)
-        self._handler.flush()
-        if self._stream is not None:
-            self._stream.close()
+        self._handler.close()
+        self._stderr.close()

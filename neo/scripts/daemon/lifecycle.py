@@ -16,8 +16,7 @@ from ...runtime.daemon.service_manager import ServiceManager
 from ...runtime.network.listening import ListenError
 from ...runtime.security.protection import ProtectionError, protection
 from ...runtime.security.tls import ACCEPT, CONNECT, ONLY
-from ...runtime.system import journal
-from ...runtime.system.logs import Log
+from ...runtime.system.logs import Log, report
 from ...storage.engine.interface import EngineError
 from ..arguments import keep_private
 from . import metrics, renamed_host, standby
@@ -36,7 +35,7 @@ def run_daemon(daemon, description, arguments, check, make, listen=metrics.liste
     try:
         options = read(daemon, description, arguments)
         for hint in options.settings.hints:
-            journal.report('%s: %s' % (daemon, hint), logging.WARNING)
+            report('%s: %s' % (daemon, hint), logging.WARNING)
         secured = protection(options.ca, options.cert, options.key, options.secret_file,
                              options.tls or ONLY)
         advertising.complete(options)
@@ -66,7 +65,7 @@ def run_daemon(daemon, description, arguments, check, make, listen=metrics.liste
         reason = '%s: %s' % (e.filename, e.strerror) if e.filename else e
     if options is not None:
         reason = options.settings.explained(str(reason))
-    journal.report('%s: %s' % (daemon, one_line(reason)), logging.ERROR)
+    report('%s: %s' % (daemon, one_line(reason)), logging.ERROR)
     return status
 
 
