@@ -12,6 +12,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from stat import S_ISFIFO
 from typing import NamedTuple, TextIO
 
 from ...protocol import limits
@@ -25,6 +26,13 @@ Describe = Callable[[int, str, float], str]
 class Line(NamedTuple):
     data: bytes                 # one record, with its traceback and its last newline
     created: float
+
+
+def _is_pipe(stream: TextIO) -> bool:
+    try:
+        return S_ISFIFO(os.fstat(stream.fileno()).st_mode)
+    except (OSError, ValueError):
+        return False
 
 
 class WaitBudget:
@@ -60,6 +68,7 @@ class LogWriter:
                  open_again: Callable[[], TextIO] | None = None) -> None:
         self._stream = stream
         self._encoding = stream.encoding or 'utf-8'
+        self._is_pipe = _is_pipe(stream)
         self._describe = describe
         self._open_again = open_again
         self._budget = WaitBudget()
@@ -86,7 +95,9 @@ class LogWriter:
             self._lines.append(line)
             self._size += len(line.data)
             while self._size > limits.LOG_BUFFER and len(self._lines) > 1:
-                self._count_dropped(self._pop())
+                oldest = self._lines.popleft()
+                self._size -= len(oldest.data)
+                self._count_dropped(oldest)
             self._submit()
 
     def reopen(self) -> None:
@@ -128,25 +139,9 @@ class LogWriter:
             self._thread = thread
         return True
 
-    def _pop(self) -> Line:
-        line = self._lines.popleft()
-        self._size -= len(line.data)
-        return line
-
     def _count_dropped(self, line: Line) -> None:
         self._dropped += 1
         self._dropped_at = max(self._dropped_at, line.created)
-
-    def _take_batch(self) -> list[Line]:
-        """Remove as many lines as a pipe takes atomically: other daemons may share it."""
-        batch: list[Line] = []
-        size = 0
-        while self._lines:
-            size += len(self._lines[0].data)
-            if batch and size > select.PIPE_BUF:
-                break
-            batch.append(self._pop())
-        return batch
 
     # -- in the thread ----------------------------------------------------------------------
     def _run(self) -> None:
@@ -155,7 +150,7 @@ class LogWriter:
                 self._must_reopen = False
                 self._reopen()
             self._write_batch()
-            if self._budget.is_used_up and self._size < select.PIPE_BUF:
+            if self._budget.is_used_up:
                 time.sleep(BATCH_DELAY)
         if self._open_again is not None:
             with suppress(OSError):
@@ -185,7 +180,9 @@ class LogWriter:
 
     def _write_batch(self) -> None:
         with self._has_work:
-            batch = self._take_batch()
+            batch = list(self._lines)
+            self._lines.clear()
+            self._size = 0
             dropped = self._dropped
             dropped_at = self._dropped_at
         notice = 'dropped %d lines of this log: its reader or its disk did not take them' % dropped
@@ -217,9 +214,19 @@ class LogWriter:
                 self._send_some(b'\n')
                 self._is_mid_line = False
             while written < len(data):
-                written += self._send_some(data[written:])
+                written += self._send_some(self._next_piece(data, written))
                 self._is_mid_line = not data.endswith(b'\n', 0, written)
         return written
+
+    def _next_piece(self, data: bytes, start: int) -> bytes:
+        """Return the bytes for one write.  Other daemons may share a pipe, so it gets as many whole
+        lines as it takes atomically."""
+        if not self._is_pipe:
+            return data[start:]
+        end = data.rfind(b'\n', start, start + select.PIPE_BUF) + 1
+        if not end:                     # a long line
+            end = data.index(b'\n', start) + 1
+        return data[start:end]
 
     def _send_some(self, data: bytes) -> int:
         # Python's own buffer is bypassed: a thread that hangs with its lock would block the exit.
