@@ -21,17 +21,9 @@ from neo.runtime.system.log_writer import LogWriter
 from neo.runtime.system.logs import Log
 
 from ..daemons import DEADLINE, wait_for
+from ..pipes import fill
 
 DROPPED = r'dropped (\d+) lines of this log'
-
-
-def fill(descriptor: int) -> None:
-    """Write empty lines until a pipe or a socket is full."""
-    os.set_blocking(descriptor, False)
-    with suppress(BlockingIOError):
-        while True:
-            os.write(descriptor, b'\n' * 4096)
-    os.set_blocking(descriptor, True)
 
 
 class Collector:
