@@ -291,16 +291,17 @@ class Storage(ZodbBase):
         return True                     # without asking for the length
 
     def __len__(self) -> int:
-        """Return the number of objects."""
+        """Return the number of objects; during an outage, the last known one."""
         return self._measure()[0]
 
     def getSize(self) -> int:
-        """Return the size of the database in bytes, counting one copy."""
+        """Return the size of the database in bytes, counting one copy; during an outage, the last
+        known one."""
         return self._measure()[1]
 
     def _measure(self) -> Any:
         self._ledger.settle()
-        return self._access.run(lambda core: core.measure())
+        return self._access.run(lambda core: core.estimate_size())
 
     def cache_statistics(self) -> dict[str, int]:
         """Return a dict of the cache's counters."""

@@ -38,6 +38,12 @@ class Internals:
         """Ask the primary for the last tid.  The table is then at least as new."""
         return self.access.run(lambda core: core.sync())
 
+    def measure(self) -> tuple[int, int]:
+        """Return the current `(objects, bytes)`.  Unlike `len` and `getSize`, wait for the cluster
+        or raise ClusterUnavailable."""
+        objects, size, _used = self.access.run(lambda core: core.measure())
+        return objects, size
+
     def ask(self, request: Any) -> Any:
         """Return the primary's answer to a request that can be repeated."""
         return self.access.run(lambda core: core.attempt(Question(request)))

@@ -63,7 +63,8 @@ class Refresh:
         with reading(source):
             self._verify(source)
         masters = parse_list(self._options.masters)
-        about = outline(masters, destination.retry(destination.storage.getSize), found.last_tid)
+        _, size = destination.retry(destination.storage.internals.measure)
+        about = outline(masters, size, found.last_tid)
         guard(self._options, self._options.cluster, '%s\n%s' % (loss, about))
         if self._stop():                # after an attempt to resume, Ctrl-C raises nothing
             raise Declined(UNCHANGED)

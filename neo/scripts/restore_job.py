@@ -295,8 +295,8 @@ class RestoreJob:
                 result = '%s would be restored' % objects
             else:
                 if restore.wanted[self.options.object].exists:
-                    about = outline(cluster.masters, cluster.storage.getSize(),
-                                    cluster.read_state().last)
+                    _, size = cluster.storage.internals.measure()
+                    about = outline(cluster.masters, size, cluster.read_state().last)
                     guard(self.options, cluster.name, 'object %#x would be overwritten from a'
                           ' backup of cluster %s\n%s'
                           % (self.options.object, branch.files[0].cluster, about))

@@ -145,6 +145,12 @@ class Client(ClientNode):
         """Result: `(objects, bytes, used bytes or None)`."""
         return self.attempt(database_size.Measurement())
 
+    def estimate_size(self) -> Operation:
+        """Result: as for `measure`, but the last known one, if any, during an outage."""
+        if self.last_size is None:
+            return self.measure()
+        return self.attempt(database_size.SizeEstimate())
+
     def order_pack(self, tid, collected=0, past=None, garbage=False):
         """Let storages remove what is not needed to read the history as of `tid` or later, and what
         was collected up to `collected`: nothing up to then refers to it, as was found in this

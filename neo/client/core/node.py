@@ -113,6 +113,8 @@ class ClientNode(Node):
         self.prefetches = Prefetches()
         self.told = Invalidations()
         self.invalidations = self.told.queue
+        self.last_size = None           # the result of the last Measurement
+        self.overdue_measurement = None     # still under way, although its caller has given up
         # transactions
         self.transactions: dict[int, Transaction] = {}  # by ttid, until aborted or finished
         self.completed = []             # Operations
@@ -148,6 +150,7 @@ class ClientNode(Node):
             self.sites.inherit(former.sites)
         self.outcomes.inherit(legacy)
         self.lineage = former.lineage
+        self.last_size = former.last_size
         if unsettled:
             self.holds = former.holds
         else:

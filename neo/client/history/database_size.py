@@ -1,11 +1,23 @@
 """The number of objects and bytes in the cluster, as its storages measure them."""
 from collections.abc import Sequence
+from typing import Any, Protocol
 
 from ...protocol.packets import Measure
 from ...protocol.types import ClusterState
 from ..core.operation import Operation
-from ..exception import RequestRefused
+from ..exception import ClusterUnavailable, RequestRefused
 from ..load.failover import Fetcher, Read
+
+SIZE_TIMEOUT = 2.0              # seconds until the last known size is returned, and up to LOOK more
+
+
+class Measurer(Fetcher, Protocol):
+    """The client, as it is needed to remember the size."""
+
+    last_size: tuple[Any, ...] | None
+    overdue_measurement: Operation | None
+    started_at: float
+    lost_at: float
 
 
 class MeasureStorage(Read):
@@ -82,3 +94,60 @@ class Measurement(Operation):
         if not self.parts:
             self.succeed(client, tuple(None if None in values else round(sum(values) / self.copies)
                                        for values in zip(*self.answers)))
+
+    def finished(self, client: Measurer) -> None:
+        if self.error is None:
+            client.last_size = self.result
+
+
+class EstimateMeasurement(Measurement):
+    """Continues after its estimate has ended, so that a slow cluster still updates the size."""
+
+    __slots__ = 'estimate',
+    internal = True
+
+    def __init__(self, estimate: 'SizeEstimate') -> None:
+        super().__init__()
+        self.estimate = estimate
+
+    def finished(self, client: Measurer) -> None:
+        super().finished(client)
+        if client.overdue_measurement is self:
+            client.overdue_measurement = None
+        if self.error is None or isinstance(self.error, ClusterUnavailable):
+            self.estimate.succeed(client, client.last_size)
+        else:
+            self.estimate.fail(client, self.error)
+
+
+class SizeEstimate(Operation):
+    """Result: that of a new Measurement if it comes soon, otherwise `client.last_size`, which must
+    be known.  A monitoring page asks for the size, and is needed most during an outage."""
+
+    __slots__ = '_measurement',
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._measurement: Operation | None = None
+
+    def resume(self, client: Measurer) -> None:
+        # A failover, or the first connection after a fork, is worth a short wait.
+        is_down = client.phase != ClusterState.RUNNING and (
+            client.now - max(client.started_at, client.lost_at) >= SIZE_TIMEOUT)
+        if is_down or client.overdue_measurement is not None:
+            self.succeed(client, client.last_size)
+        else:
+            self._measurement = client.attempt(EstimateMeasurement(self))
+
+    def lacks(self, client: Measurer) -> None:
+        return None                     # the measurement logs what it waits for
+
+    def patience(self, client: Measurer) -> float:
+        return SIZE_TIMEOUT
+
+    def expired(self, client: Measurer) -> None:
+        client.overdue_measurement = self._measurement
+        self.succeed(client, client.last_size)
+
+    def finished(self, client: Measurer) -> None:
+        self._measurement = None        # the two refer to each other

@@ -10,7 +10,8 @@ from ZODB.POSException import ConflictError
 from ZODB.utils import load_current, p64, z64
 
 from ...client.exception import FailedAfterVote, NEOStorageError
-from ..daemons import wait_for
+from ...client.history import database_size
+from ..daemons import Cluster, wait_for
 from .calls import SOON, TWO_EQUAL, begin, commit, retried, soon
 
 
@@ -57,6 +58,25 @@ def test_is_connected_follows_the_cluster(cluster):
     wait_for(storage.is_connected, 'the client reconnects')
     storage.close()
     assert storage.is_connected() is storage.is_connected(test=True) is False
+
+
+@pytest.mark.parametrize('how', ['killed', pytest.param('frozen', marks=pytest.mark.release)])
+def test_the_last_size_is_returned_during_an_outage(
+        cluster: Cluster, how: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    storage = cluster.client()
+    commit(storage, (z64, z64, b'data'))
+    size = storage.getSize()
+    with monkeypatch.context() as limit:
+        limit.setattr(database_size, 'SIZE_TIMEOUT', 0)
+        for daemon in cluster.daemons:
+            daemon.signal(signal.SIGSTOP if how == 'frozen' else signal.SIGKILL)
+        with soon():
+            assert (len(storage), storage.getSize()) == (1, size)
+    cluster.kill()
+    cluster.start()
+    retried(commit, storage, (p64(1), z64, b'more'))
+    assert storage.internals.measure()[0] == 2
+    assert len(storage) == 2
 
 
 def test_calls_without_a_cluster_end(cluster):
