@@ -49,6 +49,7 @@ class BeginAgain(Begin):
                 self.result.promise, promise.holder = promise, self.result
             self.result.reservation = self.previous.reservation
             self.result.took += self.previous.took
+            self.result.gil += self.previous.gil
             self.result.took_to_conflict = self.previous.took_to_conflict
             if self.previous.is_routed:
                 # From here on, a pack cannot remove what an undo restores.

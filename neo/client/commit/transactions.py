@@ -17,6 +17,7 @@ from ...protocol.types import (Ballot, Imported, Metadata, NodeKind, ObjectSeria
                                Ticket)
 from ...protocol.versions import NEO_2_3, NEO_2_6
 from ..core.id_blocks import Allocator
+from ..core.metrics_and_slow_log import SHOWN
 from ..core.operation import DONE, Operation, failed, succeeded
 from ..core.sites.state import OTHER_SITE
 from ..exception import (ClusterUnavailable, NEOStorageError, PrimaryLost, ReadOnlyError,
@@ -101,6 +102,7 @@ class Transaction:
         self.operation: Waiting | None = None   # what the application waits for
         self.waited = 0.0               # seconds spent waiting for missing nodes …
         self.took = 0.0                 # … and for any reason
+        self.gil = 0.0                  # the part of `took` that is known to be waits for the GIL
         self.took_to_conflict = 0.0     # `took` at its last conflict
         self.importing: Importing | None = None         # that it belongs to
         self.imports: tuple[Imported, ...] = ()         # one for each imported transaction
@@ -530,7 +532,10 @@ class Waiting(Operation):
 
     def finished(self, client: Committer) -> None:
         self.transaction.worked = client.now
-        self.transaction.took += client.now - self.since
+        seconds = client.now - self.since
+        self.transaction.took += seconds
+        if seconds >= SHOWN:
+            self.transaction.gil += client.slow.gil(client, seconds)
         if self.transaction.importing is not None:
             self.transaction.importing.vote_ended(client, self)
 

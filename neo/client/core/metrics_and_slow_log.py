@@ -1,6 +1,6 @@
 """What a client reports to the primary: activity, backups, conflicts and slow operations."""
 from collections import deque
-from collections.abc import Container, Sequence
+from collections.abc import Callable, Container, Sequence
 from math import inf
 from typing import Any, Protocol
 
@@ -22,6 +22,9 @@ TIMER = 'conflicts'
 PAUSE = 1.0                     # seconds between two log lines about slow operations
 MB = 1e6
 SHOWN = 0.005                   # seconds: a part that took less would read 0.00 s
+# Above this share of measured waits for the GIL, busy threads may have caused the remainder too.
+CONTENDED = 0.03
+GIL = 'GIL or paused process'
 NOTHING = Spent(0, 0, 0)
 
 
@@ -47,6 +50,7 @@ class Timed(Protocol):
     waited: float
     took: float
     took_to_conflict: float
+    gil: float
     last_vote: tuple[str | None, Spent | None]
     behind: tuple[str | None, int]
 
@@ -170,6 +174,8 @@ class Slow:
 
     def __init__(self, after: float) -> None:
         self.after = after or inf
+        # Returns the seconds between two times in which the client was kept from running.
+        self.gil_within: Callable[[float, float], float] = lambda start, end: 0.0
         self._latest: deque[SlowOperation] = deque(maxlen=SLOW_OF_CLIENT)
         self._logged = -inf             # when one was last logged
         self._unlogged = 0              # how many were not logged since
@@ -178,6 +184,10 @@ class Slow:
         latest = tuple(self._latest)
         self._latest.clear()
         return latest
+
+    def gil(self, client: Member, seconds: float) -> float:
+        """Return how much of the last `seconds` the client has at least waited for the GIL."""
+        return self.gil_within(client.now - seconds, client.now)
 
     def commit(self, client: Metered, transaction: Timed, finish: float | None = None,
                slowest: str | None = None, lock: float = 0.0, spent: Spent | None = None,
@@ -199,8 +209,11 @@ class Slow:
         elif storage is not None:
             where += ', %s last' % storage + _parts(
                 before, (voting or NOTHING)._replace(lock=waited), behind,
-                bool(transaction.without or transaction.waited))
+                bool(transaction.without or transaction.waited), transaction.gil)
         where += '; not committed' if finish is None else '; %.2f s to finish' % finish
+        if finish is not None:
+            # The primary has measured `lock`, whatever this process did meanwhile.
+            where += _gil_share(min(self.gil(client, finish), finish - lock))
         if slowest is not None:
             where += ', %.2f s of it on %s' % (lock, slowest) + _parts(lock, spent)
         if failure:
@@ -225,12 +238,16 @@ class Slow:
         where += _stalled(client, load.peer, seconds, load.tried or ())
         if load.peer is not None:
             where += _parts(seconds - load.for_reader, load.spent,
-                            missed=bool(load.tried or load.waited))
+                            missed=bool(load.tried or load.waited),
+                            gil=self.gil(client, seconds - load.for_reader))
+        else:
+            where += _gil_share(self.gil(client, seconds))
         self._read(client, load.id, class_name(encoding, data), where, seconds)
 
     def read_by_reader(self, client: Metered, entry: Entry, peer: Peer, seconds: float) -> None:
-        self._read(client, entry.oid, class_name(entry.encoding, entry.data),
-                   'from a reader of %s' % peer.id + _stalled(client, peer, seconds), seconds)
+        where = 'from a reader of %s' % peer.id + _stalled(client, peer, seconds)
+        where += _gil_share(self.gil(client, seconds))
+        self._read(client, entry.oid, class_name(entry.encoding, entry.data), where, seconds)
 
     def _read(self, client: Metered, oid: int, name: str, where: str, seconds: float) -> None:
         self._add(client, 'read of object %#x%s' % (oid, name and ' (%s)' % name),
@@ -258,17 +275,29 @@ def _stalled(client: Metered, source: Peer | None, seconds: float,
     return ', while %s stalled' % ', '.join(ids) if ids else ''
 
 
+def _gil_share(seconds: float) -> str:
+    return ' (%.2f s %s)' % (seconds, GIL) if seconds >= SHOWN else ''
+
+
 def _parts(seconds: float, spent: Spent | None, behind: str | None = None,
-           missed: bool = False) -> str:
+           missed: bool = False, gil: float = 0.0) -> str:
     """Break `seconds` down, into parts that never exceed it whatever storages claim.  Time that no
-    storage has measured is attributed to the network or a queue, unless nodes were `missed`."""
+    storage has measured is attributed to the waits for the `gil`, and then to the network or a
+    queue, unless nodes were `missed`."""
+    if missed:
+        remainder = 'for missing nodes'
+    elif gil > CONTENDED * seconds:
+        remainder = 'network, queue or GIL'
+    else:
+        remainder = 'network or queue'
     lock, disk, fsync = [microseconds / 1e6 for microseconds in spent or NOTHING]
     found = []
     claimed = {
         'for a lock held by %s' % (behind or 'others'): lock,
         'disk': disk,
         'fsync': fsync,
-        'for missing nodes' if missed else 'network or queue': inf,
+        GIL: gil,
+        remainder: inf,
     }
     for name, part in claimed.items():
         part = min(part, seconds)

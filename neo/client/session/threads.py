@@ -79,6 +79,7 @@ class ThreadAccess(Access):
         readers = threads.attached = ReadConnections(core, threads, protection, self._log)
         core.prefetches.readers = BackgroundReads(readers, threads)
         core.links.awake_since = threads.awake_since
+        core.slow.gil_within = threads.gil_delays.within
         return Session(core, threads, readers)
 
     def later(self, function):

@@ -14,6 +14,7 @@ import _thread
 import logging
 import threading
 from collections.abc import Callable
+from math import inf
 from typing import Any
 
 from ..system import clock
@@ -76,14 +77,19 @@ class Background(Reading):
         try:
             while self.end is None and not is_exiting():
                 self._awake_since, self._round_began = self.awake_since(), clock.now()
+                self.gil_delays.expect_in(inf)      # listeners may take any time
                 self._deliver()
+                self.gil_delays.expect_in(0)
                 if only_forks():
                     self._do_in_background(self._shut, 1, 'this process only forks others')
                 elif self._do_in_background(self._is_needed):
                     self._serve_once()
                     rest = IDLE
                 elif self.end is None:
-                    called = self._standby.acquire(timeout=NAP if is_master() else rest)
+                    timeout = NAP if is_master() else rest
+                    self.gil_delays.expect_in(timeout)
+                    called = self._standby.acquire(timeout=timeout)
+                    self.gil_delays.expect_in(0)
                     rest = IDLE if called else min(2 * rest, LONG)
         finally:
             if is_exiting() and self.end is None:
@@ -113,7 +119,10 @@ class Background(Reading):
         until = min(self._poll_until, self.node.now + NAP)
         if self._has_news():            # another thread read it just before this one took over
             until = min(until, clock.now() + IDLE)
-        self._driver.wait([self._background_waker], max(0, until - clock.now()))
+        timeout = max(0, until - clock.now())
+        self.gil_delays.expect_in(timeout)
+        self._driver.wait([self._background_waker], timeout)
+        self.gil_delays.expect_in(0)
         self._background_waker.drain()
         self._do_in_background(self._process_in_background)
 

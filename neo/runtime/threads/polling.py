@@ -10,6 +10,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from ..system import clock
+from .gil_delays import GilDelays
 from .guarded import Guarded
 
 if TYPE_CHECKING:
@@ -53,6 +54,7 @@ class Reading(Guarded):
         self._seen = -1, 0.0            # that count at the last check, and since when
         self._background: Any = None    # a Waiter, while that thread runs
         self._background_waker: Any = None              # interrupts its poll
+        self.gil_delays = GilDelays()
 
     def _start_background(self) -> None:
         raise NotImplementedError
@@ -84,6 +86,7 @@ class Reading(Guarded):
             return
         if reader is None or reader is self._background:
             if reader is not None and self._polls:
+                self.gil_delays.wake_early(self.node.now)
                 self._background_waker.wake()
             self._give_reading(waiter)
         elif reader.thread == waiter.thread:

@@ -123,6 +123,39 @@ def test_a_read_that_the_disk_has_kept() -> None:
     assert told(c).slow[0].where == 'from S1: 1.90 s disk, 0.10 s network or queue'
 
 
+@pytest.mark.parametrize('gil, where', [
+    (.02, '0.50 s disk, 0.02 s GIL or paused process, 1.48 s network or queue'),
+    (1.4, '0.50 s disk, 1.40 s GIL or paused process, 0.10 s network, queue or GIL'),
+    (2, '0.50 s disk, 1.50 s GIL or paused process')])
+def test_a_read_that_has_waited_for_the_gil(gil: float, where: str) -> None:
+    c, storage = up()
+    c.client.slow.gil_within = lambda start, end: gil
+    c.load(1)
+    later(c, 2)
+    _, answer = storage.hears(Load)
+    answer(Load.Answer(1, 5, None, 0, checksum(b'x'), b'x', None, (), (), Spent(0, 500_000, 0)))
+    assert told(c).slow[0].where == 'from S1: ' + where
+
+
+def test_a_commit_counts_the_gil_only_while_it_waits() -> None:
+    c, storage = up()
+    c.client.slow.gil_within = lambda start, end: (end - start) / 2
+    txn = c.begin()
+    c.do('store', txn, record(1, 5))
+    later(c, 100)
+    c.do('vote', txn, METADATA)
+    later(c, 2)
+    storage.votes()
+    later(c, 100)
+    c.do('finish', txn)
+    later(c, 1)
+    _, answer = c.master.hears(Finish)
+    answer(Finish.Answer(txn.ttid, 20, 'S1', 800_000, Spent(0, 0, 800_000)))
+    assert told(c).slow[0].where == (
+        '2.00 s to store and vote, S1 last: 1.00 s GIL or paused process, 1.00 s network, queue or'
+        ' GIL; 1.00 s to finish (0.20 s GIL or paused process), 0.80 s of it on S1: 0.80 s fsync')
+
+
 def test_time_without_a_primary_counts() -> None:
     c, storage = up()
     txn = c.begin()
