@@ -41,6 +41,7 @@ def masters_known(admin, peer, packet, request_id):
         return
     peer.data = tuple(packet.sender)    # the name that was called may be out of date
     admin.seek.learn(packet, peer.address)
+    admin.seek.resolve_others(admin)
 
 
 @handles(NodesChanged, sender=MASTER)
