@@ -112,3 +112,11 @@ def test_lost_connections(waits: list[float], pause: float, is_flapping: bool,
     assert not node.delays.is_flapping(node.now)
     node.loses(5, then=1, is_planned=True)
     assert not node.delays.is_flapping(node.now)
+
+
+def test_silence_after_a_huge_write_is_no_stall() -> None:
+    node = Probed()
+    for _ in range(2):
+        node.answers(.001, 1, Excuses(worked=30))
+        node.loses(5, then=10)
+    assert not node.delays.stalls(node.now)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import ZODB
+from BTrees.IOBTree import IOBTree
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 
@@ -124,11 +125,11 @@ def test_a_hard_disk_beside_faster_ones_is_not_excluded_for_heavy_work(tmp_path:
             heap = connection.root.heap = PersistentMapping()
         for _ in range(3):              # huge commits, and garbage for the pack
             with db.transaction() as connection:
-                connection.get(heap._p_oid)['pages'] = [
-                    PersistentMapping(text=os.urandom(1000)) for _ in range(60_000)]
+                connection.get(heap._p_oid)['pages'] = IOBTree({
+                    number: PersistentMapping(text=os.urandom(2000)) for number in range(20_000)})
         for number in range(4):
             with db.transaction() as connection:
-                connection.get(heap._p_oid)[number] = Blob(os.urandom(100 * MiB))
+                connection.get(heap._p_oid)[number] = Blob(os.urandom(50 * MiB))
         backup = run_command('neobackup', tmp_path / 'backup', '-m', cluster.masters,
                              '-c', cluster.name)
         assert backup.status == 0

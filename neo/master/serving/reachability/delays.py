@@ -131,9 +131,10 @@ class Delays:
         self._connected = None
         if is_planned:
             return
-        self._losses.append(Loss(now, waited >= STALL))
-        if waited >= STALL:
-            self._add(now, waited, waited)
+        late = waited - self._credit.read(now)      # a huge commit may silence a healthy disk
+        self._losses.append(Loss(now, late >= STALL))
+        if late >= STALL:
+            self._add(now, waited, late)
 
     def presume_slow(self, now: float) -> None:
         """Take it for slow until its answers have been prompt for a while."""
