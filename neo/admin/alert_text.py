@@ -26,8 +26,12 @@ class Change(NamedTuple):
 
 def located(text: str, names: dict[str, str]) -> str:
     """Add the machine to the node with which a problem's text begins."""
-    return re.sub(r'^((?:[a-z-]+: )?(?:the copies of )?)(%s)\b' % summary.ID, lambda found: (
-        '%s on %s' % (found[0], names[found[2]]) if found[2] in names else found[0]), text)
+    def with_machine(found: re.Match[str]) -> str:
+        machine = names.get(found[2])
+        if machine is None or ' on %s: ' % machine in text:
+            return found[0]
+        return '%s on %s' % (found[0], machine)
+    return re.sub(r'^((?:[a-z-]+: )?(?:the copies of )?)(%s)\b' % summary.ID, with_machine, text)
 
 
 def compose(description: DescribeCluster.Answer, changes: list[Change], sender: str) -> str:

@@ -76,6 +76,8 @@ def gauges(description: DescribeCluster.Answer) -> Iterator[tuple[str, str, Samp
         ({'node': id, 'machine': name}, 1) for id, name in machine_names(description.nodes).items()]
     yield 'neo_node_trouble', '1 if the node reports a problem', [
         ({'node': id}, 1) for id in found['trouble']]
+    yield 'neo_node_bypassed', '1 if the storage gets no commits because it is slow', [
+        ({'node': id}, 1) for id in health.bypassed(description)]
     yield 'neo_rows_out_of_date', 'Partitions that are out of date on the storage', [
         ({'node': storage['id']}, storage['rows']) for storage in found['filling']]
     if description.backup and description.backup.last:

@@ -245,6 +245,10 @@ TABLE = {
         Entry('set rebuild-after',
               'how long a storage may stay away before its copies are rebuilt on others',
               policies.value('rebuild-after'), make=commands.set_policy),
+        Entry('set bypass-slow', 'whether the cluster continues without a slow or flapping machine,'
+              ' and so with one copy fewer, or only warns',
+              argument('is_on', type=boolean, metavar='true|false'),
+              make=lambda options: message(SetBypassSlow(options.is_on))),
         Entry('set check-every', 'how often all copies are read and compared, in the background',
               policies.value('check-every'), make=commands.set_policy),
         Entry('check', 'compare the copies of partitions in the background, and repair those that'
@@ -295,10 +299,6 @@ TABLE = {
               destroys='transaction metadata, if it is turned on',
               make=lambda options: message(SetPackMetadata(options.prunes)),
               survey=described(losses.pack_metadata)),
-        Entry('set bypass-slow', 'whether the cluster continues without a slow or flapping machine,'
-              ' and so with one copy fewer, or only warns',
-              argument('is_on', type=boolean, metavar='true|false'),
-              make=lambda options: message(SetBypassSlow(options.is_on))),
         Entry('shrink', 'return unused space of the databases to the file systems, in the'
               ' background. Useful after a pack', make=lambda options: message(Shrink())),
         query('print holds',

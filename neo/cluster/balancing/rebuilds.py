@@ -79,7 +79,7 @@ def adopted(table: PartitionTable) -> tuple[RowCopy, ...]:
     own, found = _own_cells(table), []
     for cell in sorted(table.rebuild.stand_ins,
                      key=lambda cell: table.rows[cell.row][cell.storage] != UP_TO_DATE):
-        if own[cell.row] <= table.replicas and table.rows[cell.row][cell.storage] != FEEDING:
+        if own[cell.row] <= table.replicas:
             own[cell.row] += 1
             found.append(cell)
     return tuple(found)

@@ -45,8 +45,8 @@ UNREACHABLE = _declare(Kind('unreachable'))
 SLOW = _declare(Kind('slow', is_measured=True))
 BYPASSED = _declare(Kind(
     'bypassed',
-    'bypassed: it gets no commits, replicates in the background, and returns once it has been well'
-    ' for %(seconds)d s', is_measured=True))
+    'bypassed: it gets no commits until it has been well for at least %(seconds)d s',
+    is_measured=True))
 REFUSED = _declare(Kind('refused certificate'))
 NO_VOTE = _declare(Kind('no vote'))
 BLOCKS_OTHERS = _declare(Kind('blocking transaction'))

@@ -82,9 +82,11 @@ class HandOver(Context):
         self._begin([successor])
 
     def successors(self) -> list[Peer]:
-        """Return the masters to which an operator could hand over now."""
+        """Return the masters that an operator could choose now, unless they are in maintenance."""
+        available = self._members.masters().keys() - {
+            entry.node for entry in self._tables.in_force.maintenance}
         return [peer for peer in self._who_may_lead({self._node.id})
-                if peer.id in self._members.masters() and not self._why_not(peer.id, chosen=True)]
+                if peer.id in available and not self._why_not(peer.id, chosen=True)]
 
     def _why_not(self, id: str, chosen: bool) -> str:
         """Return why master `id` cannot lead, or ''.  One without a vote can lead while its process

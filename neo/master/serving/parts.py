@@ -67,13 +67,15 @@ class Serving:
         self._master, self._term = master, tables.term
         self._add_storages = add_storages
         self.history = tables.history
+        exclusions = Exclusions(node, members, storages, master.notes)
 
         # Commits.
         self.clock = Clock(node, [peer.data.clock_offset for peer in tables.present()], last_given)
         transactions = self.transactions = Transactions(
             tables, last_told, last_given, on_end=self._conclude)
         self.oids = Oids(node, tables, lambda: self.replication.storages(), next_oid,
-                         master.amounts.oids_reserved)
+                         master.amounts.oids_reserved, exclusions.is_bypassed,
+                         on_marked=lambda: self.replication.resume())
         self.outcomes = Outcomes(node, tables)
         self.commits = Commits(node, master.invalidations, tables, self.outcomes)
         self.confirmation = Confirmation(node, members, tables)
@@ -89,7 +91,6 @@ class Serving:
                                           self.registry, master.notes, limits, last_told)
 
         # Copies.
-        exclusions = Exclusions(node, members, storages, master.notes)
         bypass = Bypass(
             node, members, tables, announcements, master.delays, exclusions,
             SlowStorages(node, members, tables, storages, master.notes, master.delays),

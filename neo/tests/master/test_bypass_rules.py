@@ -96,7 +96,7 @@ def test_time_away_is_no_probation() -> None:
     exclusions.hold('S2', is_bypass=True)
     is_away(desk)
     desk.talk.wait(2 * REACHABLE_FOR)
-    exclusions.release_recovered(lambda peer, exclusion: False)
+    exclusions.release_recovered(lambda peer, exclusion: False, lambda peer, exclusion: True)
     assert exclusions.bypassed() == ['S2']
 
 

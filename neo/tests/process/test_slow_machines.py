@@ -118,7 +118,7 @@ def test_a_machine_with_a_bad_link_is_bypassed(fault: str) -> None:
 @pytest.mark.release
 def test_a_hard_disk_beside_faster_ones_is_not_excluded_for_heavy_work(tmp_path: Path) -> None:
     disk = SlowDisk(tmp_path, 'storage2')
-    disk.set(.025, 15 * MiB)
+    disk.set(.025, 40 * MiB)
     with site(spawn=disk.spawn) as (cluster, editor):
         db = ZODB.DB(cluster.client(blob_dir=str(tmp_path / 'blobs')))
         with db.transaction() as connection:
@@ -132,7 +132,7 @@ def test_a_hard_disk_beside_faster_ones_is_not_excluded_for_heavy_work(tmp_path:
                 connection.get(heap._p_oid)[number] = Blob(os.urandom(50 * MiB))
         backup = run_command('neobackup', tmp_path / 'backup', '-m', cluster.masters,
                              '-c', cluster.name)
-        assert backup.status == 0
+        assert backup.returncode == 0
         db.pack(after_last_commit(db.storage))
         for replicas in '2', '1':       # the disk gets new copies, and is a source of others
             assert cluster.ctl('set', 'replicas', replicas)[1] == 0

@@ -11,6 +11,7 @@ from ..advice.following import Simulated
 from .sick_sites import Site
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('usual', [.15, .3])
 def test_a_disk_returns_once_it_is_as_fast_as_it_has_always_been(usual: float) -> None:
     site = Site()
@@ -32,13 +33,7 @@ def bypassing(seconds: float = 2, **options: int) -> Site:
     return site
 
 
-def test_a_storage_that_is_down_is_not_said_to_replicate() -> None:
-    site = bypassing()
-    site.sim.kill('S2')
-    site.sim.run_for(40)
-    assert 'replicates in the background' not in site.check()
-
-
+@pytest.mark.release
 def test_new_oids_do_not_wait_for_a_bypassed_storage() -> None:
     site = bypassing(4)
     sim, client = site.sim, site.sim.applications['C1'].client
@@ -58,6 +53,7 @@ def test_new_oids_do_not_wait_for_a_bypassed_storage() -> None:
     assert site.bypassed() == {'S2'} and longest < 1
 
 
+@pytest.mark.release
 def test_a_nearly_full_disk_does_not_pass_its_probation_while_it_is_slow() -> None:
     site = Site().start(is_loaded=False)
     site.sickness.slow_disk('S2', 2)

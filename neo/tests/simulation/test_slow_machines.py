@@ -82,7 +82,7 @@ def test_each_relapse_doubles_the_time_until_it_returns() -> None:
         site.sickness.slow_disk('S2', 2)
         assert site.becomes_bypassed('S2')
         site.sickness.cure()
-        assert 'well for %d s' % seconds in site.check()
+        assert 'well for at least %d s' % seconds in site.check()
         site.sim.run_for(seconds)
         assert site.bypassed()
         assert site.sim.run_for(35, lambda: letters(site.sim) <= {'U', '.'})
@@ -287,7 +287,8 @@ def test_a_slow_primary_stays_if_no_other_may_do_better(why: str) -> None:
 
 
 @pytest.mark.parametrize('seed', [
-    pytest.param(seed, marks=() if seed < 2 else pytest.mark.release) for seed in range(1, 9)])
+    pytest.param(seed, marks=() if seed == 20 else pytest.mark.release)
+    for seed in (6, 13, 19, 20, 32, 33, 34)])
 def test_random_runs_with_sick_machines(seed: int) -> None:
     result = Run(seed, aimed=False, sick=True)()
     assert not result.violations

@@ -1,4 +1,5 @@
 """Oids: given in blocks, each below a mark that is durable on the storages."""
+from collections import Counter
 from collections.abc import Callable, Collection
 
 from ....cluster.nodes.node import Node, Peer, Refused
@@ -10,13 +11,33 @@ from ...tables import Tables
 MAX_WAITING = 100               # requests of one client
 
 
+class LateMark(Obedience):
+    """The context of a mark for a bypassed storage, which calls `on_durable(peer)`."""
+
+    __slots__ = '_on_durable',
+
+    def __init__(self, on_durable: Callable[[Peer], None]) -> None:
+        self._on_durable = on_durable
+
+    def answered(self, node: Node, peer: Peer, answer: object) -> None:
+        self._on_durable(peer)
+
+    def lost(self, node: Node, peer: Peer) -> None:
+        self._on_durable(peer)          # it gets the mark again when it rejoins
+
+
 class Oids:
     """`filled()` returns the storages that are catching up: they may be needed by the time the oids
-    are given out."""
+    are given out.  One that `is_bypassed` is not awaited, but must not become readable while it
+    `lacks_mark`; `on_marked()` is called when that has ended."""
 
     def __init__(self, node: Node, tables: Tables, filled: Callable[[], Collection[Peer]],
-                 next_oid: int, reserved: int) -> None:
+                 next_oid: int, reserved: int, is_bypassed: Callable[[str], bool],
+                 on_marked: Callable[[], None]) -> None:
         self._node, self._tables, self._filled = node, tables, filled
+        self._is_bypassed, self._on_marked = is_bypassed, on_marked
+        self._late_marks: Counter[Peer] = Counter()     # that are not durable yet
+        self._term = tables.term
         self._reserved = reserved           # how many at a time
         self.next = max(next_oid, 1)        # 0 is the root object
         self.mark = 0                       # durable everywhere: nothing below is given again
@@ -85,11 +106,24 @@ class Oids:
             self.mark = max(self.mark, mark)
             self._give()
             then()
-        needed = dict.fromkeys([*self._tables.present(), *self._filled()], ReserveOids(mark))
+        bypassed = [peer for peer in self._filled() if self._is_bypassed(peer.id)]
+        filled = [peer for peer in self._filled() if peer not in bypassed]
+        needed = dict.fromkeys([*self._tables.present(), *filled], ReserveOids(mark))
         Round(self._node, self._tables, needed, written)
+        for peer in bypassed:
+            self._late_marks[peer] += 1
+            self._node.ask(peer, ReserveOids(mark), LateMark(self._late_mark_ended))
         for peer in self._tables.holders():
-            if peer not in needed:
+            if peer not in needed and peer not in bypassed:
                 self.send_mark(peer)
+
+    def lacks_mark(self, peer: Peer) -> bool:
+        return peer in self._late_marks
+
+    def _late_mark_ended(self, peer: Peer) -> None:
+        self._late_marks -= Counter([peer])
+        if not self.lacks_mark(peer) and not self._term.is_over:
+            self._on_marked()
 
     def send_mark(self, peer: Peer) -> None:
         """Send the mark to a storage that may get partitions soon, so that it can validate oids."""

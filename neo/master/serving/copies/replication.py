@@ -274,7 +274,8 @@ class Replication:
         if self._tables.pending:
             return
         held, kept_cells = self._checking.held_rows(), self._kept_cells
-        barred = {peer.id for peer in self._cells if self._is_barred(peer)} if self._ready else ()
+        barred = {peer.id for peer in self._cells if self._is_barred(peer)
+                  or self._oids.lacks_mark(peer)} if self._ready else ()
         ready = [cell for cell in self._ready if cell[0] not in held and cell[1] not in barred]
         if ready or kept_cells.may_go():
             self._ready = {cell: None for cell in self._ready

@@ -47,9 +47,12 @@ class Bypass:
         return self._probes.is_enabled()
 
     def is_unwell(self, storage: Peer) -> bool:
-        """Return whether a bypassed storage would still keep commits waiting."""
-        probes = self._probes
-        return probes.of(storage.id).stalls(self._node.now) or probes.is_overdue(storage.id)
+        """Return whether a bypassed storage has just kept a probe waiting, and not by chance."""
+        delays, now = self._probes.of(storage.id), self._node.now
+        return delays.is_slow(now) and delays.is_acute(now) or self._probes.is_overdue(storage.id)
+
+    def has_recovered(self, storage: Peer) -> bool:
+        return not self._probes.of(storage.id).stalls(self._node.now)
 
     def give_up(self) -> None:
         self._probes.bypassed = self._announcements.bypassed = frozenset()

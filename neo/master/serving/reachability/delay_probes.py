@@ -64,6 +64,7 @@ class DelayProbes:
         self.asks_opinions = False              # of the peer masters
         self._probing: dict[str, Probing] = {}  # by node id
         self._reports: dict[str, MeasureDelay.Answer] = {}      # the last one of each node
+        self._addresses: dict[str, object] = {}     # likewise
         self._asked_until = -inf                # by the primary, for an opinion
         self._due: float | None = None          # of the timer
         self._paused = 0.0                      # seconds by which that has come late
@@ -138,10 +139,14 @@ class DelayProbes:
         for id, peer in reached.items():
             if id not in self._probing and id == peer.id and peer.knows(MeasureDelay):
                 self._probing[id] = Probing(self, peer, now)
+                if self._addresses.get(id, peer.data.address) != peer.data.address:
+                    self.others.pop(id, None)       # its new machine may be farther away
+                self._addresses[id] = peer.data.address
                 self.of(id).connected(now)
         for id in self.others.keys() - reached.keys() - self._members.known.keys():
             del self.others[id]
             self._reports.pop(id, None)
+            self._addresses.pop(id, None)
 
     def _read_locks(self, probing: Probing, delays: Delays) -> None:
         """Learn from the commits since the last call.  A slow one may only have been large, so it
@@ -167,7 +172,8 @@ class DelayProbes:
         peer, now = probing.peer, self._node.now
         if peer.kind != NodeKind.STORAGE or self._node.phase != ClusterState.RUNNING:
             return False
-        if not peer.data.settled or peer.data.disk is not None or now < probing.next_sync:
+        is_full = peer.data.disk is not None and peer.data.disk.full
+        if not peer.data.settled or is_full or now < probing.next_sync:
             return False
         if delays.is_slow(now):
             return delays.charge(now) < CONFIRMED
@@ -175,7 +181,7 @@ class DelayProbes:
 
     def _ask(self, probing: Probing, delays: Delays) -> None:
         node, peer = self._node, probing.peer
-        is_suspect = delays.charge(node.now) > HEALTHY / 10 or probing.doubts_disk
+        is_suspect = delays.is_suspect(node.now) or probing.doubts_disk
         if peer.kind == NodeKind.MASTER:
             # Masters that follow must not keep each other probing.
             is_suspect = node.phase == ClusterState.RUNNING and (is_suspect or self.asks_opinions)
@@ -214,7 +220,7 @@ class DelayProbes:
         on_disk = since(before.on_disk, answer.on_disk) / 1e6
         if id in self.bypassed:
             # It is always catching up, and must be prompt all the same before it returns.
-            return Excuses(computed, 0.0, paused, on_disk)
+            return Excuses(computed, 0.0, paused, on_disk, is_on_probation=True)
         worked = since(before.worked, answer.worked) / 1e6
         return Excuses(computed, worked, paused, on_disk, answer.is_busy)
 

@@ -23,6 +23,7 @@ BUSY_ALLOWANCE = 1.0            # seconds, during a pack, a rebuild or other bac
 BUSY_FOR = 5.0                  # seconds after it was last reported: its writes are synced later
 MOST_CREDIT = 10.0              # seconds of delay that recent work can excuse
 UNUSUAL = 3                     # times the usual delay, and times the charge of any other storage
+AS_USUAL = 2                    # times the usual delay, with which a bypassed storage may return
 FIRST_SAMPLES = 3               # commits, of which the quickest is the first usual delay
 USUAL_WEIGHT = 0.01             # of each later one
 FLAP_WINDOW = 300.0             # seconds within which lost connections add up
@@ -43,6 +44,7 @@ class Excuses(NamedTuple):
     paused: float = 0.0
     on_disk: float = 0.0
     is_busy: bool = False
+    is_on_probation: bool = False       # it need only be as prompt as it used to be
 
 
 class Fading:
@@ -95,19 +97,22 @@ class Delays:
         self._credit.add(now, excuses.worked)
         self._paused.add(now, excuses.paused)
         self._on_disk.add(now, excuses.on_disk)
-        late = seconds - self.allowance(now) - excuses.computed
+        allowance = self.allowance(now)
+        if excuses.is_on_probation:
+            allowance = max(allowance, AS_USUAL * (self.usual or 0.0))
+        late = seconds - allowance - excuses.computed
         if late > 0:
             excused = min(late, self._credit.read(now))
             self._credit.add(now, -excused)
             if late > excused:
+                if self.is_suspect(now):        # before that, it has not measured its pauses
+                    self._waited.add(now, late - excused)
                 self._add(now, seconds, late - excused)
 
     def _add(self, now: float, seconds: float, late: float) -> None:
-        is_first = self.charge(now) < HEALTHY / 10
-        self.recent = seconds if is_first else (3 * self.recent + seconds) / 4
+        self.recent = (3 * self.recent + seconds) / 4 if self.is_suspect(now) else seconds
         self.last_late = now
         self._is_slow = self.is_slow(now - late)
-        self._waited.add(now, late)
         faded = self.charge(now - late) - self.charge(now)      # nothing is forgiven during a stall
         self._charge.add(now, faded + min(late, LONGEST_STALL))
         if self.charge(now) >= SLOW:
@@ -134,6 +139,7 @@ class Delays:
         late = waited - self._credit.read(now)      # a huge commit may silence a healthy disk
         self._losses.append(Loss(now, late >= STALL))
         if late >= STALL:
+            self._waited.add(now, late)
             self._add(now, waited, late)
 
     def presume_slow(self, now: float) -> None:
@@ -152,6 +158,9 @@ class Delays:
 
     def charge(self, now: float) -> float:
         return self._charge.read(now)
+
+    def is_suspect(self, now: float) -> bool:
+        return self.charge(now) > HEALTHY / 10
 
     def is_slow(self, now: float) -> bool:
         return self._is_slow and self.charge(now) >= HEALTHY

@@ -67,7 +67,9 @@ class Exclusions:
     def release(self, id: str) -> None:
         self._all[id].held = False
 
-    def release_recovered(self, is_unwell: Callable[[Peer, Exclusion], bool]) -> None:
+    def release_recovered(self, is_unwell: Callable[[Peer, Exclusion], bool],
+                          is_ready: Callable[[Peer, Exclusion], bool]) -> None:
+        """Release each storage that `is_ready`, and has not been unwell for long enough."""
         now = self._node.now
         for id, exclusion in list(self._all.items()):
             peer = self._members.storages.get(id)
@@ -78,7 +80,7 @@ class Exclusions:
                 continue
             elif peer is None or is_unwell(peer, exclusion):
                 exclusion.seen = now
-            elif now - exclusion.seen >= exclusion.quiet:
+            elif now - exclusion.seen >= exclusion.quiet and is_ready(peer, exclusion):
                 exclusion.held = False
 
     def save(self) -> None:

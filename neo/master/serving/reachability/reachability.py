@@ -255,7 +255,10 @@ class Reachability:
             if exclusion.is_bypass and self._bypass.is_unwell(peer):
                 return True
             return peer in by_most or self.checks.has_failed(peer) and not has_clients
-        self._exclusions.release_recovered(is_unwell)
+
+        def is_ready(peer: Peer, exclusion: Exclusion) -> bool:
+            return not exclusion.is_bypass or self._bypass.has_recovered(peer)
+        self._exclusions.release_recovered(is_unwell, is_ready)
 
     # -- for the operator -----------------------------------------------------------------------
     def _describe_storage(self, storage: Peer, cut_off: dict[Peer, str],

@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping
 from ....cluster.nodes.node import Node, Peer
 from ....cluster.nodes.quorum import agree, majority
 from ....cluster.table.partition_table import PartitionTable
+from ....protocol.limits import PEER_TIMEOUT
 from ....protocol.packets import MeasureDelay
 from ...members import Members
 from ...notes import Notes
@@ -48,7 +49,7 @@ class SlowStorages:
         # A storage may already be slow when this master meets it.
         self._noted = {id: microseconds / 1e6
                        for (id,), (microseconds,) in notes.records(USUAL, 1, 1)
-                       if storages.belongs(id)}
+                       if storages.belongs(id) and microseconds < PEER_TIMEOUT * 1e6}
         for id, seconds in self._noted.items():
             probes.of(id).usual = seconds
 
@@ -86,10 +87,10 @@ class SlowStorages:
 
     def why_not_begin(self, ids: Collection[str], machines: Mapping[str, str]) -> str:
         """Return why these storages cannot be bypassed now, or ''.  `machines` is by node id."""
-        if why := self.why_not_continue(ids):
-            return why
         if len({machines.get(id, id) for id in ids}) > 1:
             return SEVERAL_MACHINES
+        if why := self.why_not_continue(ids):
+            return why
         probes, now = self._probes, self._node.now
         if not all(probes.of(id).is_unusual() or id in probes.bypassed for id in ids):
             return AS_USUAL

@@ -19,8 +19,9 @@ class Slowness(NamedTuple):
     consequence: str = ''               # a sentence that says why nothing is done about it
 
     def differs_from(self, other: 'Slowness') -> bool:
-        """Return whether more than the figures and the consequence differ."""
-        return (self.cause != other.cause or bool(self.losses) != bool(other.losses)
+        """Return whether the verdict differs, rather than its figures and explanations."""
+        return ((self.cause is None) != (other.cause is None)
+                or bool(self.losses) != bool(other.losses)
                 or self.bypassed_for != other.bypassed_for)
 
 
