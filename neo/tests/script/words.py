@@ -9,7 +9,7 @@ UNTOLD = {'clock', 'identity', 'candidate', 'cluster', 'cluster_id', 'history', 
           'checksum', 'name', 'address', 'condition', 'problems', 'disk',
           'status', 'user', 'description', 'extension',
           'members', 'kind', 'session', 'partitions', 'replicas', 'topology', 'digest', 'slowest',
-          'microseconds', 'spent', 'encodings', 'checksums', 'sizes', 'protocols',
+          'microseconds', 'spent', 'encodings', 'checksums', 'sizes', 'protocols', 'bypass_slow',
           'configured_masters', 'ticket', 'sequence', 'vote_timeout'}
 CELLS = {CellState.UP_TO_DATE: '', CellState.OUT_OF_DATE: ' out of date',
          CellState.FEEDING: ' feeding', CellState.CORRUPTED: ' corrupted'}
