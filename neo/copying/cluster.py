@@ -13,11 +13,10 @@ from ..client.internals import Internals
 from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
 from ..cluster.table.policies import POLICIES
-from ..jobs.blob_upkeep.references import has_blobs
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Incomplete, Policies
 from .facts import ClusterFacts
 from .records import Past, Revision
-from .sides import NO_BLOB_DIR, Batch, MigrationError, StorageSide, reason
+from .sides import Batch, StorageSide, reason
 
 T = TypeVar('T')
 
@@ -34,16 +33,16 @@ def report_backup(storage: Storage, tid: int, age: float) -> str | None:
 
 class NEOSide(StorageSide):
     """`unavailable(error)` is called when all or part of the cluster is lost.  It raises to give
-    up; otherwise the operation is retried."""
+    up; otherwise the operation is retried.  A source may lack blobs if `lost_blobs`; a destination,
+    which has None, has what it was given."""
 
     size: Any
     replacement = 'a cluster that is new or was emptied by `neoctl truncate 0x0`'
-    may_not_have_blobs = False
-    stays_incomplete = False            # a restore has only incomplete data for it
 
     def __init__(self, name: str, storage: Storage, unavailable: Callable[[Exception], None],
-                 future: bool = False) -> None:
-        super().__init__(name, storage)
+                 future: bool = False, lost_blobs: bool | None = None) -> None:
+        super().__init__(name, storage, may_lack_files=lost_blobs is not False)
+        self.may_lack_objects = bool(lost_blobs)
         if future:                      # transactions may be far ahead of the clock
             self.cluster.imports.future = True
         self.unavailable = unavailable
@@ -58,17 +57,11 @@ class NEOSide(StorageSide):
         return ClusterFacts(self.storage)
 
     def survey(self, update: Callable[[int, int], None]) -> None:
-        """Count the transactions.  Any cluster id is valid, but the destination may not take
-        blobs."""
-        self.check_blob_dir()
+        """Count the transactions."""
         self.size = 0
         for _ in self.tids():
             self.size += 1
             update(self.size, self.size)
-
-    def check_blob_dir(self) -> None:
-        if self.may_not_have_blobs and has_blobs(self.cluster):
-            raise MigrationError(NO_BLOB_DIR)
 
     def verify_objects(self, past: Past) -> None:
         for blob in past.blobs.values():
@@ -118,7 +111,7 @@ class NEOSide(StorageSide):
         self.retry(self.cluster.imports.report_migration, finished)
 
     def mark_restore(self, restoring: bool) -> None:
-        self.retry(self._facts.mark_restore, restoring or self.stays_incomplete)
+        self.retry(self._facts.mark_restore, restoring)
 
     def incomplete(self) -> Incomplete:
         return self.retry(self._facts.last_and_incomplete)[1]

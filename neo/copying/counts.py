@@ -1,9 +1,6 @@
 """The counts that end a migration.  Each side is counted from what was read of it."""
-from collections import defaultdict
-
+from .oid_sets import OidSet
 from .records import Past
-
-PAGE = 1024                     # oids in one bitmap
 
 
 class Counts:
@@ -11,7 +8,7 @@ class Counts:
 
     def __init__(self) -> None:
         self.transactions = self.blobs = self.blob_bytes = 0
-        self._oids = defaultdict[int, int](int)
+        self._oids = OidSet()
         self._last = 0
 
     def add(self, past: Past) -> Past:
@@ -19,10 +16,7 @@ class Counts:
         if past.tid > self._last:
             self._last = past.tid
             self.transactions += 1
-            for oid, data, _ in past.revisions:
-                if data is not None:
-                    page, bit = divmod(oid, PAGE)
-                    self._oids[page] |= 1 << bit
+            self._oids.update([oid for oid, data, _ in past.revisions if data is not None])
             for blob in past.blobs.values():
                 self.blobs += 1
                 self.blob_bytes += blob.size
@@ -30,7 +24,7 @@ class Counts:
 
     @property
     def objects(self) -> int:
-        return sum(bitmap.bit_count() for bitmap in self._oids.values())
+        return len(self._oids)
 
     def __str__(self) -> str:
         return 'transactions %d, objects %d, blobs %d, bytes in blobs %d' % (

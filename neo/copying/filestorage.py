@@ -13,7 +13,8 @@ from ..disk import makedirs_as_owner, open_as_owner, precreate_as_owner
 from .marks import has_placeholders
 from .missing_blobs import Mentions, MissingFiles
 from .records import Revision
-from .sides import NO_BLOB_DIR, Highest, MigrationError, Side, StorageSide, not_in_order
+from .sides import (NO_BLOB_DIR, DamagedSource, Highest, MigrationError, Side, StorageSide,
+                    not_in_order)
 
 _OID = struct.Struct('>Q26xQ')          # of the header of a record: its oid, the length of its data
 _POINTER = 8                            # what stands there if it has no data
@@ -29,8 +30,8 @@ class FileSide(Side):
 
     in_bytes = _is_file = True
 
-    def __init__(self, path, blob_dir=None):
-        super().__init__(path)
+    def __init__(self, path, blob_dir=None, may_lack_files=True):
+        super().__init__(path, may_lack_files)
         self.file = path
         self.files = NoFiles() if blob_dir is None else Files(blob_dir)
         if blob_dir is not None and os.path.exists(os.path.join(blob_dir, LAYOUT_MARKER)):
@@ -170,7 +171,7 @@ class FileSide(Side):
         return False
 
     def _damaged(self, place):
-        return MigrationError('%s is damaged at byte %d' % (self.name, place))
+        return DamagedSource('%s is damaged at byte %d' % (self.name, place))
 
 
 class Files(BlobStorageMixin):

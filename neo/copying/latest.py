@@ -1,7 +1,7 @@
 """An index of each object's latest revision, in a temporary file."""
 import os
 import sqlite3
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from .sides import MigrationError
 
@@ -59,6 +59,9 @@ class Latest:
 
     def oids_of(self, tid: int) -> set[int]:
         return {oid for oid, in self._run('SELECT oid FROM latest WHERE tid = ?', (tid,))}
+
+    def by_oid(self) -> Iterator[tuple[int, int]]:
+        return self._database.cursor().execute('SELECT oid, tid FROM latest ORDER BY oid')
 
     def tid_of(self, oid: int) -> int | None:
         found = self._run('SELECT tid FROM latest WHERE oid = ?', (oid,)).fetchone()

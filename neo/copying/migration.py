@@ -48,7 +48,7 @@ def survey(source, progress, now, future=False):
     with reading(source):
         highest = source.survey(progress.update)
     progress.clear()
-    source.position = 0
+    source.rewind()
     return None if highest is None else check_ids(source.name, highest, now, future)
 
 
@@ -78,7 +78,11 @@ def check_ids(name, highest, now, future):
 
 class Migration:
     """`stop()` says whether the user wants it to end.  Unless `to_check`, what is copied can't be
-    checked afterwards.  `on_copy()` is called once, before the first transaction is written."""
+    checked afterwards.  `on_copy()` is called once, before the first transaction is written.
+
+    A job enters it, and calls `transfer`, `check`, `check_alone`, `verify` and `finish` in turn."""
+
+    exclusive_as = ''           # what it is called, if no other client may commit meanwhile
 
     def __init__(self, source, destination, progress, stop=lambda: False,
                  batch=BATCH_TRANSACTIONS, tail=QUICK, to_check=True, on_copy=None):
@@ -90,6 +94,8 @@ class Migration:
         self.tail = tail
         self.to_check = to_check
         self._on_copy = on_copy
+        self._watchers = []
+        self.has_surplus = False    # the destination was seen to have what the source has not
         self.quick = False      # is only the end of what is there compared?
         self.compared = 0       # transactions found in the destination
         self.copied = 0         # … and brought there
@@ -106,6 +112,21 @@ class Migration:
         self._packed = 0        # how far the destination counts as packed
         self._pruned = 0        # how far either side was known to be pruned
 
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, error, traceback):
+        pass
+
+    def watch(self, watcher):
+        """Have `watcher(past)` called for each transaction that has been copied."""
+        self._watchers.append(watcher)
+
+    def transfer(self, quick=False):
+        """Compare what the destination has, and copy the rest.  Raises Interrupted."""
+        self.carry_facts()
+        self.run(quick)
+
     @property
     def total(self):
         return self.skipped + self.compared + self.copied
@@ -116,12 +137,14 @@ class Migration:
         self._facts, self._adopts = self.source.facts(), True
         self._packed = self.destination.facts().packed
 
-    def finish(self):
-        """Have the complete copy adopt the facts of its source.  More can be copied afterwards."""
+    def finish(self, packed=0):
+        """Have the complete copy adopt the facts of its source, and count as `packed` at least up
+        to that tid.  More can be copied afterwards."""
         if not self._carries:
             return
         source, destination = self.source, self.destination
-        facts = source.facts()
+        facts = self._final_facts()
+        facts = facts._replace(packed=max(facts.packed, packed))
         if facts.packed > max(self._facts.packed, self.last):
             raise MigrationError('%s was packed up to %s during the copy, so %s may lack objects.'
                                  ' Run the same command again' % (
@@ -134,14 +157,14 @@ class Migration:
             self.dropped.append('the branch points of %s: where it was truncated, or its start was'
                                 ' forced' % source.name)
 
-    def _check_and_finish(self, job):
-        """Finish a copy to which no other client may have added anything."""
-        if self.to_check:
-            self.check()
-        if self.destination.last_tid() != self.last:
+    def _final_facts(self):
+        return self.source.facts()
+
+    def check_alone(self):
+        """Raise Differ if another client has added anything to a copy that cannot bear that."""
+        if self.exclusive_as and self.destination.last_tid() != self.last:
             raise Differ('another client has committed to %s during the %s'
-                         % (self.destination.name, job))
-        self.finish()
+                         % (self.destination.name, self.exclusive_as))
 
     def begin(self):
         """From what the destination has now."""
@@ -156,8 +179,13 @@ class Migration:
     def accept(self, ours: Past, theirs: Past) -> None:
         """Count a transaction that both sides have, once the copy's blobs are known to exist."""
         self.destination.verify_objects(theirs)
+        if len(theirs.revisions) > len(ours.revisions):
+            self.note_surplus()
         self.source_counts.add(ours)
         self.destination_counts.add(theirs)
+
+    def note_surplus(self) -> None:
+        self.has_surplus = True
 
     def run(self, quick=False):
         """Compare what is in the destination, and copy the rest."""
@@ -213,8 +241,8 @@ class Migration:
     def verify(self):
         """Compare everything, from the beginning."""
         self._reset_counts()
-        self.source.position = 0
-        self.source.asks_for_all = True
+        self.source.rewind()
+        self.source.distrust()
         self._start('verifying')
         missing = next(self._compare(self.read(), 0), None)
         if missing is not None:
@@ -249,7 +277,8 @@ class Migration:
                                  self.source.name, self.last))
             raise Differ('the last transaction of %s, %#018x, is not in %s' % (
                 self.destination.name, self.last, self.source.name))
-        start, self.source.position = tids[0]
+        start, place = tids[0]
+        self.source.rewind(place)
         return start
 
     def _compare(self, transactions, start):
@@ -318,6 +347,11 @@ class Migration:
             self.destination.adopt_settings(self._facts)
             self._adopts = False
 
+    def _announce(self):
+        if self._on_copy:
+            self._on_copy()
+            self._on_copy = None
+
     def _copy(self, transactions):
         self._prepare()
         self._start('copying')
@@ -329,6 +363,8 @@ class Migration:
             self.copied += len(batch.transactions)
             for past in batch.transactions:
                 self.source_counts.add(past)
+                for watcher in self._watchers:
+                    watcher(past)
             if self.to_check:
                 self._batches.append(Copied(first, self.last, len(batch.transactions),
                                             batch.digest))
@@ -344,9 +380,7 @@ class Migration:
                     raise Interrupted
                 with reading(self.source):      # the files of its blobs
                     checksum = digest(batch) if self.to_check else None
-                if self._on_copy:
-                    self._on_copy()
-                    self._on_copy = None
+                self._announce()
                 yield Batch(batch, self.source.position, checksum)
         except (Interrupted, MigrationError) as error:
             self._cut_short = error

@@ -24,7 +24,7 @@ from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
 from ..disk import makedirs_as_owner, mkstemp_as_owner
-from ..protocol.limits import MAX_OBJECT, MiB
+from ..protocol.limits import MAX_METADATA, MAX_OBJECT, MiB
 from .filestorage_limits import fitted, is_file, may_be_file
 from .marks import has_placeholders
 from .missing_blobs import MissingFiles
@@ -34,11 +34,21 @@ from .records import PACKED, Revision, extension_of, past_of
 Batch = namedtuple('Batch', 'transactions position digest', defaults=(None,))
 
 NO_BLOB_DIR = 'the source has blobs: specify the blob directory with --blob-dir'
+WAY_IN = ('If its site still works, --no-history copies the current state, with the path of the'
+          ' FileStorage as the source')
 _PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):[^\s/]*@')
 
 
 class MigrationError(Exception):
     """Says in one line why it can't go on."""
+
+
+class DamagedSource(MigrationError):
+    """The history of a FileStorage cannot be read, although its current state may be intact."""
+
+    def __init__(self, damage: str) -> None:
+        super().__init__('%s. %s' % (damage, WAY_IN))
+        self.damage = damage
 
 
 def reason(error):
@@ -66,6 +76,14 @@ class Highest:
             raise not_in_order(self.name, tid, self.tid)
         self.tid = tid
 
+    def describe(self, *metadata: bytes) -> None:
+        """Note the user, description and extension of that transaction."""
+        for name, value in zip(('user name', 'description', 'extension'), metadata):
+            if value and len(value) > MAX_METADATA:
+                raise MigrationError(
+                    'the %s of transaction %#018x has %d bytes in %s: the limit of a cluster is %d.'
+                    ' Nothing was copied' % (name, self.tid, len(value), self.name, MAX_METADATA))
+
     def see(self, oid, size):
         """A record of that transaction, with so many bytes."""
         if oid > self.oid:
@@ -77,7 +95,7 @@ class Highest:
 
 
 def not_in_order(name, tid, last):
-    return MigrationError('%s is damaged: transaction %#018x comes after %#x' % (name, tid, last))
+    return DamagedSource('%s is damaged: transaction %#018x comes after %#x' % (name, tid, last))
 
 
 class Side:
@@ -85,13 +103,12 @@ class Side:
 
     `superseded` are the (tid, oid) read of which there was an earlier revision with other data in
     the same transaction.  A FileStorage may have both; only the last one is ever read.  `lost` are
-    those of blobs whose file is not there."""
+    those of blobs whose file is not there, which is an error unless it `may_lack_files`."""
 
     file: str | None = None     # the path of its FileStorage, which a pack replaces
     files = None            # a storage that has the files of its blobs
     blob_lookup = None      # a storage that is asked which records have a file
     asks_for_all = False    # for the file of every record, and whether each deletion is one
-    may_lack_files = True   # of blobs: else that is an error
     may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
     keeps_history = True
@@ -101,8 +118,10 @@ class Side:
     size = None             # not known
     _is_file = False
 
-    def __init__(self, name):
+    def __init__(self, name, may_lack_files=True):
         self.name = name
+        self.may_lack_files = may_lack_files
+        self._hidden_files = None
         self.superseded = set()
         self.lost = set()
 
@@ -119,6 +138,21 @@ class Side:
     def sync(self):
         """What has been committed by now is read from here on."""
 
+    def rewind(self, position: int = 0) -> None:
+        """Count the progress of the next reading from here."""
+        self.position = position
+
+    def distrust(self) -> None:
+        """From now on, ask for the file of every record, and whether each deletion is one."""
+        self.asks_for_all = True
+
+    def hide_files(self, stand_in: object) -> object:
+        """Read blobs from `stand_in` from now on.  Return the storage that has the real files."""
+        if self._hidden_files is None:
+            self._hidden_files = self.files
+        self.files = stand_in
+        return self._hidden_files
+
     def facts(self):
         """Return the Facts of its history, apart from what the status of transactions says."""
         return Facts(placeholders=self.placeholders)
@@ -132,7 +166,7 @@ class Side:
         tid, revisions, records = u64(transaction.tid), {}, list(records)
         for record in records:
             if record.tid != transaction.tid:
-                raise MigrationError('%s is damaged: transaction %#018x has a record of %#x' % (
+                raise DamagedSource('%s is damaged: transaction %#018x has a record of %#x' % (
                     self.name, tid, u64(record.tid)))
             self.check_recognizable(record)
             oid = u64(record.oid)
@@ -172,8 +206,8 @@ class Side:
 class StorageSide(Side):
     """A storage of ZODB that has an iterator, as a source; and as a destination if it restores."""
 
-    def __init__(self, name, storage):
-        super().__init__(name)
+    def __init__(self, name, storage, may_lack_files=True):
+        super().__init__(name, may_lack_files)
         self.storage = self.files = storage
         self.blob_lookup = blob_files_of(storage)
         self.shortened = {}     # tid: what of that transaction it has no room for, in words
@@ -216,9 +250,6 @@ class StorageSide(Side):
                            ' storage before the next pack')
         return dropped
 
-    def mark_restore(self, restoring):
-        """Record that the copy is incomplete, or complete again.  Only a cluster can."""
-
     def adopt_pack(self, facts):
         """Adopt the pack of the source, once the copy is complete.  Return what it cannot keep."""
         packed = takewhile(lambda it: u64(it.tid) <= facts.packed, self._iterate(0))
@@ -235,7 +266,9 @@ class StorageSide(Side):
         for transaction in self.storage.iterator():
             count += 1
             highest.begin(u64(transaction.tid))
-            self.placeholders |= has_placeholders(extension_of(transaction))
+            extension = extension_of(transaction)
+            highest.describe(transaction.user, transaction.description, extension)
+            self.placeholders |= has_placeholders(extension)
             for record in transaction:
                 highest.see(u64(record.oid), len(record.data or b''))
                 self.check_recognizable(record)

@@ -41,6 +41,10 @@ class History(ABC):
         """Yield the transactions of this range, each with the wanted revisions that it still has;
         it may omit those without any."""
 
+    def confirm(self, latest: Latest, point: int) -> None:
+        """Raise MigrationError if these are known not to be the latest revisions at `point`."""
+        return
+
     def is_overtaken(self, after: int, last: int, lacks: bool) -> bool:
         """Return whether a pack may have removed a part of the state at `last` while this range was
         read.  `lacks` says whether a wanted revision was not found."""
@@ -113,6 +117,8 @@ class StateSide(Side):
             self._update(self.size, self.size)
         self._last = self._last._replace(status=PACKED, revisions=[], blobs={})
         self._unseen, self.highest = self.latest.complete()
+        if not after:
+            self.history.confirm(self.latest, self.point)
         facts = self.history.facts()
         self.placeholders |= facts.placeholders
         self.packed = max(self.packed, facts.packed)
@@ -163,23 +169,26 @@ class StateCopy(Migration):
     """Copies the last state of `history`.  `spool` is a temporary directory."""
 
     source: StateSide
+    exclusive_as = 'copy'
 
     def __init__(self, history: History, spool: str, destination: Any, progress: Progress,
-                 stop: Callable[[], bool], to_check: bool = True) -> None:
+                 stop: Callable[[], bool], to_check: bool = True,
+                 on_copy: Callable[[], None] | None = None) -> None:
         super().__init__(StateSide(history, Latest(spool), self._update), destination, progress,
-                         stop, to_check=to_check)
+                         stop, to_check=to_check, on_copy=on_copy)
 
-    def restore(self, verify: bool = False) -> None:
-        """Compare what the destination has, copy the rest, and read it back; or else `verify` it
-        against the source.  Raises Interrupted."""
-        with self.source.latest:
-            self._repeat(self._copy_state)
-            self._check_and_finish('copy')
-            if verify:
-                self._repeat(self._resume)
-                self.checked = True
-        if self.source.point:
-            self.destination.mark_restore(False)
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self.source.latest.__exit__(kind, error, traceback)
+
+    def transfer(self, quick: bool = False) -> None:
+        self._repeat(self._copy_state)
+
+    def verify(self) -> None:
+        self._repeat(self._resume)
+        self.checked = True
+
+    def _final_facts(self) -> Facts:
+        return self.source.facts().up_to(self.last)     # `verify` may have seen a later state
 
     def _repeat(self, step: Callable[[], None]) -> None:
         for restarts in range(RESTARTS + 1):
@@ -203,7 +212,7 @@ class StateCopy(Migration):
         if not source.point:
             return
         self.carry_facts()
-        self.destination.mark_restore(True)
+        self._announce()
         self.copy_from(self.last and self.last + 1)
         # Whatever a pack removes, the later transactions complete the copy.
         while source.is_overtaken():

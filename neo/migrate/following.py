@@ -10,30 +10,43 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import takewhile
 
-from ZODB.POSException import POSError
+from ZODB.POSException import POSError, POSKeyError
+from ZODB.utils import p64, u64
 
+from ..cluster.formatting import count
 from ..cluster.ids import tid_text
 from ..copying.migration import Differ, Interrupted, Migration, reading
 from ..copying.progress import Progress
 from ..copying.records import Past, difference, is_rest_of
 from ..copying.sides import MigrationError
+from ..copying.witness import Witness
 
 PAUSE = 0.25            # seconds between two polls of an idle source
 QUIET = 1.0             # seconds for which the source must be idle at the end
+BRIEF = 5.0             # seconds: a copy whose rounds take less is up to date
+RECENT = 32             # objects that show whether a source without history has gone back
 MANY = 1000             # transactions from which progress is shown
 # Possibly transient: a server restarts, or a pack has just removed a file.
 FAILURES = MigrationError, POSError, OSError
 
 
 class Following:
-    """`failed(error)` is called when the source is temporarily unreadable."""
+    """`failed(error)` is called when the source is temporarily unreadable.  `finish` has the copy
+    adopt the facts of its source."""
 
-    def __init__(self, migration: Migration, failed: Callable[[Exception], None]) -> None:
+    def __init__(self, migration: Migration, failed: Callable[[Exception], None],
+                 witness: Witness | None = None, finish: Callable[[], None] | None = None) -> None:
         self._migration, self._failed = migration, failed
+        self._witness, self._finish = witness, finish or migration.finish
         self._source, self._destination = migration.source, migration.destination
         self._progress = migration.progress
         self._is_unsure = False         # how far the last copy got is unknown
         self._anchor = 0                # the last copied transaction that the source still has
+        self._is_current = False        # the last round was brief
+        self._recent = deque[tuple[int, int]](maxlen=RECENT)    # copied revisions: oid, tid
+        if not self._source.keeps_history:
+            migration.watch(lambda past: self._recent.extend(
+                (oid, past.tid) for oid, _, _ in past.revisions[-RECENT:]))
 
     def run(self) -> None:
         """Copy until asked to stop, then once more.  Raises Interrupted if it has not caught up
@@ -42,10 +55,11 @@ class Following:
         self.begin()
         has_caught_up, said = False, None
         while not stop():
+            began = time.monotonic()
             try:
                 behind = self.catch_up() if has_caught_up else self._retry()
                 if not has_caught_up:
-                    migration.finish()  # the long part of that, while applications still run
+                    self._finish()      # the long part of that, while applications still run
             except Differ:
                 raise
             except Interrupted:
@@ -56,8 +70,12 @@ class Following:
                 if str(error) != said and not stop():
                     self._failed(error)
                 said, behind = str(error), 0
+                self._recent.clear()    # the source may come back from a backup
             else:
                 has_caught_up, said = True, None
+                self._is_current = time.monotonic() - began < BRIEF
+                if self._is_current:
+                    self._progress.status('following: up to date')
             if not behind:
                 time.sleep(PAUSE)
         if not has_caught_up:
@@ -105,8 +123,8 @@ class Following:
             migration.check()           # before a comparison counts only a part of it
         self._is_unsure = False
         behind, first = self._missing()
-        self._progress.status('following: %s' % (
-            '%d transaction%s behind' % (behind, 's' * (behind > 1)) if behind else 'up to date'))
+        if behind >= MANY or behind and not self._is_current:
+            self._progress.status('following: %s behind' % count(behind, 'transaction'))
         if behind:
             if self._destination.last_tid() != migration.last:
                 raise self._changed()
@@ -117,6 +135,8 @@ class Following:
             self._is_unsure = False
         if migration.to_check:          # also what an interrupt has left
             migration.check()
+        if self._witness is not None:
+            self._witness.check(migration.last)
         return behind
 
     def _changed(self) -> Differ:
@@ -136,21 +156,36 @@ class Following:
             while first is not None and first <= last:
                 is_there = first == anchor
                 first = next(tids, None)
-            count = (first is not None) + sum(1 for _ in tids)
-        if last and not is_there:
+            behind = (first is not None) + sum(1 for _ in tids)
+            is_explained = is_there or behind and self._is_overwritten(last)
+        if last and not is_explained:
             self._compare(is_known=True)
-        return count, first or 0
+        return behind, first or 0
+
+    def _is_overwritten(self, last: int) -> bool:
+        """Return whether later commits explain that a source without history has lost the last
+        copied transaction.  If it had gone back, it would serve older revisions instead."""
+        has_later = False
+        for oid, tid in dict(self._recent).items():
+            try:
+                served = self._source.storage.loadBefore(p64(oid), p64(last + 1))
+            except POSKeyError:
+                return False
+            if served is not None and u64(served[1]) != tid:
+                return False
+            has_later |= served is None
+        return has_later
 
     def _compare(self, is_known: bool) -> tuple[int, int]:
         """Raise Differ unless the destination has the beginning of the source, as it was before
         packs.  Return the numbers of skipped and of compared transactions.  If the source
         `is_known`, a pack may have removed all of them."""
         source, last = self._source, self._migration.last
-        tids, count = deque[int](maxlen=self._migration.tail), 0
+        tids, number = deque[int](maxlen=self._migration.tail), 0
         with reading(source):
             for tid in takewhile(last.__ge__, source.tids()):
                 tids.append(tid)
-                count += 1
+                number += 1
             common = tids[-1] if tids else 0
             is_packed = common != last and self._is_packed(last)
             if not (common or is_known and is_packed):
@@ -165,7 +200,7 @@ class Following:
             if common != last and not (is_known and is_packed):
                 self._check_removed(common, is_packed)
         self._anchor = common
-        return count - len(tids), len(tids)
+        return number - len(tids), len(tids)
 
     def _check_removed(self, common: int, is_packed: bool) -> None:
         """Raise Differ unless a pack can have removed the destination's transactions after
@@ -194,7 +229,10 @@ class Following:
         return following is not None and next(self._source.transactions(following)).status == 'p'
 
     def _find(self, ours: Past, theirs: Iterator[Past]) -> None:
-        found = next((past for past in theirs if past.tid >= ours.tid), None)
+        found = next(theirs, None)
+        while found is not None and found.tid < ours.tid:
+            self._migration.note_surplus()
+            found = next(theirs, None)
         if found is None or found.tid != ours.tid:
             how: str | None = 'it is in %s only' % self._source.name
         else:

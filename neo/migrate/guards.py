@@ -26,7 +26,7 @@ class Guard(ExitStack):
         super().__init__()
         self._scratch = scratch
         self.file: str | None = None    # of the FileStorage inside the wrappers
-        self.keeps_history = True
+        self.keeps_history = self.collects = True
         self.kinds: set[str] = set()    # of the storage and its wrappers
 
     def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
@@ -40,8 +40,11 @@ class Guard(ExitStack):
             self._replace_caches(kind, options)
         if options.get('keep_history') is not None:
             self.keeps_history = _is_true(options['keep_history'])
+        if options.get('pack_gc') is not None:
+            self.collects &= _is_true(options['pack_gc'])
         if kind == 'pgjsonb':
             from .pgjsonb import CompleteStorage
+            self.keeps_history = _is_true(options.get('history_preserving'))
             self._override('zodb_pgjsonb.storage', 'PGJsonbStorage', CompleteStorage)
             options['blob_temp_dir'] = mkdtemp(dir=self._scratch)   # closing deletes it
             options['blob_cache_dir'] = None
@@ -71,6 +74,11 @@ class DestinationGuard(Guard):
     _blob_dir: str | None = None
 
     def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
+        if kind == 'pgjsonb':
+            raise MigrationError(
+                'zodb-pgjsonb encodes each record anew, so a copy in it cannot be verified or'
+                ' resumed. Nothing was copied. Its own method copyTransactionsFrom works: see'
+                ' docs/migration.md')
         super().adjust(kind, options, file)
         self._blob_dir = _blob_dir(options) or self._blob_dir
         if file is None or os.path.exists(file) or not os.path.isdir(self._blob_dir or ''):

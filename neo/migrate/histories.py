@@ -34,17 +34,18 @@ class SideHistory(History):
                  warn: Callable[[str], None]) -> None:
         super().__init__(side.name, with_blobs)
         self._side, self._future, self._warn = side, future, warn
-        self._files, side.files = side.files, EmptyFiles()
+        self._files = side.hide_files(EmptyFiles())
         self._inode = 0
 
     def facts(self) -> Facts:
-        return Facts()
+        return self._side.facts()
 
     def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
         self._side.sync()
         self._inode, highest = self._current_inode(), Highest(self.name)
         for past in self._side.transactions(after and after + 1):
             highest.begin(past.tid)
+            highest.describe(past.user, past.description, past.extension)
             for oid, data, _ in past.revisions:
                 highest.see(oid, len(data or b''))
             if highest.oid > MAX_OID or highest.tid > MAX_TID:

@@ -12,7 +12,7 @@ class HistoryFreeExport(Migration):
 
     def check(self) -> None:
         self._reset_counts()
-        self.source.position = 0
+        self.source.rewind()
         self._start('checking')
         self._compare(self.read(), 0)
         if self._absent:

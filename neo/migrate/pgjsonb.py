@@ -21,6 +21,16 @@ class CompleteStorage(PGJsonbStorage):
                         record.data = self._stateless_record(record.oid, record.tid)
             yield transaction
 
+    def loadBefore(self, oid: bytes, tid: bytes) -> tuple[bytes, bytes, bytes | None] | None:
+        """With history, the original takes them for deleted too."""
+        try:
+            return super().loadBefore(oid, tid)
+        except POSKeyError:
+            data, serial = self.load(oid)
+            if not any(decode_zodb_record(data)['@cls']):
+                raise
+            return (data, serial, None) if serial < tid else None
+
     def _stateless_record(self, oid: bytes, tid: bytes) -> bytes | None:
         try:
             data = self.loadSerial(oid, tid)

@@ -11,8 +11,9 @@ import ZConfig
 from ZODB.DemoStorage import DemoStorage
 from ZODB.utils import u64
 
+from ..cluster.table.facts import Facts
 from ..copying.records import Past, without_pointers
-from ..copying.sides import MigrationError, StorageSide, reason, shown
+from ..copying.sides import DamagedSource, MigrationError, StorageSide, reason, shown
 from .guards import RELSTORAGE_SCHEMES, ZEO_KINDS, DestinationGuard, Guard, SourceGuard
 
 LOGGER = logging.getLogger('neo.migrate')
@@ -27,7 +28,7 @@ KNOWN_SCHEMES = 'file', 'zeo', 'neo', 'neos', 'postgres', 'mysql', 'oracle', 'sq
 
 class URISide(StorageSide):
 
-    def __init__(self, uri: str, read_only: bool) -> None:
+    def __init__(self, uri: str, read_only: bool, may_lack_files: bool = True) -> None:
         self._scratch = TemporaryDirectory(prefix='neomigrate-', ignore_cleanup_errors=True)
         guard = (SourceGuard if read_only else DestinationGuard)(self._scratch.name)
         try:
@@ -36,25 +37,29 @@ class URISide(StorageSide):
         except Exception as error:      # each storage and each parser has its own
             self._scratch.cleanup()
             raise MigrationError('%s cannot be opened: %s' % (uri, reason(error)))
-        super().__init__(shown(uri), storage)
+        super().__init__(shown(uri), storage, may_lack_files)
         self.file = guard.file
         self.keeps_history = guard.keeps_history
-        self._kinds = guard.kinds
+        self.kinds = guard.kinds
+        self._collects = guard.collects
+
+    def facts(self) -> Facts:
+        return super().facts()._replace(collects=self._collects)
 
     def fit(self, past: Past) -> Past:
-        if self._kinds & {'relstorage', *RELSTORAGE_SCHEMES}:   # it stores the data again
+        if self.kinds & {'relstorage', *RELSTORAGE_SCHEMES}:   # it stores the data again
             past = without_pointers(past, past.tid)
         return super().fit(past)
 
     def _iterate(self, start: int) -> Iterator[Any]:
         """A ZEO server only logs the damage at which its iterator ends."""
-        last = self.last_tid() if self.file or self._kinds & set(ZEO_KINDS) else 0
+        last = self.last_tid() if self.file or self.kinds & set(ZEO_KINDS) else 0
         reached = start
         for transaction in super()._iterate(start):
             reached = u64(transaction.tid)
             yield transaction
         if reached < last and any(u64(later.tid) == last for later in super()._iterate(last)):
-            raise MigrationError('%s is damaged after transaction %#018x' % (self.name, reached))
+            raise DamagedSource('%s is damaged after transaction %#018x' % (self.name, reached))
 
     def close(self) -> None:
         with self._scratch:

@@ -14,7 +14,7 @@ from ..backup.verifying import report
 from ..cluster.formatting import printable
 from ..cluster.monitoring.health import NEEDS_RESTORE
 from ..copying.sides import reason
-from .neomigrate import writing
+from ..copy_job.targets.base import writing
 
 
 def question(directory: Directory, options: Namespace,

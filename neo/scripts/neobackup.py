@@ -38,6 +38,8 @@ from ..cluster.durations import period_words
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
 from ..cluster.monitoring.health import NEEDS_RESTORE, WHY_DIVERGED
+from ..copy_job.console import Stop
+from ..copy_job.targets.base import writing
 from ..copying.migration import Interrupted
 from ..copying.progress import MB, Progress
 from ..copying.sides import MigrationError, reason
@@ -48,7 +50,7 @@ from .arguments import keep_private
 from .backup_forks import decide
 from .backup_options import (COMPARE, DECISION, EXPIRE_WITH_CLUSTER, oid, parse, parser,
                              show_config, time_to_keep)
-from .neomigrate import INTERRUPTED, Stop, writing
+from .neomigrate import INTERRUPTED
 from .restore_job import RestoreJob
 
 __all__ = ['Command', 'main', 'oid', 'parse', 'parser', 'time_to_keep']

@@ -23,7 +23,8 @@ ENGINE_BASE = BASE | FILES | {'neo.storage.engine'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
                       'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', *FILES,
-                      'neo.configuration', 'neo.procedures', 'neo.setup', 'neo.jobs', 'neo.copying'}
+                      'neo.configuration', 'neo.procedures', 'neo.setup', 'neo.jobs', 'neo.copying',
+                      'neo.copy_job'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
     'neo.platforms': set(),
@@ -45,8 +46,9 @@ MAY_IMPORT = {
     'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.copying', 'neo.backup', *FILES},
     'neo.standby': BASE | {'neo.client', 'neo.copying', 'neo.runtime', 'neo.standby', 'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local', 'neo.disk'},
-    'neo.configuration': LIBRARY - {'neo.setup', 'neo.procedures'},
-    'neo.procedures': LIBRARY - {'neo.setup'},
+    'neo.configuration': LIBRARY - {'neo.setup', 'neo.procedures', 'neo.copy_job'},
+    'neo.procedures': LIBRARY - {'neo.setup', 'neo.copy_job'},
+    'neo.copy_job': LIBRARY - {'neo.setup', 'neo.configuration'},
     'neo.setup': LIBRARY,
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},
     'neo.tests': ALL,

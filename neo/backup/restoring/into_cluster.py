@@ -48,8 +48,9 @@ class ClusterRestore(Restore):
 
     def __init__(self, source: BackupSide, destination: ClusterSide, progress: Progress,
                  stop: Callable[[], bool] = lambda: False, compress: str | None = None,
-                 for_standby: bool = False, segment: int = SEGMENT) -> None:
-        super().__init__(source, destination, progress, stop)
+                 for_standby: bool = False, segment: int = SEGMENT,
+                 on_copy: Callable[[], None] | None = None) -> None:
+        super().__init__(source, destination, progress, stop, on_copy=on_copy)
         self._rules = Rules(True, for_standby, compress)
         self._segment = segment
         self._verified = Checkpoint()

@@ -214,14 +214,7 @@ class FileSide(NewFileSide):
 class Restore(Migration):
 
     source: BackupSide
-
-    def restore(self) -> None:
-        """Compare the existing transactions, copy the rest, and read it back.  Raises
-        Interrupted."""
-        self.carry_facts()
-        self.run()
-        self._check_and_finish('restore')
-        self._mark(False)
+    exclusive_as = 'restore'
 
     def comparable(self, ours: Past, theirs: Past) -> Any:
         """Accept the status that an attempt to restore a later point, after a pack, has given."""
@@ -230,11 +223,8 @@ class Restore(Migration):
         return super().comparable(ours, theirs)
 
     def _prepare(self) -> None:
-        self._mark(True)
+        self._announce()
         super()._prepare()
-
-    def _mark(self, restoring: bool) -> None:
-        self.destination.mark_restore(restoring)
 
     def _differ(self, ours: Past | None, theirs: Past) -> Differ:
         return self._foreign(theirs.tid)

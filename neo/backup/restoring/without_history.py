@@ -179,8 +179,9 @@ class StateRestore(StateCopy):
     compressed record in the backup."""
 
     def __init__(self, history: BackupHistory, spool: str, destination: Any, progress: Progress,
-                 stop: Callable[[], bool], compress: str | None) -> None:
-        super().__init__(history, spool, destination, progress, stop)
+                 stop: Callable[[], bool], compress: str | None,
+                 on_copy: Callable[[], None] | None = None) -> None:
+        super().__init__(history, spool, destination, progress, stop, on_copy=on_copy)
         self._history, self._compress = history, compress
 
     def copy_from(self, start: int) -> None:

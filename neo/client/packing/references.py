@@ -12,8 +12,9 @@ class _Record(BytesIO):
         return self.getvalue()[self.tell():]
 
 
-def of_record(data):
-    """Return what `referencesf` does.  Without the bytes of two opcodes, there is no reference."""
+def persistent_ids(data):
+    """Return the references as they are pickled.  Without the bytes of two opcodes, there is none.
+    """
     if (BINPERSID[0] not in data and PERSID[0] not in data and data.startswith(PROTO)
             and data.endswith(STOP)):
         return ()
@@ -22,6 +23,14 @@ def of_record(data):
     unpickler.persistent_load = references.append
     unpickler.noload()          # the class
     unpickler.noload()          # the state
+    return references
+
+
+def of_record(data):
+    """Return what `referencesf` does."""
+    references = persistent_ids(data)
+    if not references:
+        return ()
     oids = []
     for reference in references:
         oid = reference[0] if type(reference) is tuple else reference

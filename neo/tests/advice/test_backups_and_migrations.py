@@ -231,7 +231,7 @@ def test_a_copy_that_cannot_be_continued(site: Site, other: Cluster, source: Pat
 def test_a_policy_that_would_pack_the_copy(other: Cluster, source: Path) -> None:
     ctl(other, 'set', 'keep-history', '1h', '-y')
     ctl(other, *advised(migrate(*into(other, source)), 'it: run `neoctl set keep-history all`',
-                        'neomigrate.py'))
+                        'copy_job/job.py'))
     assert 'keep-history' not in migrate(*into(other, source))
     assert len(other.client().history(p64(1), 5)) == 2
 

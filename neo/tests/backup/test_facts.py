@@ -24,6 +24,7 @@ from neo.protocol.packets import SetPackGc
 from ..advice import advised
 from ..daemons import Cluster, wait_for
 from ..migrate.test_neomigrate import neomigrate
+from ..transfers import carry_out
 from .sites import Site, address, contents, fails, references, succeeds
 
 
@@ -190,8 +191,9 @@ def interrupt_restore(site: Site, cluster: Cluster, after: int) -> None:
             Source('test', cluster.client()), spool, unavailable)) as destination:
         branch, = folder.branches
         with pytest.raises(Interrupted):
-            Restore(BackupSide(folder, branch, branch.last, spool), destination,
-                    Progress(io.StringIO()), lambda: next(calls) >= after, batch=1).restore()
+            carry_out(Restore(BackupSide(folder, branch, branch.last, spool), destination,
+                              Progress(io.StringIO()), lambda: next(calls) >= after, batch=1,
+                              on_copy=lambda: destination.mark_restore(True)))
 
 
 @pytest.mark.parametrize('copied, finishes', [(0, False), (1, False), (1, True)])

@@ -2,7 +2,6 @@
 import io
 import json
 import random
-from argparse import Namespace
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -13,8 +12,6 @@ from ZODB.FileStorage import FileStorage
 
 from neo.client.exception import ClusterUnavailable
 from neo.client.tool_storages import WorkerStorage
-from neo.copying.cluster import NEOSide
-from neo.copying.filestorage import FileSide
 from neo.copying.migration import Differ
 from neo.copying.progress import Progress
 from neo.copying.sides import MigrationError
@@ -23,7 +20,11 @@ from neo.protocol.limits import MiB
 from neo.protocol.packets import AdoptFacts, DescribeCluster
 from neo.protocol.types import NodeKind
 from neo.scripts import neomigrate
-from neo.scripts.refresh import Refresh
+from neo.copy_job.console import Console
+from neo.copy_job.plan import Plan
+from neo.copy_job.sources.file import FileSource
+from neo.copy_job.staging import Staging as Refresh
+from neo.copy_job.targets.cluster import ImportingCluster
 
 from ..advice import advised
 from ..buckets import use_bucket
@@ -211,14 +212,14 @@ def test_neomigrate(staging: Staging, tmp_path: Path, options: tuple[str, ...]) 
 def test_the_last_moment(staging: Staging) -> None:
     cluster = staging.cluster
     path, _, blobs = staging.exported()
-    options = Namespace(dry_run=False, yes=True, cluster=cluster.name, masters=cluster.masters)
 
     def prepare(stop: Callable[[], bool]) -> None:
         staging.wait_until_unused()
-        storage = WorkerStorage(cluster.masters, cluster.name)
-        with closing(NEOSide('staging', storage, print)) as side:
-            refresh = Refresh(options, Progress(io.StringIO()), stop, print)
-            refresh.prepare(FileSide(path, blobs), None, side)
+        console = Console('test', Progress(io.StringIO()), stop, print, print, print, print)
+        target = ImportingCluster(cluster.name, cluster.masters, lambda: WorkerStorage(
+            cluster.masters, cluster.name), False, console)
+        with target.open(''):
+            Refresh(console).prepare(FileSource(path, blobs, Plan(), console), target)
 
     def empty() -> bool:
         return bool(cluster.ctl('truncate', '0x0', '-y')[1])
@@ -262,12 +263,8 @@ def test_the_prefix_of_production_is_only_read(staging: Staging, tmp_path: Path)
 
 def test_only_a_resumed_refresh_starts_over() -> None:
     said: list[str] = []
-
-    def differ() -> None:
-        raise Differ
-
-    with pytest.raises(Differ):
-        Refresh(Namespace(), Progress(io.StringIO()), bool, said.append).run(differ)
+    console = Console('test', Progress(io.StringIO()), bool, said.append, print, print, print)
+    assert not Refresh(console).starts_over(Differ())
     assert not said
 
 

@@ -26,6 +26,7 @@ from neo.protocol.types import CHUNKS, MAX_TID, Encoding
 
 from ..buckets import use_bucket
 from ..daemons import Cluster
+from ..transfers import carry_out
 from .handmade import Format1Writer, entries_of
 from .media import on_both_media
 from .sites import Site, address, contents, fails, succeeds
@@ -55,9 +56,11 @@ def restore(site: Site, cluster: Cluster, stop: Callable[[], bool] = lambda: Fal
             Source('test', cluster.client()), spool, lambda _: None)) as destination:
         branch = folder.branches[-1]
         sides = BackupSide(folder, branch, point or branch.last, spool), destination
-        done = (Restore(*sides, Progress(io.StringIO()), stop) if logical else
+        options['on_copy'] = lambda: destination.mark_restore(True)
+        done = (Restore(*sides, Progress(io.StringIO()), stop, **options) if logical else
                 ClusterRestore(*sides, Progress(io.StringIO()), stop, segment=1, **options))
-        done.restore()
+        carry_out(done)
+        destination.mark_restore(False)
         return done
 
 

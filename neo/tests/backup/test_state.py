@@ -22,6 +22,7 @@ from neo.protocol.types import HoldKind
 
 from ..commands import run_command
 from ..daemons import wait_for
+from ..transfers import carry_out
 from .sites import Contents, Site, address, contents, fails, succeeds
 
 
@@ -126,8 +127,8 @@ def copied(site: Site, stop: Any = bool, storage: Any = None) -> Contents:
     source = NEOSide('cluster', storage or site.cluster.client(read_only=True),
                      lambda error: pytest.fail(str(error)))
     with closing(source), closing(NewFileSide(path, blobs)) as destination:
-        StateCopy(ClusterHistory(source, 'test', str(folder), True), str(folder), destination,
-                  Progress(StringIO()), stop).restore()
+        carry_out(StateCopy(ClusterHistory(source, 'test', str(folder), True), str(folder),
+                            destination, Progress(StringIO()), stop))
     with closing(FileStorage(path, blob_dir=blobs, read_only=True)) as storage:
         return contents(storage, site.OIDS)
 

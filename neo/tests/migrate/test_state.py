@@ -29,6 +29,7 @@ from ...copying.sides import MigrationError
 from ...copying.without_history import StateCopy, check_has_history
 from ...migrate.histories import SideHistory
 from ..servers.mariadb import in_memory
+from ..transfers import carry_out
 from . import databases
 from .copies import records
 
@@ -64,7 +65,7 @@ class Database:
             copy = StateCopy(SideHistory(source, with_blobs, False, print), spool, destination,
                              Progress(StringIO()), stop)
             copy.batch = 1
-            copy.restore()
+            carry_out(copy)
 
     def check(self) -> None:
         with opened(self.copy) as copy:

@@ -14,6 +14,7 @@ from ...copying.without_history import StateCopy
 from ...migrate.histories import SideHistory
 from ...migrate.uris import URISide
 from ..daemons import Cluster
+from ..transfers import carry_out
 from .copies import silence
 from .sites import content, edit, read, snapshot
 from .test_neomigrate import into, neomigrate
@@ -99,7 +100,6 @@ def test_a_damaged_file_is_not_copied_in_part(site, form, length):
 @pytest.mark.parametrize('form', ['file', 'uri'])
 def test_a_pack_during_a_copy_without_history(site, tmp_path, form):
     class PackedOnce(URISide):
-        may_lack_files = False
         passes = 0
 
         def transactions(self, start=0):
@@ -111,10 +111,10 @@ def test_a_pack_during_a_copy_without_history(site, tmp_path, form):
             yield from found
 
     with (closing(ZODB.DB(str(site / 'Data.fs'), blob_dir=str(site / 'blobs'))) as db,
-          closing(PackedOnce(uri(FORMS[form], site), read_only=True)) as source,
+          closing(PackedOnce(uri(FORMS[form], site), True, may_lack_files=False)) as source,
           closing(NewFileSide(str(tmp_path / 'Copy.fs'), str(tmp_path / 'copies'))) as copy):
         history = SideHistory(source, True, False, print)
-        StateCopy(history, str(tmp_path), copy, silence(), lambda: False).restore()
+        carry_out(StateCopy(history, str(tmp_path), copy, silence(), lambda: False))
         assert content(copy.storage) == read(db)
 
 

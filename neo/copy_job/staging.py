@@ -1,79 +1,71 @@
 """--refresh of neobackup and neomigrate: all that precedes the copy into a staging cluster."""
 import os
 import tempfile
-from argparse import Namespace
-from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from collections.abc import Iterable
+from typing import Any
 
 from ..client.exception import RequestRefused
 from ..cluster.addresses import parse_list
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text, utc
-from ..cluster.table.facts import Facts
 from ..cluster.table.timelines import REFRESHED
 from ..copying.cluster import NEOSide
 from ..copying.latest import Latest
 from ..copying.migration import Differ, reading
-from ..copying.progress import Progress
 from ..copying.records import Past
 from ..copying.sides import MigrationError
 from ..copying.without_history import History, StateSide
-from ..procedures.confirmation import UNCHANGED, Declined, guard
+from ..procedures.confirmation import UNCHANGED, Declined
 from ..procedures.identity import outline
 from ..protocol.limits import MAX_NAME, MiB
 from ..protocol.packets import BeginRefresh
+from .console import Console
+from .sources.base import Identity, Source
 
-T = TypeVar('T')
 
+class Staging:
 
-class Refresh:
-
-    def __init__(self, options: Namespace, progress: Progress, stop: Callable[[], bool],
-                 notify: Callable[[str], None]) -> None:
-        self._options, self._progress, self._stop, self._notify = options, progress, stop, notify
+    def __init__(self, console: Console) -> None:
+        self._console, self._progress = console, console.progress
         self._may_resume = True
         self._has_resumed = False
 
-    def run(self, copy: Callable[[], T]) -> T:
-        """Call `copy`, which calls `prepare`.  Start over if it cannot continue an earlier run."""
-        try:
-            return copy()
-        except Differ:
-            if not self._has_resumed:
-                raise
-        self._notify('the unfinished refresh has copied other data: starting over')
-        self._may_resume = False
-        return copy()
-
-    def prepare(self, source: Any, source_id: bytes | None, destination: NEOSide) -> bool:
-        """Erase the destination, unless it has an unfinished refresh from this Side or History.
-        Return False after a dry run."""
-        name = _name_of(source)
-        policies = source.facts().policies
-        request = name, source_id, policies.blobs.buckets if policies else ()
-        found = _ask(destination, BeginRefresh(*request, None, 0))
-        loss = _loss(found, name)
-        if self._options.dry_run:
-            print(printable('Cluster %s: %s' % (self._options.cluster, loss)))
+    def starts_over(self, error: Exception) -> bool:
+        """Return whether this error has shown that an earlier refresh cannot be continued.  The
+        next `prepare` then erases it."""
+        if not (self._has_resumed and isinstance(error, Differ)):
             return False
+        self._console.notify('the unfinished refresh has copied other data: starting over')
+        self._may_resume = self._has_resumed = False
+        return True
+
+    def preview(self, source: Source, target: Any) -> str:
+        request = _request(source)
+        found = _ask(target.side, BeginRefresh(*request, None, 0))
+        return 'Cluster %s: %s' % (target.name, _loss(found, request[0]))
+
+    def prepare(self, source: Source, target: Any) -> None:
+        """Erase the ClusterTarget, unless it has an unfinished refresh from this source."""
+        console, destination = self._console, target.side
+        request = _request(source)
+        name = request[0]
+        found = _ask(destination, BeginRefresh(*request, None, 0))
         if self._may_resume and _is_refreshing(found, name):
-            self._notify('resuming the refresh of %s' % utc(found.staging.time))
+            console.notify('resuming the refresh of %s' % utc(found.staging.time))
             self._has_resumed = True
-            return True
+            return
         with reading(source):
-            self._verify(source)
-        masters = parse_list(self._options.masters)
+            self._verify(source.contents())
         _, size = destination.retry(destination.storage.internals.measure)
-        about = outline(masters, size, found.last_tid)
-        guard(self._options, self._options.cluster, '%s\n%s' % (loss, about))
-        if self._stop():                # after an attempt to resume, Ctrl-C raises nothing
+        about = outline(parse_list(target.masters), size, found.last_tid)
+        console.confirm(target.name, '%s\n%s' % (_loss(found, name), about))
+        if console.stop():              # after an attempt to resume, Ctrl-C raises nothing
             raise Declined(UNCHANGED)
-        self._notify('erasing %s, which briefly closes its connections' % destination.name)
+        console.notify('erasing %s, which briefly closes its connections' % destination.name)
         after = _ask(destination, BeginRefresh(*request, found.history, found.last_tid))
         if after.last_tid or not _is_refreshing(after, name):
             raise MigrationError('%s has changed meanwhile, and was not refreshed. Check who uses'
                                  ' it, and repeat the command' % destination.name)
-        return True
 
     def _verify(self, source: Any) -> None:
         """Read all that the copy will read, with its blobs."""
@@ -86,7 +78,7 @@ class Refresh:
                     number = self._read(state.transactions())
         else:
             number = self._read(source.transactions(0))
-            source.position = 0
+            source.rewind()
         self._progress.clear()
         if not number:
             raise MigrationError('%s has no transactions: %s' % (source.name, UNCHANGED))
@@ -102,9 +94,9 @@ class Refresh:
         return number
 
 
-def check_direction(timeline: bytes | None, facts: Facts | None, destination: NEOSide) -> None:
-    """Refuse to append staging's commits to the data from which it was refreshed.  `timeline` and
-    `facts` are the latest that are known of the source."""
+def check_direction(source: Identity, destination: NEOSide) -> None:
+    """Refuse to append staging's commits to the data from which it was refreshed."""
+    _, timeline, facts = source
     if not (timeline and timeline.endswith(REFRESHED)):
         return
     if facts and facts.unmarked:
@@ -116,9 +108,16 @@ def check_direction(timeline: bytes | None, facts: Facts | None, destination: NE
                              ' which is which. Nothing was changed' % destination.name)
 
 
-def _name_of(source: Any) -> str:
+def _request(source: Source) -> tuple[str, bytes | None, Any]:
+    """Return the fields of BeginRefresh that describe the source."""
+    policies = source.facts().policies
+    buckets = policies.blobs.buckets if policies else ()
+    return _name_of(source), source.identity().cluster_id, buckets
+
+
+def _name_of(source: Source) -> str:
     """Return an absolute path, or a URI without its options, which may include a password."""
-    name: str = source.name
+    name = source.name
     name = os.path.abspath(name) if os.path.exists(name) else name.partition('?')[0]
     return printable(name)[-MAX_NAME:]
 

@@ -1,48 +1,49 @@
 """Seeding a standby: an exact restore, after which the cluster follows the one that was backed up
 (docs/design/standby.md, "Seeding")."""
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import closing
 
+from ...backup.source.source import Source
+from ...backup.store.errors import BackupError
 from ...client.blobs.bucket.prefix import BucketClient
 from ...cluster.durations import period_words
 from ...cluster.ids import time_of
 from ...cluster.nodes.roles import may_send_commands
 from ...cluster.table.blob_settings import live_buckets, pin_of
-from ...copying.progress import Progress
 from ...jobs.bucket_deletion import pins
 from ...protocol.limits import SITE_FRESH, SITE_POLL
 from ...protocol.packets import DescribeSite, FinishSeeding
-from ...protocol.types import NO_POLICIES, Upstream
-from ..store.branches import Branch
-from ..store.errors import BackupError
-from .into_cluster import ClusterRestore
-from .restore import BackupSide, ClusterSide
+from ...protocol.types import NO_POLICIES, BlobSettings, Incomplete, Upstream
+from ..console import Console
+from ..sources.backup import BackupSource
+from .cluster import RestoredCluster
 
 
-class Seeding(ClusterRestore):
-    """`notify(text)` prints a warning."""
+class Standby(RestoredCluster):
 
-    def __init__(self, source: BackupSide, branch: Branch, destination: ClusterSide,
-                 progress: Progress, stop: Callable[[], bool],
-                 notify: Callable[[str], None]) -> None:
-        super().__init__(source, destination, progress, stop, for_standby=True)
-        file, self._notify = branch.files[-1], notify
-        self._blobs = (source.facts().policies or NO_POLICIES).blobs
+    def __init__(self, name: str, masters: str, connect: Callable[[], Source],
+                 backup: BackupSource, console: Console) -> None:
+        super().__init__(name, masters, connect, console)
+        self._backup, branch = backup, backup.branch
+        file = branch.files[-1]
         self.upstream = Upstream(file.cluster, file.cluster_id, file.history, None, None)
         # When the restored state was last known to be current.
-        self._as_of = file.time if source.point >= branch.last else time_of(source.point)
-        self._is_pinned = False
+        self._as_of = file.time if backup.point >= branch.last else time_of(backup.point)
 
-    def restore(self) -> None:
-        name = self.destination.name
-        upstream = self.destination.upstream()
-        secured = self.destination.cluster.protection
+    @property
+    def _blobs(self) -> BlobSettings:
+        return (self._backup.facts().policies or NO_POLICIES).blobs
+
+    def check(self) -> None:
+        name = self.side.name
+        upstream = self.side.upstream()
+        secured = self.side.cluster.protection
         if secured is not None and not may_send_commands(secured.role):
             # The primary would refuse only the last step, after the whole copy.
             raise BackupError('seeding requires the certificate or secret of an operator, or of an'
                               ' admin node, of ' + name)
-        if self.destination.read_state().cluster_id == self.upstream.cluster_id:
+        if self.side.read_state().cluster_id == self.upstream.cluster_id:
             raise BackupError('this is the backup of %s itself: a standby is seeded from the backup'
                               ' of the cluster that it will follow' % name)
         if upstream is not None:
@@ -55,35 +56,36 @@ class Seeding(ClusterRestore):
                 ' another cluster. Use a backup of that one, not of a standby or of an earlier'
                 ' cluster of that name' % (
                     self.upstream.cluster, self.upstream.cluster_id[:8].hex(), name))
-        super().restore()
 
     def _watches_another(self) -> bool:
         """The last report of an upstream that was just replaced counts for some seconds."""
         deadline = time.monotonic() + SITE_FRESH + SITE_POLL
         expected = None, self.upstream.cluster_id
-        while self.destination.ask(DescribeSite()).report.watches not in expected:
+        while self.side.ask(DescribeSite()).report.watches not in expected:
             if time.monotonic() > deadline:
                 return True
             time.sleep(SITE_POLL)
         return False
 
+    def mark(self, reason: Incomplete) -> None:
+        super().mark(reason)
+        self._pin()                     # not earlier: a refused command must leave no pin
+
     def _pin(self) -> None:
         """Stop the deletion of objects until this standby has caught up.  What the cluster has
         confirmed as an earlier standby is not true of the restored state."""
-        cluster_id = self.destination.read_state().cluster_id
-        for bucket in live_buckets(self._blobs):
+        blobs, cluster_id = self._blobs, self.side.read_state().cluster_id
+        for bucket in live_buckets(blobs):
             with closing(BucketClient(bucket)) as client:
-                pins.confirm(client, pin_of(cluster_id), 'cluster ' + self.destination.name, 0, ())
-        if self._blobs.buckets and time.time() - self._as_of > self._blobs.grace:
-            self._notify('this state is older than the blob-grace of %s, so blobs that were'
-                         ' replaced since may be gone from the bucket. Do not promote the standby'
-                         ' before it has caught up' % period_words(self._blobs.grace))
-        self._is_pinned = True
+                pins.confirm(client, pin_of(cluster_id), 'cluster ' + self.side.name, 0, ())
+        if blobs.buckets and time.time() - self._as_of > blobs.grace:
+            self._console.notify(
+                'this state is older than the blob-grace of %s, so blobs that were replaced since'
+                ' may be gone from the bucket. Do not promote the standby before it has caught up'
+                % period_words(blobs.grace))
 
-    def _mark(self, restoring: bool) -> None:
-        if restoring:
-            super()._mark(True)
-            if not self._is_pinned:     # not earlier: a refused command must leave no pin
-                self._pin()
-        else:
-            self.destination.ask(FinishSeeding(self.upstream, self.last, self._blobs))
+    def unmark(self, reason: Incomplete, last: int) -> None:
+        self.side.ask(FinishSeeding(self.upstream, last, self._blobs))
+
+    def suspensions(self) -> Iterable[str]:
+        return ()                       # the policies of its upstream apply

@@ -1,0 +1,1 @@
+"""The one procedure of `neomigrate` and `neobackup --restore` (docs/design/migration.md)."""

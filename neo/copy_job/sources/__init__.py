@@ -1,0 +1,1 @@
+"""What a database can be copied from: one file for each kind."""

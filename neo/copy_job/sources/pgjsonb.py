@@ -1,0 +1,62 @@
+"""zodb-pgjsonb, which marks no transaction as packed, and keeps data outside ZODB."""
+from collections.abc import Sequence
+from typing import Any
+
+from ...copying.migration import reading
+from .storage import StorageSource
+
+OWN_TABLES = ['transaction_log', 'object_state', 'object_history', 'blob_state', 'blob_history',
+              'pack_state', 'pgjsonb_schema_state', 'cache_warm_stats', 'migration_watermark']
+OWN_COLUMNS = ['zoid', 'tid', 'class_mod', 'class_name', 'state', 'state_size', 'refs']
+NAMED = 5                       # tables or columns in a message
+
+# The last transaction before the first one that can be undone: that one has replaced a revision
+# which still exists, and a pack removes all such revisions up to its time.
+LAST_WITHOUT_PAST = """
+    WITH revision AS (SELECT zoid, tid FROM object_history
+                      UNION SELECT zoid, tid FROM object_state),
+         successor AS (SELECT lead(tid) OVER (PARTITION BY zoid ORDER BY tid) AS tid FROM revision)
+    SELECT max(tid) AS value FROM transaction_log
+    WHERE tid <= least((SELECT min(tid) - 1 FROM successor), %s)"""
+OTHER_TABLES = """
+    SELECT relname AS value FROM pg_class
+    WHERE relkind IN ('r', 'p') AND NOT relispartition AND relname <> ALL(%s)
+      AND relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'object_state'::regclass)
+    ORDER BY relname"""
+OTHER_COLUMNS = """
+    SELECT attname AS value FROM pg_attribute
+    WHERE attrelid = 'object_state'::regclass AND attnum > 0 AND NOT attisdropped
+      AND attname <> ALL(%s)
+    ORDER BY attnum"""
+
+
+class PGJsonbSource(StorageSource):
+
+    def unmarked_pack(self, last: int) -> int:
+        if not self.side.keeps_history:
+            return last
+        return self._query(LAST_WITHOUT_PAST, last)[0] or 0
+
+    def left_behind(self) -> list[str]:
+        columns = self._query(OTHER_COLUMNS, OWN_COLUMNS)
+        tables = self._query(OTHER_TABLES, OWN_TABLES)
+        places = []
+        if columns:
+            places.append('columns of object_state (%s)' % _some(columns))
+        if tables:
+            places.append('tables (%s)' % _some(tables))
+        if not places:
+            return []
+        return ['%s keeps data outside ZODB, which is not copied: %s. If the site uses'
+                ' plone-pgcatalog, the copy has no catalog: see docs/migration.md'
+                % (self.name, ' and '.join(places))]
+
+    def _query(self, statement: str, parameter: object) -> list[Any]:
+        with reading(self.side):
+            rows = self.side.storage._with_admin_conn(
+                lambda connection: connection.execute(statement, [parameter]).fetchall())
+        return [row['value'] for row in rows]
+
+
+def _some(names: Sequence[str]) -> str:
+    return ', '.join(names[:NAMED]) + ' and others' * (len(names) > NAMED)

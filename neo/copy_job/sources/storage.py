@@ -1,0 +1,39 @@
+"""Any storage of ZODB that has an iterator, such as ZEO or RelStorage."""
+import logging
+
+from ...cluster.table.facts import Facts
+from ...copying.readers import FileReader, Reader, reader_of
+from .base import Gap, Identity, Source
+
+# These serve the records of their FileStorage as they are, or only decompress them.
+TRANSPARENT = {'file', 'filestorage', 'blobstorage', 'zlibstorage', 'serverzlibstorage'}
+
+
+class StorageSource(Source):
+    """`side` is a URISide.  A client cannot know the settings of its server."""
+
+    def identity(self) -> Identity:
+        return Identity()
+
+    def facts(self) -> Facts:
+        return self.side.facts()
+
+    def gap(self) -> Gap | None:
+        return None
+
+    def unmarked_pack(self, last: int) -> int:
+        return 0
+
+    def left_behind(self) -> list[str]:
+        return []
+
+    def reader(self) -> Reader:
+        if self.side.file and self.side.kinds <= TRANSPARENT:
+            return FileReader(self.side.file)   # the open storage sees no later commit
+        logging.getLogger('ZEO.asyncio.client').addFilter(_is_not_of_prefetch)
+        return reader_of(self.side.storage)
+
+
+def _is_not_of_prefetch(record: logging.LogRecord) -> bool:
+    """ZEO logs a traceback for each object that it cannot prefetch.  The load then says why."""
+    return 'prefetch' not in str(record.msg)

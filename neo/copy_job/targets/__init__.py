@@ -1,0 +1,1 @@
+"""What a database can be copied into: one file for each kind."""

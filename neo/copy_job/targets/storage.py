@@ -1,0 +1,39 @@
+"""The storage that a URI names."""
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+
+from ...client.Storage import Storage
+from ...copying.cluster import NEOSide
+from ...copying.readers import ClusterReader, Reader, reader_of
+from ...migrate.uris import URISide
+from ...protocol.types import Incomplete
+from ..console import Console
+from .base import Target, writing
+from .cluster import record_mark
+
+
+class StorageTarget(Target):
+    """If it turns out to be a cluster, it adopts facts and marks as any other cluster does."""
+
+    def __init__(self, uri: str, future: bool, console: Console) -> None:
+        self._uri, self._future, self._console = uri, future, console
+
+    @contextmanager
+    def open(self, spool: str) -> Iterator[None]:
+        with writing(self._uri), closing(URISide(self._uri, read_only=False).to_write()) as side:
+            self.side, self.is_cluster = side, isinstance(side.storage, Storage)
+            if self.is_cluster:
+                self.side = NEOSide(side.name, side.storage, self._console.unavailable,
+                                    self._future)
+            yield
+
+    def reader(self) -> Reader:
+        return ClusterReader(self.side) if self.is_cluster else reader_of(self.side.storage)
+
+    def mark(self, reason: Incomplete) -> None:
+        if self.is_cluster:
+            record_mark(self.side, reason, True)
+
+    def unmark(self, reason: Incomplete, last: int) -> None:
+        if self.is_cluster:
+            record_mark(self.side, reason, False)
