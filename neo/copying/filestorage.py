@@ -7,6 +7,7 @@ from contextlib import closing, suppress
 from ZODB.blob import LAYOUT_MARKER, BlobStorageMixin, FilesystemHelper
 from ZODB.FileStorage import FileIterator, FileStorage, packed_version
 from ZODB.FileStorage.format import DATA_HDR_LEN, CorruptedError
+from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
 from ..disk import makedirs_as_owner, open_as_owner, precreate_as_owner
@@ -22,6 +23,8 @@ OF_PYTHON_2 = b'FS21'
 _FIRST = len(packed_version)            # the place of the first transaction
 _NEW_INDEX = '.index.index_tmp'         # ZODB writes the index there, and renames it
 _PLACES = 10_000                        # transactions whose places are remembered
+# What ZODB raises if a header, or a pointer to earlier data, makes no sense.
+_NONSENSE = CorruptedError, ValueError, OverflowError, POSKeyError
 
 
 class FileSide(Side):
@@ -63,7 +66,7 @@ class FileSide(Side):
         """Raise MigrationError where ZODB's iterators would only log the damage, and end early."""
         for transaction in self._read():
             records = iter(transaction)
-            with suppress(CorruptedError):
+            with suppress(*_NONSENSE):
                 for _ in records:
                     pass
             if records._pos != records._tend:
@@ -103,7 +106,7 @@ class FileSide(Side):
         records._pos = place
         try:
             return next(records)
-        except (CorruptedError, StopIteration):
+        except (*_NONSENSE, StopIteration):
             raise self._damaged(place)
 
     def tids(self, start=0):
@@ -118,11 +121,12 @@ class FileSide(Side):
                 raise not_in_order(self.name, u64(transaction.tid), last)
             records = iter(transaction)
             try:
-                past = self.read(transaction, records)
-            except CorruptedError:
+                found = list(records)
+            except _NONSENSE:
                 raise self._damaged(records._pos)
             if records._pos != records._tend:       # it only logs that, and ends
                 raise self._damaged(records._pos)
+            past = self.read(transaction, found)
             last = past.tid
             if self.superseded:
                 past = past._replace(revisions=[self._kept(*r) for r in past.revisions])
@@ -151,7 +155,7 @@ class FileSide(Side):
                         places.popitem(last=False)
                     yield transaction
                 place = self.position
-        except CorruptedError:
+        except _NONSENSE:
             pass                # a header that is not whole: maybe one on its way
         finally:
             transactions.close()
@@ -166,7 +170,7 @@ class FileSide(Side):
             # A header that is not whole, or one with the mark of a transaction before its end.
             if file.read(1) in (b'', b'c'):
                 return True
-        with closing(FileIterator(self.name, pos=place)) as again, suppress(CorruptedError):
+        with closing(FileIterator(self.name, pos=place)) as again, suppress(*_NONSENSE):
             return next(again, None) is not None        # it has ended meanwhile
         return False
 

@@ -28,6 +28,14 @@ class Differ(MigrationError):
     """The destination holds something else."""
 
 
+class OidTooHigh(MigrationError):
+    """The source has an object with this `oid`."""
+
+    def __init__(self, text: str, oid: int) -> None:
+        super().__init__(text)
+        self.oid = oid
+
+
 @contextmanager
 def reading(source):
     """What goes wrong in the source must not be taken for something in the destination, which is
@@ -66,13 +74,13 @@ def check_ids(name, highest, now, future):
         warning = ('%s, ahead of the clock of this machine. New transactions will get even later'
                    ' timestamps until the clock has caught up' % last)
     if highest.oid > MAX_OID:
-        raise MigrationError(
+        raise OidTooHigh(
             '%s has object %#x, above the limit of a cluster, %#x. Nothing was copied' % (
-                name, highest.oid, MAX_OID))
+                name, highest.oid, MAX_OID), highest.oid)
     if highest.oid > MOST_OIDS_AHEAD and not future:
-        raise MigrationError(
+        raise OidTooHigh(
             '%s has object %#x, and new objects would get even higher oids. Nothing was copied. To'
-            ' accept that, use --future' % (name, highest.oid))
+            ' accept that, use --future' % (name, highest.oid), highest.oid)
     return warning
 
 

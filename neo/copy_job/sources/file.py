@@ -1,7 +1,10 @@
 """The file of a FileStorage, which may be in use."""
+from ZODB.utils import p64
+
 from ...cluster.formatting import count
 from ...cluster.table.facts import Facts
 from ...copying.filestorage import FileSide
+from ...copying.migration import OidTooHigh, reading
 from ...copying.readers import FileReader, Reader
 from ...copying.sides import DamagedSource, MigrationError
 from ...copying.without_history import History
@@ -56,11 +59,21 @@ class FileSource(Source):
         return FileHistory(self.side, self._reader, plan.blobs, plan.future, self._console.notify)
 
     def recover(self, error: MigrationError) -> bool:
-        if self._plan.history or not isinstance(error, DamagedSource):
+        if isinstance(error, OidTooHigh) and not self._is_indexed(error.oid):
+            error = DamagedSource('%s is damaged: a record names object %#x, which its index does'
+                                  ' not have' % (self.name, error.oid))
+        if not isinstance(error, DamagedSource):
             return False
+        if self._plan.history:
+            raise error
         if isinstance(self.side, IndexedSide):
             raise MigrationError(error.damage) from error
         self._console.notify('%s. Reading the current objects through its index, as its site does'
                              % error.damage)
         self.side = IndexedSide(self.name, self._blob_dir, self._reader, self._plan.lost_blobs)
         return True
+
+    def _is_indexed(self, oid: int) -> bool:
+        with reading(self.side):
+            self._reader.sync()
+        return p64(oid) in self._reader.storage._index

@@ -1,0 +1,154 @@
+"""A FileStorage with a wrong bit, whose site still works."""
+import logging
+import shutil
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+import ZEO
+import ZODB
+from persistent.mapping import PersistentMapping
+from ZODB.FileStorage import FileStorage
+from ZODB.FileStorage.format import DATA_HDR_LEN, TRANS_HDR_LEN
+from ZODB.utils import p64, u64
+
+from ...copy_job.plan import Verification
+from ...copying.sides import MigrationError
+from ...copying.witness import Misread
+from ..daemons import Cluster
+from .jobs import copy_to_file
+from .test_neomigrate import into, neomigrate
+
+PAGES = 'a', 'b', 'c'
+TRANSACTION_POINTER = 27        # a byte of it, in the header of a record
+
+
+class Site:
+    """Its second transaction writes the root, which is written again later, and then the pages."""
+
+    def __init__(self, folder: Path) -> None:
+        self.path, self.copy = folder / 'Data.fs', folder / 'Copy.fs'
+        with closing(ZODB.DB(str(self.path))) as db:
+            self.second = self.path.stat().st_size
+            with db.transaction() as connection:
+                connection.root().update({name: PersistentMapping(text=name) for name in PAGES})
+            self.superseded, *self.pages = [
+                record.pos for record in next(db.storage.iterator(db.lastTransaction()))]
+            for number in range(8):     # ZODB checks the last five records when it opens a file
+                with db.transaction() as connection:
+                    connection.root()['news'] = PersistentMapping(text=number)
+        self.state = state_of(self.path)
+
+    def flip(self, place: int, bit: int = 0x10) -> None:
+        data = bytearray(self.path.read_bytes())
+        data[place] ^= bit
+        self.path.write_bytes(data)
+
+    def remove_copy(self) -> None:
+        for path in self.path.parent.glob('Copy.fs*'):
+            path.unlink()
+
+
+def state_of(path: Path) -> dict[str, Any]:
+    with closing(ZODB.DB(FileStorage(str(path), read_only=True))) as db:
+        return {name: (page['text'], page._p_serial) for name, page in db.open().root().items()}
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    logging.disable()
+    yield Site(tmp_path)
+    logging.disable(logging.NOTSET)
+
+
+@pytest.mark.parametrize('bit', [0x01, 0x80])
+def test_any_wrong_bit_in_an_old_header(site: Site, bit: int) -> None:
+    """With history, the copy is right or refused.  Without, there is a way in."""
+    refusals = 0
+    for place in [*range(site.second, site.second + TRANS_HDR_LEN),
+                  *range(site.superseded, site.superseded + DATA_HDR_LEN)]:
+        site.flip(place, bit)
+        assert state_of(site.path) == site.state
+        try:
+            copy_to_file(site.path, site.copy)
+        except MigrationError as error:
+            refusals += 1
+            assert '--no-history' in str(error), place - site.second
+        else:
+            assert state_of(site.copy) == site.state, place - site.second
+        site.remove_copy()
+        copy_to_file(site.path, site.copy, history=False)
+        assert state_of(site.copy) == site.state, place - site.second
+        site.remove_copy()
+        site.flip(place, bit)
+    assert refusals > 20
+
+
+def test_an_old_record_that_looks_like_the_latest_of_another_object(site: Site) -> None:
+    with closing(FileStorage(str(site.path), read_only=True)) as storage:
+        root = [record for past in storage.iterator() for record in past if not u64(record.oid)][3]
+    site.flip(root.pos + 7, 0x01)
+    assert u64(root.oid) == 0
+    with pytest.raises(Misread, match='serves object 0x1 .* but .* has the revision'):
+        copy_to_file(site.path, site.copy)
+    site.remove_copy()
+    said: list[str] = []
+    copy_to_file(site.path, site.copy, said.append, history=False, verification=Verification.FULL)
+    assert state_of(site.copy) == site.state
+    assert 'disagree about object 0x1' in said[0]
+
+
+def test_a_damaged_current_record_is_lost_only_with_consent(site: Site) -> None:
+    with closing(FileStorage(str(site.path), read_only=True)) as storage:
+        oid = u64(storage._read_data_header(site.pages[0]).oid)
+    site.flip(site.pages[0] + 36)       # its length
+    with pytest.raises(MigrationError, match='object %#x is damaged .* --lost-blobs' % oid):
+        copy_to_file(site.path, site.copy, history=False)
+    assert site.copy.stat().st_size == 4
+    report = copy_to_file(site.path, site.copy, history=False, lost_blobs=True)
+    assert 'has 1 object whose current revision is damaged' in report.left_behind[0]
+    with closing(FileStorage(str(site.copy), read_only=True)) as copy:
+        assert p64(oid) not in copy._index and len(copy) == 11
+
+
+@pytest.mark.parametrize('offset', [9, TRANS_HDR_LEN + TRANSACTION_POINTER])
+def test_damage_that_no_index_covers_is_not_taken_for_the_end(site: Site, offset: int) -> None:
+    site.flip(site.second + offset)
+    Path(str(site.path) + '.index').unlink()
+    with pytest.raises(MigrationError, match='stop that normally, so that it saves the index'):
+        copy_to_file(site.path, site.copy, history=False)
+
+
+@pytest.fixture
+def server(site: Site) -> Iterator[str]:
+    """Its iterator omits the pages."""
+    site.flip(site.superseded + TRANSACTION_POINTER)
+    address, stop = ZEO.server(str(site.path))
+    yield 'zeo://%s:%d' % address
+    stop()
+
+
+@pytest.mark.parametrize('history', [True, False])
+def test_what_the_iterator_of_a_server_omits(site: Site, server: str, history: bool) -> None:
+    with pytest.raises(Misread, match='lacks it.*--no-history'):
+        copy_to_file(server, site.copy, history=history)
+    copy_to_file(server, site.copy, history=history, verification=Verification.NONE)
+
+
+def test_no_later_run_accepts_a_copy_that_lacks_objects(site: Site, server: str) -> None:
+    with Cluster(admin=True) as cluster:
+        for options in [], ['--quick'], ['--follow']:
+            status, _, errors = neomigrate(*into(cluster, server, *options))
+            assert status == 1 and 'lacks it' in errors and 'up to date' not in errors, errors
+        assert 'a migration has not finished' in cluster.ctl('print', 'summary')[0]
+
+
+def test_the_source_is_not_changed(site: Site, tmp_path: Path) -> None:
+    site.flip(site.superseded + TRANSACTION_POINTER)
+    shutil.copytree(tmp_path, saved := tmp_path.with_name(tmp_path.name + '-saved'))
+    copy_to_file(site.path, site.copy, history=False)
+    site.remove_copy()
+    assert ({path.name: path.read_bytes() for path in tmp_path.iterdir()}
+            == {path.name: path.read_bytes() for path in saved.iterdir()})
