@@ -10,14 +10,13 @@ from transaction.interfaces import TransientError
 from ZODB.POSException import StorageTransactionError
 from ZODB.utils import p64, z64
 
-from ...protocol import limits
 from ...protocol.types import MAX_OID, MAX_TID, Record
 from ...runtime.system import clock
 from ...runtime.system.forks import begin_anew, here
 from ..blobs.uploads import TransactionUploads
 from ..encoding.compression import Compressor
 from ..encoding.ids import SIZE, oid_to_write, serial_to_write, tid_to_impose
-from ..encoding.records import checked_status, pack
+from ..encoding.records import check_metadata, checked_status, pack
 from ..exception import ClientReplaced, FailedAfterVote, NEOStorageError, Reentered
 from ..importing.ledger import ImportLedger
 from ..session.delivery import Own
@@ -255,8 +254,8 @@ def _identity(value: object) -> object:
     return value
 
 
-def described(transaction: Any) -> tuple[bytes, bytes, bytes]:
-    """(user, description, extension), as bytes."""
+def described(transaction: Any, tid: int | None = None) -> tuple[bytes, bytes, bytes]:
+    """(user, description, extension), as bytes.  An error names the `tid`, if there is one."""
     try:
         extension = transaction.extension_bytes
     except AttributeError:
@@ -264,10 +263,7 @@ def described(transaction: Any) -> tuple[bytes, bytes, bytes]:
         extension = dumps(extension, EXTENSION_PROTOCOL) if extension else b''
     metadata = (_bytes(transaction.user), _bytes(transaction.description),
                 bytes(memoryview(extension)))
-    if max(map(len, metadata)) > limits.MAX_METADATA:
-        raise NEOStorageError('the user, description and extension of the transaction have %d, %d'
-                              ' and %d bytes, which exceeds the limit of %d'
-                              % (*map(len, metadata), limits.MAX_METADATA))
+    check_metadata(metadata, tid)
     return metadata
 
 

@@ -31,6 +31,18 @@ def checked_status(status: object) -> str:
     return status
 
 
+def check_metadata(metadata: tuple[bytes, bytes, bytes], tid: int | None = None) -> None:
+    """Raise NEOStorageError if the user, description or extension is too long for any storage."""
+    if max(map(len, metadata)) <= limits.MAX_METADATA:
+        return
+    name = 'the transaction'
+    if tid is not None:
+        name = 'transaction %#018x' % tid
+    raise NEOStorageError('the user, description and extension of %s have %d, %d and %d bytes,'
+                          ' which exceeds the limit of %d'
+                          % (name, *map(len, metadata), limits.MAX_METADATA))
+
+
 def verify(oid, tid, expected, data):
     """BrokenData if the stored bytes are not those that were sent to be stored."""
     if not matches(data, expected):

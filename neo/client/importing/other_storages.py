@@ -40,7 +40,7 @@ def past(storage, transaction):
     """One of another storage, to be imported."""
     found = list(records_of(storage, transaction))
     files = blob_files_of(storage)
-    return (u64(transaction.tid), transaction.status, *described(transaction),
+    return (u64(transaction.tid), transaction.status, *described(transaction, u64(transaction.tid)),
             [(u64(record.oid), record.data, _data_tid(storage, record)) for record in found],
             blobs_of(storage, [record for record in found if is_blob(record, files)]))
 

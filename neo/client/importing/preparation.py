@@ -12,7 +12,7 @@ from ..blobs import record as blob_record
 from ..blobs.bucket.names import Reference
 from ..commit.part import pointer
 from ..encoding.compression import Compressor
-from ..encoding.records import checked_status, pack
+from ..encoding.records import check_metadata, checked_status, pack
 from ..session.access import Session
 from .import_batch import Prepared
 
@@ -46,6 +46,8 @@ class Preparation:
             revisions: Revisions, blobs: Mapping[int, Any] | None = None) -> Prepared:
         """Return the transaction with those of its records that are not streamed."""
         tid = index(tid)
+        metadata = bytes(user), bytes(description), bytes(extension)
+        check_metadata(metadata, tid)
 
         def record_of(oid: int, data: Any, data_tid: int | None) -> Record:
             if data_tid is not None:
@@ -65,8 +67,7 @@ class Preparation:
             self._stream(tid, tuple(oid for oid, _, _ in revisions), stream)
         else:
             records = list(starmap(record_of, revisions))
-        return (tid, checked_status(status), bytes(user), bytes(description), bytes(extension),
-                records)
+        return tid, checked_status(status), *metadata, records
 
     def _blob_record(self, tid: int, pickle: Record, blob: Any) -> Record:
         """Return the record of a ForeignBlob.  Send it again if a pack may remove its target."""
