@@ -1,33 +1,34 @@
 """`neoctl install` of the bundle for applications."""
 import os
 import pwd
+import sys
 import tempfile
 import time
 from argparse import Namespace
+from collections.abc import Callable
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from ZODB.POSException import POSError
-from ZODB.utils import p64, z64
+from ZODB.utils import z64
 
 from ...client.Storage import Storage
-from ...cluster.ids import tid_text
-from ...cluster.table.incomplete import incomplete_text, is_partial
 from ...configuration.conf_syntax import UsageError, one_line
-from ...copying.facts import ClusterFacts
-from ...copying.filestorage import FileSide
-from ...copying.sides import MigrationError
 from ...runtime.security.tls import CertificateError
 from ..bundles.bundle import Bundle
 from ..bundles.config_files import tls_paths
 from ..bundles.layout import APPLICATION, MASTER, STORAGE, addresses_of
 from ..changes import Changes, ids, is_owner
 from . import checks, environments
+from .comparison import NotCompared, last_tid_of, why_not_migrated
 from .peers import Peers
 from .zope import ZopeConf
 
-TIMEOUT = 20.0                  # seconds to connect to the cluster
+TIMEOUT = 20.0                  # seconds to connect to the cluster, or to Zope's database
+HOW_TO_CHECK = ('stop the site, and run `neomigrate -s SOURCE -f neo-cluster/neoctl.conf`: it'
+                ' compares the two, and copies what the cluster lacks (docs/migration.md)')
 
 
 def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
@@ -61,9 +62,10 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
     python = os.path.abspath(options.python) if options.python else changes.record.get('python')
     gets_neo = python is not None and _plan_package(bundle, python, changes)
     switches = zope is not None and not zope.is_switched
-    obstacle = None
+    timeout = options.timeout or TIMEOUT
+    connect = partial(_connect, bundle, peers, timeout)
     if zope and switches:
-        obstacle = _check_database(zope, bundle, peers, options.timeout or TIMEOUT)
+        _refuse_empty_cluster(zope, connect)
         changes.add('switch %s to the cluster, and keep its present version as %s\n%s'
                     % (zope.path, zope.previous(), zope.difference()), zope.switch)
         changes.notes += zope.notes()
@@ -72,15 +74,21 @@ def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
                                  ' docs/applications.md shows')
     changes.confirm(options)
     changes.apply(options.dry_run)
-    if obstacle:
-        print('Do not restart Zope yet: %s. To keep all of its data, first stop Zope, and'
-              ' finish the migration (docs/migration.md)' % obstacle)
-    elif switches and not options.dry_run:
-        print('Next, restart Zope' if python else
-              "Next, restart Zope. NEO must be installed in Zope's own Python environment")
-    elif zope is None and changes.is_first and not options.dry_run:
-        print('Next, use %s/zope.conf in your zope.conf, or the URI in %s/uri'
-              % (directory, directory))
+    if zope and switches:
+        # Only now does Zope's interpreter have NEO.
+        has_data = report_comparison(zope, connect, partial(_last_tid, zope, user, python, timeout))
+        if has_data and not options.dry_run:
+            print('Next, restart Zope')
+        if not python and not options.dry_run:
+            print("NEO must be installed in Zope's own Python environment")
+    elif changes.is_first and not options.dry_run:
+        print('Not checked: whether the cluster has the data of an existing site. Before you switch'
+              ' one, %s' % HOW_TO_CHECK)
+        if zope is None:
+            print('Next, use %s/zope.conf in your zope.conf, or the URI in %s/uri'
+                  % (directory, directory))
+        else:
+            print('Next, restart the application')
     elif (gets_neo or directory + '/storage.conf' in changes.updated) and not options.dry_run:
         print('Next, restart the application')
 
@@ -161,17 +169,21 @@ def _user(name: str | None, previous: str | None, zope: ZopeConf | None) -> str:
     return name
 
 
-def _check_database(zope: ZopeConf, bundle: Bundle, peers: Peers, timeout: float) -> str | None:
-    """Refuse to give a site with data an empty database, into which it could no longer migrate.
-    Return why Zope must not use the cluster yet, or None."""
-    present, layout = zope.present_database(), bundle.layout
+def _connect(bundle: Bundle, peers: Peers, timeout: float) -> Storage:
+    layout = bundle.layout
+    return Storage(layout.addresses(MASTER), layout.name, read_only=True, cache_size=0,
+                   wait_timeout=timeout, **peers.files)
+
+
+def _refuse_empty_cluster(zope: ZopeConf, connect: Callable[[], Storage]) -> None:
+    """Refuse to give a site with data an empty database, into which it could no longer migrate."""
+    present = zope.present_database()
     if present is None:
-        return None
+        return
     try:
-        with closing(Storage(layout.addresses(MASTER), layout.name, read_only=True, cache_size=0,
-                             wait_timeout=timeout, **peers.files)) as storage:
+        with closing(connect()) as storage:
             if storage.lastTransaction() != z64:
-                return why_not_migrated(storage, present)
+                return
     except POSError as error:
         raise UsageError('Zope has a database, %s, and the cluster cannot show whether it was'
                          ' migrated: %s' % (present, one_line(error)))
@@ -181,18 +193,37 @@ def _check_database(zope: ZopeConf, bundle: Bundle, peers: Peers, timeout: float
                      ' --user instead of --zope' % present)
 
 
-def why_not_migrated(storage: Storage, database: str) -> str | None:
-    """Return what the cluster lacks of Zope's database, or None.  Only a file is compared."""
-    facts = ClusterFacts(storage)
-    _, incomplete = facts.last_and_incomplete()
-    if is_partial(incomplete):
-        return 'in the cluster, ' + incomplete_text(incomplete)
-    if not os.path.isfile(database):
-        return None
+def _last_tid(zope: ZopeConf, user: str, python: str | None, timeout: float) -> int:
+    """Read the last tid of Zope's database as Zope would: as its user, with its interpreter."""
+    entry = pwd.getpwnam(user)
+    account: dict[str, Any] = {}
+    if entry.pw_uid != os.geteuid():
+        account = {'user': entry.pw_uid, 'group': entry.pw_gid,
+                   'extra_groups': os.getgrouplist(user, entry.pw_gid),
+                   'env': {**os.environ, 'HOME': entry.pw_dir}}
+    elif python:
+        account = _owner_of(os.path.dirname(python))
+    return last_tid_of(zope, python or sys.executable, account, timeout)
+
+
+def report_comparison(zope: ZopeConf, connect: Callable[[], Storage],
+                      read_last_tid: Callable[[], int]) -> bool:
+    """Print whether the cluster has Zope's data, and return whether that is known to be so."""
+    database = zope.present_database()
+    if database is None:
+        print('Not checked: %s was not found, so it was not compared with the cluster. If the site'
+              ' is new, restart Zope. Otherwise, %s' % (zope.database_file(), HOW_TO_CHECK))
+        return False
     try:
-        last = max(FileSide(database).tids(), default=0)
-    except MigrationError as error:
-        return str(error)
-    if last <= facts.read().pruned or list(storage.iterator(p64(last), p64(last))):
-        return None
-    return 'the cluster lacks the last transaction of %s, %s' % (database, tid_text(last))
+        with closing(connect()) as storage:
+            obstacle = why_not_migrated(storage, database, read_last_tid)
+    except (NotCompared, POSError) as error:
+        print('Not checked: %s was not compared with the cluster (%s). Before you restart Zope, %s'
+              % (database, one_line(error), HOW_TO_CHECK))
+        return False
+    if obstacle:
+        print('Do not restart Zope yet: %s. To keep all of its data, first stop Zope, and'
+              ' finish the migration (docs/migration.md)' % obstacle)
+        return False
+    print('The cluster has the last transaction of %s' % database)
+    return True

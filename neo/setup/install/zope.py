@@ -2,6 +2,7 @@
 import os
 import pwd
 import re
+from contextlib import suppress
 from difflib import unified_diff
 from pathlib import Path
 from stat import S_IMODE
@@ -17,6 +18,9 @@ from .sections import Section, parse
 SECRET = re.compile(r'(dsn|passw|secret|access-key)(\S*\s).*', re.I)
 DEFINE = re.compile(r'^[ \t]*%define[ \t]+(\w+)[ \t]+(.*\S)', re.M)
 SUFFIX = '.before-neo'
+# The packages that define the section types which ZODB does not.
+PACKAGES = {'clientstorage': 'ZEO', 'relstorage': 'relstorage', 'pgjsonb': 'zodb_pgjsonb',
+            'neostorage': 'neo.client'}
 
 
 class ZopeConf:
@@ -96,9 +100,10 @@ class ZopeConf:
         """Return the absolute path that a key has in this part of the file, if that is certain."""
         found = re.search(r'^[ \t]*%s[ \t]+(.*\S)' % key, text, re.M | re.I)
         defined: dict[str, str] = {}
-        try:
-            for name, value in DEFINE.findall(self._text):
+        for name, value in DEFINE.findall(self._text):
+            with suppress(ConfigurationError):          # the path may not need this one
                 defined[name.lower()] = substitute(value, defined)
+        try:
             path: str = substitute(found[1], defined) if found else ''
         except ConfigurationError:
             return None
@@ -116,10 +121,36 @@ class ZopeConf:
 
     def present_database(self) -> str | None:
         """Name the database that Zope uses now, or return None if that has never been created."""
-        path = self._path('path', '\n'.join(self._lines[self._storage.first:self._storage.last]))
+        path = self.database_file()
         if path is None:
             return 'the <%s>' % self._storage.kind
         return path if os.path.exists(path) else None
+
+    def _storage_lines(self) -> list[str]:
+        return self._lines[self._storage.first:self._storage.last + 1]
+
+    def database_file(self) -> str | None:
+        """Return the path of Zope's FileStorage, if it has one and that path is certain."""
+        if self._storage.kind != 'filestorage':
+            return None
+        return self._path('path', '\n'.join(self._storage_lines()))
+
+    def server_section(self) -> str | None:
+        """Return a configuration with only Zope's storage and the definitions that it uses.  Return
+        None for a FileStorage, and if it depends on environment variables: Zope has its own."""
+        if self._storage.kind == 'filestorage':
+            return None
+        lines = [line for line in self._storage_lines() if not line.lstrip().startswith('#')]
+        text = '\n'.join(lines) + '\n'
+        before = '\n'.join(self._lines[:self._storage.first])
+        for name, value in reversed(DEFINE.findall(before)):
+            if re.search(r'\$\{?%s\b' % name, text, re.I):
+                text = '%%define %s %s\n%s' % (name, value, text)
+        if '$(' in text:
+            return None
+        if package := PACKAGES.get(self._storage.kind):
+            return '%%import %s\n%s' % (package, text)
+        return text
 
     def switch(self) -> None:
         found = os.stat(self.path)

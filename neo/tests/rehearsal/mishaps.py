@@ -337,6 +337,7 @@ def _switch_a_zope_with_data(operator: Operator) -> None:
     operator.type("""/opt/app/bin/python -c 'import ZODB; ZODB.DB("Data.fs").close()'""")
     switch = 'neoctl install neo-cluster/application.tar --zope zope.conf'
     words = advised(operator.refuses(switch, 'the cluster is empty'),
-                    '`neomigrate -s SOURCE -f neo-cluster/neoctl.conf`', SOURCE='Data.fs')
+                    'copy it with `neomigrate -s SOURCE -f neo-cluster/neoctl.conf`',
+                    SOURCE='Data.fs')
     output = operator.type(shlex.join(['neomigrate', *words]), switch)
     expect('has all' in output and 'Next, restart Zope' in output, output)
