@@ -6,6 +6,7 @@ from difflib import get_close_matches
 from functools import wraps
 from typing import Any, NoReturn
 
+from ..runtime.system.output import declare_result
 from .conf_syntax import one_line
 
 
@@ -19,6 +20,11 @@ class Parser(argparse.ArgumentParser):
         if unknown and ' ' in self.prog:
             self.error('unrecognized arguments: ' + ' '.join(unknown))
         return namespace, unknown
+
+    def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
+        if not status:                  # after --help or --version
+            declare_result()
+        super().exit(status, message)
 
     def error(self, message: str) -> NoReturn:
         found = re.fullmatch(r'argument (?:COMMAND|WHAT): invalid choice: (.*)'

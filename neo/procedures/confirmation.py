@@ -11,6 +11,7 @@ from contextlib import ExitStack, suppress
 from typing import Literal
 
 from ..cluster.formatting import printable
+from ..runtime.system.output import check_shown
 
 COUNTDOWN = 10                  # seconds
 UNCHANGED = 'nothing was changed'
@@ -37,8 +38,7 @@ def guard(options: Namespace, cluster: str, loss: str, question: str | None = No
         if not confirmed(question):
             raise Declined(UNCHANGED)
     elif options.yes or unasked == 'proceed':
-        with suppress(OSError):
-            print(text, file=sys.stderr, flush=True)
+        print(text, file=sys.stderr, flush=True)
     elif unasked == 'refuse':
         raise Declined('%s. Nothing was changed: add -y to accept that' % text.replace('\n', '. '))
     else:
@@ -50,8 +50,13 @@ def is_terminal() -> bool:
 
 
 def confirmed(question: str) -> bool:
+    """Ask the question.  It is declined if it, or anything before it, could not be shown."""
     try:
-        return input(question + ' (yes/no) ').strip().lower() in ('y', 'yes')
+        print(question + ' (yes/no) ', end='')          # `input` would ignore a failed write
+        check_shown()
+        return input().strip().lower() in ('y', 'yes')
+    except OSError:
+        return False
     except EOFError:
         print()
         return False
@@ -66,11 +71,13 @@ def count_down(text: str, wait: Callable[..., tuple[object, ...]] = select.selec
             print(text, file=sys.stderr)
             for left in range(COUNTDOWN, 0, -1):
                 print('Continuing in %d s: press %s to cancel (-y skips this wait)' % (left, key),
-                      file=sys.stderr, flush=True)
+                      file=sys.stderr)
+                check_shown()
                 if any(wait(keyboard, [], [], 1)) or _is_output_closed():
                     raise Declined(UNCHANGED)
             # This write fails if the SSH connection was closed during the last second.
-            print('Continuing now', file=sys.stderr, flush=True)
+            print('Continuing now', file=sys.stderr)
+            check_shown()
     except (OSError, termios.error) as error:
         raise Declined('%s: %s' % (UNCHANGED, error)) from error
     except KeyboardInterrupt:

@@ -14,6 +14,7 @@ from ..ctl.effects import HARMLESS, SHOWS
 from ..protocol.limits import WAIT_TIMEOUT
 from ..protocol.types import NodeKind
 from ..runtime.ask import TIMEOUT
+from ..runtime.system.output import declare_result
 from .actions import MasterRequest, change_masters, send
 from .admin_connection import (Admins, admin_addresses, admin_protection, cluster_names,
                                required_masters, tls_files)
@@ -36,6 +37,7 @@ class Entry:
     With -n, whose help is `shows`, the loss or the `preview` replaces the action.  The arguments
     name nodes of these `kinds`, unless `for_master` finds that they ask to change the masters.
     Unless it is `read_only`, the cluster must be the one that the configuration file describes.
+    If it `only_prints`, it fails when its output is lost.
     """
 
     def __init__(self, name: str, help: str, *arguments: Argument,
@@ -43,7 +45,8 @@ class Entry:
                  kinds: Collection[NodeKind] = (NodeKind.STORAGE,),
                  for_master: MasterRequest | None = None,
                  make: Callable[[Namespace], Command] | None = None,
-                 read_only: bool = False, destroys: str = HARMLESS, shows: str = SHOWS,
+                 read_only: bool = False, only_prints: bool = False,
+                 destroys: str = HARMLESS, shows: str = SHOWS,
                  survey: Callable[[Call], Iterable[Risk]] | None = None,
                  preview: Action | None = None, action: Action = send) -> None:
         if needs == 'cluster' and bool(destroys) != bool(survey):
@@ -51,6 +54,7 @@ class Entry:
         self.name, self.help, self.arguments = name, help, arguments
         self.needs, self.kinds, self.for_master = needs, kinds, for_master
         self.read_only = read_only
+        self.only_prints = only_prints
         self.destroys, self.shows = destroys, shows
         self.make, self.survey, self.preview, self.action = make, survey, preview, action
 
@@ -59,6 +63,8 @@ def run(options: Namespace, admins: Callable[..., Admins] = Admins) -> int:
     """Return the exit status.  `admins` makes the callable that sends requests."""
     entry: Entry = options.entry
     call = Call(options)
+    if _only_prints(entry, options):
+        declare_result()
     if entry.needs != 'nothing':
         print_hints('neoctl', ['admin', *CREDENTIALS])
     if entry.needs == 'cluster':
@@ -71,6 +77,13 @@ def run(options: Namespace, admins: Callable[..., Admins] = Admins) -> int:
     with call.cleanup:
         output = _carry_out(entry, call)
     return _show(output, call.is_json)
+
+
+def _only_prints(entry: Entry, options: Namespace) -> bool:
+    """Return whether the output is all that this run is for.  A check answers by its status."""
+    if getattr(options, 'dry_run', False):
+        return True
+    return entry.only_prints and not getattr(options, 'check', False)
 
 
 def _carry_out(entry: Entry, call: Call) -> Output:

@@ -13,6 +13,7 @@ from ..ctl import show
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeKind
 from ..runtime.ask import NoAnswer
+from ..runtime.system.output import is_result_lost
 
 INTERVAL = 2.0                  # seconds between two refreshes
 CHANGING = 'last_tid', 'last_time'      # lines that do not count as a change
@@ -61,7 +62,10 @@ class Screen:
 
     def show(self, lines: list[str]) -> None:
         self._last = lines
-        size = os.get_terminal_size(self._stream.fileno())
+        try:
+            size = os.get_terminal_size(self._stream.fileno())
+        except OSError:                 # the terminal has hung up, which the write will show
+            size = os.terminal_size((0, 0))
         self._write(HOME + (LINE_END + '\n').join(
             fitted(lines, size.columns or 80, size.lines or 24)) + REST)
 
@@ -100,7 +104,7 @@ def watch(ask: Callable[[DescribeCluster], DescribeCluster.Answer], until: float
         while True:
             view.show([utc(time.time()), problem, *map(printable, lines)])
             left = INTERVAL if until is None else until - time.monotonic()
-            if left <= 0:
+            if left <= 0 or is_result_lost():
                 break
             time.sleep(min(left, INTERVAL))
             try:

@@ -9,6 +9,7 @@ from ..admin import web
 from ..admin.node import Admin
 from ..configuration.options import ADMIN
 from ..runtime.network.http import Answer
+from ..runtime.system.output import program
 from .daemon import alert_channels, metrics, standby
 from .daemon.lifecycle import run_daemon
 from .daemon.workers import enable_workers
@@ -47,6 +48,7 @@ def listen(options, node, loop):
         node.log('status page on http://%s/', metrics.serve(options, loop, answer))
 
 
+@program('neoadmin')
 def main(arguments=None):
     return run_daemon(ADMIN, 'Run a NEO admin node, which serves neoctl and the status page.',
                       arguments, check, make, listen)

@@ -44,6 +44,7 @@ from ..copying.sides import MigrationError, reason
 from ..disk import precreate_as_owner
 from ..procedures.confirmation import Declined, guard
 from ..runtime.system import journal
+from ..runtime.system.output import declare_result, program
 from .arguments import keep_private
 from .backup_forks import decide
 from .backup_options import (COMPARE, DECISION, EXPIRE_WITH_CLUSTER, oid, parse, parser,
@@ -411,8 +412,11 @@ def advice_on_difference(compared: Branch, own: Branch | None) -> str:
     return 'keep this backup, run `neoctl check`, and make another one in a new directory'
 
 
+@program('neobackup')
 def main(arguments: list[str] | None = None) -> int:
     job, options = parse(arguments)
+    if job == '--list' or options.dry_run:
+        declare_result()
     keep_private()
     command = Command(options)
     try:

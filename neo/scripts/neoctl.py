@@ -1,7 +1,6 @@
 """The command neoctl."""
 import argparse
 import io
-import os
 import sys
 from contextlib import redirect_stderr
 from difflib import get_close_matches
@@ -25,6 +24,7 @@ from ..procedures.confirmation import Declined
 from ..procedures.runner import run
 from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.security.protection import ProtectionError
+from ..runtime.system.output import declare_result, program
 from .neoctl_table import HIDDEN, PREFIXES, TABLE
 
 
@@ -128,6 +128,7 @@ def means_check(arguments):
     return bool(get_close_matches('check', options, cutoff=.75))
 
 
+@program('neoctl')
 def main(arguments=None):
     arguments = sys.argv[1:] if arguments is None else arguments
     if not means_check(arguments):
@@ -150,15 +151,14 @@ def execute(arguments, admins=Admins):
     grammar = shared_parser()
     options = grammar.parse_args(arguments)
     if options.completion is not None:
+        declare_result()
         print(completion.script(options.completion, grammar), end='')
         return 0
     if options.command is None and not options.check_config:
         grammar.print_help()
         return 2
     try:
-        status = check_settings(options) if options.check_config else run(options, admins)
-        sys.stdout.flush()
-        return status
+        return check_settings(options) if options.check_config else run(options, admins)
     except (UsageError, *ProtectionError, Nothing, NoAnswer, Declined) as e:
         why = options.settings.explained(str(e)) if 'settings' in options else str(e)
         if getattr(options, 'check', False):
@@ -167,9 +167,6 @@ def execute(arguments, admins=Admins):
         return 1
     except Misused as e:
         Parser(prog='neoctl ' + options.command).error(str(e))      # its --help says more
-    except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return 1
     except KeyboardInterrupt as e:
         if str(e):
             print('neoctl: %s' % printable(str(e)), file=sys.stderr)

@@ -41,10 +41,12 @@ def cert(name: str, help: str, *arguments: Argument) -> Entry:
     return Entry(name, help, flag('--json', default=SUPPRESS, help='print JSON'),
                  argument('--dir', dest='directory', metavar='DIR', default=CERTIFICATES,
                           help='certificate directory (default: ./%s)' % CERTIFICATES),
-                 *arguments, needs='nothing', action=actions.certify)
+                 *arguments, needs='nothing', action=actions.certify,
+                 only_prints=name == 'cert list')
 
 
-query = partial(Entry, read_only=True)
+query = partial(Entry, read_only=True, only_prints=True)
+check = partial(Entry, read_only=True)          # its exit status is the answer
 setup = partial(Entry, needs='nothing', action=lazy('commands:run', 'neo.setup'))
 
 PREFIXES = {
@@ -172,7 +174,7 @@ TABLE = {
               shows='only show what would be done'),
     ],
     'Start and stop': [
-        query('may-stop',
+        check('may-stop',
               'exit with 0 if this node can safely be stopped now, otherwise with 1 and the reason',
               NODE, kinds=LETTERS, make=commands.may_stop),
         Entry('maintenance', 'announce work on a storage, master, machine or zone: meanwhile its'
@@ -376,7 +378,7 @@ TABLE = {
               argument('--rate', type=number, metavar='MB/s', default=blobs.RATE,
                        help='average rate; 0 means no limit (default: %d)' % blobs.RATE),
               action=lazy('blobs.blob_commands:move')),
-        query('blobs check',
+        check('blobs check',
               'find objects that are missing from the buckets, or have the wrong size',
               flag('--contents', help='also download and verify all objects'),
               action=lazy('blobs.blob_commands:check')),

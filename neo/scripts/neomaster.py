@@ -13,6 +13,7 @@ from ..master.leading.state import State, StateError
 from ..master.node import Master
 from ..protocol.versions import FINALIZED, OLDEST
 from ..runtime.daemon.statefile import SavedState, StateFile
+from ..runtime.system.output import program
 from .daemon.checks import check_writable, collide
 from .daemon.lifecycle import run_daemon
 
@@ -61,6 +62,7 @@ def make(options, address):
     return master
 
 
+@program('neomaster')
 def main(arguments=None):
     return run_daemon(MASTER, 'Run a NEO master, which assigns transaction ids and orders commits.',
                       arguments, check, make)

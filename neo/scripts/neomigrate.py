@@ -43,6 +43,7 @@ from ..migrate.history_free import HistoryFreeExport
 from ..migrate.locations import check_masters, is_cluster, is_uri
 from ..migrate.uris import URISide
 from ..procedures.confirmation import Declined
+from ..runtime.system.output import declare_result, program
 from .arguments import hide, keep_private
 from .refresh import Refresh, check_direction
 
@@ -462,8 +463,11 @@ def unseen(migration):
     return parts and '. Not compared: %s' % ', '.join(parts) or ''
 
 
+@program('neomigrate')
 def main(given=None):
     options = parse(given)
+    if options.dry_run:
+        declare_result()
     if options.check_config:
         return check_config('neomigrate', options.settings, credentials(options), {
             'cluster': 'none', 'masters': 'none', 'compress': 'no', 'logfile': 'stderr',

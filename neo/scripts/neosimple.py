@@ -27,6 +27,7 @@ from ..local.ports import Port, preferred
 from ..local.process import ClusterError
 from ..platforms import exit_if_unsupported
 from ..protocol import limits
+from ..runtime.system.output import program
 
 SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 PR_SET_PDEATHSIG = 1
@@ -253,6 +254,7 @@ def make(options, directory):
         masters=options.masters, tls=tls, placement=options.placement)
 
 
+@program('neosimple')
 def main(arguments=None):
     options = parse(arguments)
     for number in SIGNALS:

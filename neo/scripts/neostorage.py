@@ -8,6 +8,7 @@ from ..configuration.conf_syntax import read_password
 from ..configuration.options import STORAGE, UsageError, ask, default_database
 from ..procedures.confirmation import Declined, guard
 from ..runtime.readers.supervisor import NoSupervisor, Supervisor
+from ..runtime.system.output import program
 from ..storage import engine
 from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
@@ -115,6 +116,7 @@ def readers(options, secured):
         return NoSupervisor(error)
 
 
+@program('neostorage')
 def main(arguments=None):
     return run_daemon(STORAGE, 'Run a NEO storage, which stores objects and their history.',
                       arguments, check, make, readers=readers)

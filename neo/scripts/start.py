@@ -10,6 +10,7 @@ from importlib import import_module
 from io import TextIOWrapper
 
 from ..platforms import exit_if_unsupported
+from ..runtime.system.output import protect_streams
 
 # These pass millions of records, which hold no cycles.
 COPYING = 'neobackup', 'neomigrate'
@@ -26,6 +27,7 @@ def _use_any_streams() -> None:
             setattr(sys, name, open(os.devnull, mode))
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors='backslashreplace')
+    protect_streams()                   # also for a traceback, and for what is logged at exit
 
 
 def run(command: str) -> int:

@@ -25,8 +25,6 @@ def run(call: Call) -> None:
     try:
         {'init': init, 'deploy': deploy, 'restore': restore, 'install': install,
          'uninstall': uninstall}[options.command](options)
-    except BrokenPipeError:
-        raise
     except KeyboardInterrupt as error:          # the guard has its own message
         raise KeyboardInterrupt(str(error) or 'interrupted: repeat the command to complete it')
     except OSError as error:

@@ -35,6 +35,7 @@ from ...protocol.packets import DescribeHolds
 from ...protocol.types import NO_POLICIES, BlobSettings
 from ...runtime.ask import NoAnswer
 from ...runtime.security.protection import ProtectionError
+from ...runtime.system.output import declare_result, program
 from ...setup.backups import generations
 from ...setup.backups.generations import Generation, Generations
 from ...setup.backups.recovery import Recovery, check_is_latest
@@ -225,6 +226,7 @@ def _probe_blob_store(blobs: BlobSettings) -> None:
               + printable(reason(error)))
 
 
+@program('backup job')
 def main(arguments: list[str] | None = None) -> int:
     parser = ArgumentParser(description=__doc__, allow_abbrev=False)
     parser.add_argument('url')
@@ -234,6 +236,8 @@ def main(arguments: list[str] | None = None) -> int:
     for flag in '--probe', '--restore', '--dry-run':
         parser.add_argument(flag, action='store_true')
     options, others = parser.parse_known_args(arguments)
+    if options.dry_run:
+        declare_result()
     try:
         job = Job(options, others)
         if options.probe:

@@ -9,6 +9,8 @@ import sys
 import time
 from datetime import datetime, timedelta
 
+from ...runtime.system.output import program
+
 FIRST_RETRY, LAST_RETRY = 5, 300        # seconds after a failure, doubling
 
 
@@ -41,7 +43,8 @@ def run_until_success(command: tuple[str, ...]) -> None:
         pause = min(2 * pause, LAST_RETRY)
 
 
-def main(at: str, *command: str) -> None:
+@program('nightly')
+def main(at: str, *command: str) -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     while True:
         if ' ' not in at:
