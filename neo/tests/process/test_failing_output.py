@@ -30,6 +30,11 @@ sys.exit(program('asking')(main)())'''
 pytestmark = pytest.mark.long
 
 
+@pytest.fixture(autouse=True)
+def buffered(monkeypatch):
+    monkeypatch.delenv('PYTHONUNBUFFERED', raising=False)
+
+
 @contextmanager
 def failing(how: str) -> Iterator[int]:
     """Yield a descriptor to which every write fails."""
