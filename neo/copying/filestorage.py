@@ -86,6 +86,8 @@ class FileSide(Side):
                 raise self._damaged(place)
             oid, length = unpack(header)
             start, place = place, place + DATA_HDR_LEN + (length or _POINTER)
+            if place > end:
+                raise self._damaged(start)
             if oid > highest:
                 highest = oid
             if length > largest[1]:

@@ -59,7 +59,9 @@ class Witness:
     def note(self, past: Past) -> None:
         """Note a transaction that was copied."""
         if self._since:
-            self._waiting.update(oid for oid, data, _ in past.revisions if data is not None)
+            oids = [oid for oid, data, _ in past.revisions if data is not None]
+            self._seen.update(oids)
+            self._waiting.update(oids)
 
     def check(self, last: int) -> None:
         """Compare the states at this tid.  Raises Misread, or Interrupted.  After any error, the

@@ -38,6 +38,7 @@ from ..ctl.effects import declare
 from ..disk import precreate_as_owner
 from ..migrate.locations import check_masters, is_cluster, is_uri
 from ..procedures.confirmation import Declined, guard
+from ..runtime.system.output import declare_result, program
 from .arguments import hide, keep_private
 from .migration_report import print_report
 
@@ -231,8 +232,11 @@ def migrate(options: argparse.Namespace, progress: Progress, stop: Stop) -> None
         print_report(outcome, options.blob_dir if is_new_directory else None)
 
 
+@program('neomigrate')
 def main(given=None):
     options = parse(given)
+    if options.dry_run:
+        declare_result()
     if options.check_config:
         return check_config('neomigrate', options.settings, credentials(options), {
             'cluster': 'none', 'masters': 'none', 'compress': 'no', 'logfile': 'stderr',

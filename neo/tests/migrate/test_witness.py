@@ -172,7 +172,7 @@ def test_an_increment_reads_only_what_has_changed(pair: Pair) -> None:
     for past in pair.transfer():
         witness.note(past)
     witness.check(pair.last)
-    assert source.loads == 26        # the folder, the new page, and the garbage that it may be
+    assert source.loads == 25
 
 
 def test_an_interrupted_walk_is_continued(pair: Pair) -> None:
