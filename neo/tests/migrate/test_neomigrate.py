@@ -1,6 +1,5 @@
 """The command neomigrate, with real clusters."""
 import os
-import shutil
 import signal
 import time
 
@@ -152,17 +151,6 @@ def test_interrupted_and_resumed(files, cluster):
     assert past(open_storage(cluster)) == expected
 
 
-def test_killed_and_resumed(files, cluster):
-    source = files / 'many.fs'
-    process = command(*into(cluster, source))
-    wait_for_progress(cluster, process)
-    process.kill()
-    ended(process)
-    status, output, errors = neomigrate(*into(cluster, source))
-    assert status == 0, errors
-    assert past(open_storage(cluster)) == past_of_file(source)
-
-
 @pytest.mark.release
 @pytest.mark.parametrize('name', ['storage1', 'master'])
 def test_cluster_killed_meanwhile(files, cluster, name):
@@ -179,13 +167,6 @@ def test_cluster_killed_meanwhile(files, cluster, name):
 def test_what_is_read_back(files, cluster):
     status, output, errors = neomigrate(*into(cluster, files / 'packed.fs'))
     assert status == 0 and 'checking  100.0%' in errors and 'Not compared' not in output, errors
-
-
-def test_what_is_not_read_back(files, cluster):
-    status, output, errors = neomigrate(*into(cluster, files / 'packed.fs', '--no-check'))
-    count = len(past_of_file(files / 'packed.fs'))
-    assert status == 0 and 'checking' not in errors, errors
-    assert output.endswith('. Not compared: the last %d\n' % count)
 
 
 def test_an_object_that_is_twice_in_a_transaction(cluster, tmp_path):
@@ -211,17 +192,6 @@ def test_another_history(files, cluster):
     assert '"If Zope was started too early"' in errors
     assert len(errors.splitlines()) == 1
     assert past(open_storage(cluster)) == before
-
-
-def test_more_later(files, cluster, tmp_path):
-    """A source that has grown since."""
-    source = str(tmp_path / 'growing.fs')
-    shutil.copy(files / 'packed.fs', source)
-    assert neomigrate(*into(cluster, source))[0] == 0
-    databases.append(source, 5)
-    status, output, errors = neomigrate(*into(cluster, source, '--verify'))
-    assert status == 0, errors
-    assert past(open_storage(cluster)) == past_of_file(source)
 
 
 def test_out_of_the_cluster(files, cluster, tmp_path):
@@ -392,16 +362,6 @@ def test_backups_and_a_pack(cluster, tmp_path):
     db.close()
 
 
-def test_zconfig(files, cluster, tmp_path):
-    """Any storage that ZODB can open, by the URI of its configuration."""
-    config = tmp_path / 'storage.conf'
-    config.write_text('<filestorage>\n path %s\n read-only true\n</filestorage>\n'
-                      % (files / 'packed.fs'))
-    status, output, errors = neomigrate(*into(cluster, 'zconfig:%s' % config, '--verify'))
-    assert status == 0, errors
-    assert past(open_storage(cluster)) == past_of_file(files / 'packed.fs')
-
-
 def test_ids_that_no_cluster_could_go_on_from(tmp_path):
     """They are refused before the cluster is looked for, which is not there."""
     source = tmp_path / 'future.fs'
@@ -413,8 +373,6 @@ def test_ids_that_no_cluster_could_go_on_from(tmp_path):
 
 
 @pytest.mark.parametrize('arguments, line', [
-    (['-s', 'a.fs', '-d', 'b.fs', '-c', 'test'], 'neither a.fs nor b.fs is a list of masters'),
-    (['-s', 'a:1', '-d', 'b:2', '-c', 'test'], 'both sides are clusters'),
     (['-s', 'a.fs', '-d', '127.0.0.1:99999', '-c', 'test'],
      "neomigrate: the port of '127.0.0.1:99999' is above 65535"),
     (['-s', '127.0.0.1:99999', '-d', 'b:2', '-c', 'test'], 'is above 65535'),

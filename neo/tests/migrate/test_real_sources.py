@@ -1,159 +1,28 @@
-"""Migrations from running sites on real servers, with the storage section that each site uses."""
+"""Special cases of migrations with real servers.  The ordinary ones are in test_matrix.py."""
 import os
-import signal
-import sys
-import tempfile
-from contextlib import ExitStack, closing
+from contextlib import closing
 
 import pytest
-import ZEO
 import ZODB.config
-from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
 
-from ...local.ports import Port
 from ...migrate.uris import URISide
-from .. import databases
 from ..buckets import use_bucket
-from ..commands import run_command
 from ..daemons import Cluster, wait_for
-from ..servers.postgresql import PostgreSQL
-from ..temporary import TEMPORARY
-from .sites import content, edit, read, snapshot
-from .test_neomigrate import command, ended, into, neomigrate
+from .moves import succeed
+from .sites import content, edit, read
+from .stores import HAS_PGJSONB, Store
+from .test_neomigrate import into, neomigrate
 
 pytestmark = pytest.mark.release
-# The part `sources` of the release check has such a Python.
-PGJSONB = ['pgjsonb', 'pgjsonb-free'] if sys.version_info >= (3, 12) else []
+PGJSONB = ['pgjsonb', 'pgjsonb-free'] if HAS_PGJSONB else []
 SQL = ['postgresql', 'postgresql-free', 'postgresql-uri', 'mariadb', 'mariadb-free', *PGJSONB]
-KINDS = ['file', 'zeo', 'zeo-shared', 'zeo-uri', 'postgresql-shared', *SQL]
-WRAPPED = [kind + '-zlib' for kind in KINDS if 'uri' not in kind and 'shared' not in kind]
-OLD_MYSQL = '--version=5.7.40-MariaDB'      # for later ones, RelStorage uses SQL that MariaDB lacks
-
-
-@pytest.fixture(scope='module')
-def postgresql():
-    with (tempfile.TemporaryDirectory(prefix='neo-postgresql-', dir=TEMPORARY) as directory,
-          closing(Port()) as port):
-        server = PostgreSQL(directory + '/server', port.host, port.number)
-        try:
-            server.start()
-            yield server
-        finally:
-            server.stop()
-
-
-def section(name, *lines):
-    return '\n'.join(['<%s>' % name, *lines, '</%s>' % name])
-
-
-class Source(ExitStack):
-    """`kind` is a server with variants: `free` of history, `shared` blobs, `zlib`, or a `uri`."""
-
-    def __init__(self, kind, tmp_path, postgresql):
-        super().__init__()
-        self.server, *self.variants = kind.split('-')
-        self.has_history = 'free' not in self.variants
-        self.directory = tmp_path / 'site'
-        self.directory.mkdir()
-        self.blobs = self.directory / 'blobs'
-        self._port = postgresql.port
-        self._dsn = 'host=127.0.0.1 port=%d user=bench dbname=' % self._port
-        self._shared = 'shared-blob-dir %s' % ('shared' in self.variants)
-        package, text = getattr(self, '_' + self.server)()
-        if 'zlib' in self.variants:
-            # zodb-pgjsonb decodes each record, so it cannot store a compressed one.
-            text = section('zlibstorage', 'compress %s' % (self.server != 'pgjsonb'), text)
-        self.config = tmp_path / 'storage.conf'
-        self.config.write_text('%%import zc.zlibstorage\n%%import %s\n%s' % (package, text))
-        if 'uri' not in self.variants:
-            self.uri = 'zconfig:%s' % self.config
-
-    def _file(self):
-        return 'ZODB', section('filestorage', 'path %s/Data.fs' % self.directory,
-                               'blob-dir %s' % self.blobs)
-
-    def _zeo(self):
-        address, stop = ZEO.server(str(self.directory / 'Data.fs'), str(self.blobs))
-        self.callback(stop)
-        cache = self.blobs if 'shared' in self.variants else self.directory / 'cache'
-        self.uri = 'zeo://%s:%d?client=zope&var=%s&blob_dir=%s&blob_cache_size=1' % (
-            *address, self.directory, cache)
-        return 'ZEO', section('zeoclient', 'server %s:%d' % address, 'blob-dir %s' % cache,
-                              self._shared, 'client zope', 'var %s' % self.directory)
-
-    def _relstorage(self, adapter):
-        return 'relstorage', section(
-            'relstorage', 'keep-history %s' % self.has_history, 'blob-dir %s' % self.blobs,
-            self._shared, 'cache-local-dir %s/cache' % self.directory, adapter)
-
-    def _postgresql(self):
-        dsn = self._new_dsn()
-        self.uri = 'postgres://bench:x@127.0.0.1:%d/%s?blob_dir=%s' % (
-            self._port, self._name, self.blobs)
-        return self._relstorage(section('postgresql', dsn))
-
-    def _mariadb(self):
-        server = databases.server(OLD_MYSQL)
-        self._name = 'site' + os.urandom(4).hex()
-        server.execute('CREATE DATABASE ' + self._name)
-        return self._relstorage(section('mysql', 'unix_socket %s' % server.socket, 'user root',
-                                        'db ' + self._name))
-
-    def _pgjsonb(self):
-        return 'zodb_pgjsonb', section('pgjsonb', self._new_dsn(), 'blob-temp-dir %s' % self.blobs,
-                                       'history-preserving %s' % self.has_history)
-
-    def _new_dsn(self):
-        self._name = 'site' + os.urandom(4).hex()
-        self._execute('bench', 'CREATE DATABASE ' + self._name)
-        return 'dsn ' + self._dsn + self._name
-
-    def _execute(self, database, statement):
-        import psycopg2
-        with closing(psycopg2.connect(self._dsn + database)) as connection:
-            connection.autocommit = True
-            cursor = connection.cursor()
-            cursor.execute(statement)
-            return cursor.description and cursor.fetchall()
-
-    def tables(self):
-        if self.server == 'mariadb':
-            return databases.server(OLD_MYSQL).execute('SHOW TABLES FROM ' + self._name)
-        return self._execute(self._name, "SELECT * FROM pg_tables WHERE schemaname = 'public'")
-
-    def forbid_writes(self):
-        """Make PostgreSQL refuse the writes of new connections."""
-        if self.server in ('postgresql', 'pgjsonb'):
-            self._execute('bench', 'ALTER DATABASE %s SET default_transaction_read_only = on'
-                          % self._name)
-
-    def _create_mariadb_tables(self):
-        """MariaDB refuses the references without a column, which MySQL ignores."""
-        from relstorage.adapters.mysql import MySQLAdapter
-        from relstorage.options import Options
-        schema = MySQLAdapter(Options(keep_history=self.has_history), user='root', db=self._name,
-                              unix_socket=str(databases.server(OLD_MYSQL).socket)).schema
-        schema.CREATE_OBJECT_STATE_TMPL = schema.CREATE_OBJECT_STATE_TMPL.replace(
-            'REFERENCES "transaction"', '')
-        schema.prepare()
-
-    def start_site(self):
-        if self.server == 'mariadb':
-            self._create_mariadb_tables()
-        db = ZODB.DB(ZODB.config.storageFromURL(str(self.config)))
-        self.callback(db.close)
-        edit(db)
-        return db
-
-    def wrap(self, storage):
-        return ZlibStorage(storage) if 'zlib' in self.variants else storage
 
 
 @pytest.fixture
-def source(kind, tmp_path, postgresql):
-    with Source(kind, tmp_path, postgresql) as source:
+def source(kind, tmp_path):
+    with Store(kind, tmp_path) as source:
         yield source
 
 
@@ -161,49 +30,6 @@ def source(kind, tmp_path, postgresql):
 def cluster():
     with Cluster() as cluster:
         yield cluster
-
-
-def succeed(*arguments):
-    done = run_command(*arguments)
-    assert done.returncode == 0, done.stderr
-    assert 'probably' not in done.stderr and 'psycopg' not in done.stderr
-
-
-def last_change(state):
-    return max(serial for *_, serial in state.values())
-
-
-@pytest.mark.parametrize('kind', KINDS + WRAPPED)
-def test_everything_is_copied_and_nothing_changed(source):
-    db = source.start_site()
-    old = read(db)
-    edit(db)
-    new = read(db)
-    source.forbid_writes()
-    before = snapshot(source.directory)
-    for options in [], ['--no-history']:
-        with Cluster() as cluster:
-            succeed('neomigrate', *into(cluster, source.uri, '--verify', *options))
-            assert snapshot(source.directory) == before
-            assert content(source.wrap(cluster.client())) == new
-            if source.has_history and not options:
-                assert content(source.wrap(cluster.client()), last_change(old)) == old
-
-
-@pytest.mark.parametrize('kind', KINDS)
-def test_following(source, cluster):
-    db = source.start_site()
-    copy = cluster.client()
-    process = command(*into(cluster, source.uri, '--follow'))
-    source.callback(process.kill)
-    for _ in range(2):
-        wait_for(lambda: copy.lastTransaction() == last_change(read(db)), 'it has caught up',
-                 interval=.1)
-        edit(db)
-    process.signal(signal.SIGINT)
-    status, _, errors = ended(process)
-    assert status == 0, errors
-    assert content(cluster.client()) == read(db)
 
 
 @pytest.mark.parametrize('kind', ['postgresql', *PGJSONB[:1]])
@@ -277,7 +103,7 @@ def test_the_way_back(source, cluster):
     if not source.has_history:
         for damage, said in [('DELETE FROM object_state WHERE zoid = 1', 'lacks object 0x1'),
                              ("UPDATE object_state SET state = 'x' WHERE zoid = 0", 'differs')]:
-            source._execute(source._name, damage)
+            source.execute(damage)
             status, _, errors = neomigrate(*export)
             assert status == 1 and said in errors and 'truncate' not in errors, errors
 
