@@ -21,7 +21,6 @@ MAIN_CELLS = [
     Cell(FILE, CLUSTER),
     Cell('zeo', CLUSTER, '--follow'),
     Cell(CLUSTER, FILE, '--verify'),
-    Cell('backup', CLUSTER, '--no-history'),
 ]
 
 SERVERS = ['file', 'zeo', 'postgresql', 'postgresql-free', 'mariadb', 'mariadb-free']
@@ -60,7 +59,7 @@ OTHER_CELLS = [
     # Restores.
     *[Cell('backup-nogc', kind) for kind in (CLUSTER, FILE)],
     *[Cell('backup', kind, '--no-history --no-blobs') for kind in (CLUSTER, FILE)],
-    Cell('backup', FILE, '--no-history'),
+    *[Cell('backup', kind, '--no-history') for kind in (CLUSTER, FILE)],
     Cell('backup-packed', CLUSTER),
     Cell('backup-nogc', CLUSTER, '--refresh'),
 ]
