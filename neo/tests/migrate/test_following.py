@@ -1,6 +1,7 @@
 """neomigrate --follow: the source goes on to serve, and is packed."""
 import shutil
 import signal
+import sqlite3
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -13,7 +14,7 @@ import ZEO
 import ZODB
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
-from ZODB.config import storageFromString
+from ZODB.config import storageFromURL
 from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.MappingStorage import MappingStorage
@@ -26,6 +27,7 @@ from ...copying.migration import Differ, Interrupted, Migration
 from ...copying.records import Past
 from ...copying.sides import Batch, MigrationError, StorageSide
 from ...migrate.following import Following
+from ...migrate.uris import URISide
 from ..daemons import Cluster, wait_for
 from .copies import silence
 from .databases import with_storage
@@ -229,21 +231,59 @@ def test_what_a_pack_moves_is_not_taken_for_a_transaction(site: Site) -> None:
     assert follower.catch_up() == 1
 
 
+class WithoutHistory(URISide):
+    """A RelStorage in SQLite.  `reads` counts the passes over its transactions."""
+
+    reads = 0
+
+    def __init__(self, site: Site, folder: Path) -> None:
+        self.config = folder / 'site.conf'
+        self.config.write_text(
+            '%%import relstorage\n<relstorage>\nkeep-history false\nshared-blob-dir false\n'
+            'blob-dir %s/cache\n<sqlite3>\ndata-dir %s/sql\n</sqlite3>\n</relstorage>'
+            % (folder, folder))
+        site.db.close()
+        site.db = ZODB.DB(storageFromURL(str(self.config)))
+        super().__init__('zconfig:%s' % self.config, read_only=True)
+
+    def transactions(self, start: int = 0) -> Iterator[Past]:
+        self.reads += 1
+        return super().transactions(start)
+
+
 def test_a_relstorage_without_history_is_followed(site: Site, tmp_path: Path) -> None:
     """Its iterator stays with what it has seen first."""
-    def opened(cache: str) -> Any:
-        return storageFromString(
-            '%%import relstorage\n<relstorage>\nkeep-history false\nshared-blob-dir false\n'
-            'blob-dir %s\n<sqlite3>\ndata-dir %s\n</sqlite3>\n</relstorage>' % (
-                tmp_path / cache, tmp_path / 'sql'))
-    site.db.close()
-    site.db, rnd = ZODB.DB(opened('written')), Random(1)
-    with closing(StorageSide('relstorage', opened('read'))) as source:
-        follower = following(site, source)
+    with closing(WithoutHistory(site, tmp_path)) as source:
+        follower, rnd = following(site, source), Random(1)
         for _ in range(5):
             for _ in range(4):
                 change(site.db, rnd)
             assert follower.catch_up() and site.is_copied()
+
+
+def test_an_overwritten_transaction_is_no_reason_to_compare(site: Site, tmp_path: Path) -> None:
+    with closing(WithoutHistory(site, tmp_path)) as source:
+        follower = following(site, source)
+        for _ in range(5):
+            rewrite_blob(site.db)
+            assert follower.catch_up()
+        assert source.reads == 5 and site.is_copied()
+
+
+def test_a_source_without_history_that_has_gone_back(site: Site, tmp_path: Path) -> None:
+    with closing(WithoutHistory(site, tmp_path)) as source:
+        follower = following(site, source)
+        rewrite_blob(site.db)
+        with site.db.transaction() as connection:
+            connection.root()[9]['number'] = 1
+        follower.catch_up()
+        with closing(sqlite3.connect(tmp_path / 'sql' / 'main.sqlite3')) as sql, sql:
+            sql.execute('UPDATE object_state SET tid = tid - 1 WHERE tid = ?',
+                        [site.copy.last_tid()])
+        with site.db.transaction() as connection:
+            connection.root()[8] = PersistentMapping(blob=Blob())
+        with pytest.raises(Differ, match='different history'):
+            follower.catch_up()
 
 
 class PackedWhileRead(FileSide):

@@ -1,5 +1,6 @@
 """Special cases of migrations with real servers.  The ordinary ones are in test_matrix.py."""
 import os
+import signal
 from contextlib import closing
 
 import pytest
@@ -8,12 +9,13 @@ from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
 
 from ...migrate.uris import URISide
+from ...protocol.limits import MAX_METADATA
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
 from .moves import succeed
 from .sites import content, edit, read
 from .stores import HAS_PGJSONB, Store
-from .test_neomigrate import into, neomigrate
+from .test_neomigrate import command, ended, into, neomigrate
 
 pytestmark = pytest.mark.release
 PGJSONB = ['pgjsonb', 'pgjsonb-free'] if HAS_PGJSONB else []
@@ -169,3 +171,52 @@ def test_imported_blobs_stay_blobs(source, tmp_path, in_bucket):
             last = cluster.describe().last_tid
             wait_for(lambda: standby.describe().last_tid == last, 'the standby has caught up')
             assert content(standby.client(read_only=True)) == read(db)
+
+
+@pytest.mark.parametrize('kind', PGJSONB)
+def test_data_outside_zodb_is_named(source, cluster):
+    source.start_site()
+    assert 'outside ZODB' not in neomigrate(*into(cluster, source.uri))[2]
+    source.execute('ALTER TABLE object_state ADD idx jsonb; CREATE TABLE text_queue (zoid bigint)')
+    status, _, errors = neomigrate(*into(cluster, source.uri, '--verify'))
+    assert status == 0 and 'not checked' not in errors, errors
+    assert 'not copied: columns of object_state (idx) and tables (text_queue). If' in errors
+
+
+@pytest.mark.parametrize('kind', PGJSONB)
+def test_the_way_back_into_pgjsonb(source, cluster):
+    db = ZODB.DB(cluster.client())
+    edit(db)
+    edit(db)
+    with closing(source.open()) as target:
+        target.copyTransactionsFrom(cluster.client(read_only=True))
+    assert content(source.open()) == read(db)
+
+
+@pytest.mark.parametrize('kind', ['postgresql'])
+@pytest.mark.parametrize('options', [[], ['--no-history']])
+def test_a_description_above_the_limit(source, cluster, options):
+    db = source.start_site()
+    with db.transaction('x' * (MAX_METADATA + 1)) as connection:
+        connection.root()['0']['text'] = 'described at length'
+    status, _, errors = neomigrate(*into(cluster, source.uri, *options))
+    assert status == 1 and 'the description of transaction' in errors, errors
+    assert 'trying again' not in errors and not cluster.describe().last_tid
+
+
+@pytest.mark.parametrize('kind', ['postgresql-free', *PGJSONB[1:]])
+def test_a_source_that_never_pauses_is_up_to_date(source, cluster):
+    db = source.start_site()
+    process = command(*into(cluster, source.uri, '--follow'))
+    source.callback(process.kill)
+
+    def is_said():
+        with db.transaction() as connection:
+            connection.root()['0']['text'] = os.urandom(8).hex()
+        return 'following: up to date' in process.output.with_name('errors').read_text()
+
+    wait_for(is_said, 'it is up to date')
+    process.signal(signal.SIGINT)
+    status, _, errors = ended(process)
+    assert status == 0 and 'not checked' not in errors, errors
+    assert content(cluster.client()) == read(db)
