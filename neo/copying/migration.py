@@ -226,6 +226,8 @@ class Migration:
         """
         if theirs.tid <= max(self._facts.whole_from, self._packed):
             theirs = theirs._replace(status=ours.status)
+        if self.source.hides_packs and theirs.tid <= self._packed:
+            ours = ours.only(theirs.oids())
         return without_pointers(ours, self._packed), without_pointers(theirs, self._packed)
 
     def check(self):

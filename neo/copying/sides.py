@@ -112,6 +112,7 @@ class Side:
     may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
     keeps_history = True
+    hides_packs = False     # its copy counts as packed further than it does itself
     replacement = 'a new file or database'      # if it cannot be continued as a destination
     in_bytes = False
     position = 0

@@ -41,6 +41,7 @@ class URISide(StorageSide):
         self.file = guard.file
         self.keeps_history = guard.keeps_history
         self.kinds = guard.kinds
+        self.hides_packs = 'pgjsonb' in guard.kinds
         self._collects = guard.collects
 
     def facts(self) -> Facts:

@@ -10,14 +10,18 @@ OWN_TABLES = ['transaction_log', 'object_state', 'object_history', 'blob_state',
 OWN_COLUMNS = ['zoid', 'tid', 'class_mod', 'class_name', 'state', 'state_size', 'refs']
 NAMED = 5                       # tables or columns in a message
 
-# The last transaction before the first one that can be undone: that one has replaced a revision
-# which still exists, and a pack removes all such revisions up to its time.
+# A pack removes all revisions that were replaced before its time, so it is older than the first
+# step from one revision to the next.  It also removes transactions from the log whose revisions it
+# keeps.  The iterator omits those, so the steps from them cannot be undone either.
 LAST_WITHOUT_PAST = """
     WITH revision AS (SELECT zoid, tid FROM object_history
                       UNION SELECT zoid, tid FROM object_state),
-         successor AS (SELECT lead(tid) OVER (PARTITION BY zoid ORDER BY tid) AS tid FROM revision)
-    SELECT max(tid) AS value FROM transaction_log
-    WHERE tid <= least((SELECT min(tid) - 1 FROM successor), %s)"""
+         step AS (SELECT tid AS old, lead(tid) OVER (PARTITION BY zoid ORDER BY tid) AS new
+                  FROM revision),
+         bound AS (SELECT min(new) - 1 AS packed, max(new) FILTER (WHERE tid IS NULL) AS omitted
+                   FROM step LEFT JOIN transaction_log ON tid = old)
+    SELECT max(tid) AS value FROM transaction_log, bound
+    WHERE tid <= least(greatest(packed, omitted), %s)"""
 OTHER_TABLES = """
     SELECT relname AS value FROM pg_class
     WHERE relkind IN ('r', 'p') AND NOT relispartition AND relname <> ALL(%s)

@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 import ZODB.config
+from persistent.timestamp import TimeStamp
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
 
@@ -201,7 +202,7 @@ def test_a_description_above_the_limit(source, cluster, options):
         connection.root()['0']['text'] = 'described at length'
     status, _, errors = neomigrate(*into(cluster, source.uri, *options))
     assert status == 1 and 'the description of transaction' in errors, errors
-    assert 'trying again' not in errors and not cluster.describe().last_tid
+    assert 'trying again' not in errors and not len(cluster.client())
 
 
 @pytest.mark.parametrize('kind', ['postgresql-free', *PGJSONB[1:]])
@@ -219,4 +220,27 @@ def test_a_source_that_never_pauses_is_up_to_date(source, cluster):
     process.signal(signal.SIGINT)
     status, _, errors = ended(process)
     assert status == 0 and 'not checked' not in errors, errors
+    assert content(cluster.client()) == read(db)
+
+
+@pytest.mark.parametrize('kind', PGJSONB[:1])
+def test_a_revision_that_the_iterator_omits_after_a_pack(source, cluster):
+    """Its successor cannot be undone, although an earlier edit could be."""
+    def write(name):
+        with db.transaction() as connection:
+            connection.root()[name]['text'] = os.urandom(8).hex()
+        return db.lastTransaction()
+
+    db = source.start_site()
+    write('0')
+    packed = write('1000')
+    for name in '300000', '300000', '0':
+        write(name)
+    db.pack(TimeStamp(packed).timeTime() + 1e-5)
+    for options in [], ['--verify'], ['--quick']:
+        succeed('neomigrate', *into(cluster, source.uri, *options))
+    assert not cluster.client().undoLog()
+    write('0')
+    succeed('neomigrate', *into(cluster, source.uri))
+    assert len(cluster.client().undoLog()) == 1
     assert content(cluster.client()) == read(db)
