@@ -76,8 +76,8 @@ class DestinationGuard(Guard):
     def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
         if kind == 'pgjsonb':
             raise MigrationError(
-                'neomigrate cannot export into zodb-pgjsonb, but the method copyTransactionsFrom of'
-                ' that storage works: see docs/migration.md. Nothing was copied')
+                'an export into zodb-pgjsonb is not possible, but the method copyTransactionsFrom'
+                ' of that storage works: see docs/migration.md. Nothing was copied')
         super().adjust(kind, options, file)
         self._blob_dir = _blob_dir(options) or self._blob_dir
         if file is None or os.path.exists(file) or not os.path.isdir(self._blob_dir or ''):

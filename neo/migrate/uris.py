@@ -41,6 +41,7 @@ class URISide(StorageSide):
         self.file = guard.file
         self.keeps_history = guard.keeps_history
         self.kinds = guard.kinds
+        self.may_be_file = bool(guard.file or guard.kinds & set(ZEO_KINDS))
         self.hides_packs = 'pgjsonb' in guard.kinds
         self._collects = guard.collects
 
@@ -54,7 +55,7 @@ class URISide(StorageSide):
 
     def _iterate(self, start: int) -> Iterator[Any]:
         """A ZEO server only logs the damage at which its iterator ends."""
-        last = self.last_tid() if self.file or self.kinds & set(ZEO_KINDS) else 0
+        last = self.last_tid() if self.may_be_file else 0
         reached = start
         for transaction in super()._iterate(start):
             reached = u64(transaction.tid)

@@ -35,6 +35,7 @@ class Source(ABC):
     """`side` reads its transactions.  After `survey`, `history` reads a state, if one is wanted."""
 
     is_live = True              # a database, which may change meanwhile, and not a backup
+    has_file = False            # its data is, or may be, in a FileStorage
     noun = 'copy'
     to_resume = 'the same command'
     history: History

@@ -17,6 +17,8 @@ from .base import Gap, Identity, Source
 class FileSource(Source):
     """A file cannot know the settings of its site, such as `pack-gc false`."""
 
+    has_file = True
+
     def __init__(self, path: str, blob_dir: str | None, plan: Plan, console: Console) -> None:
         super().__init__(FileSide(path, blob_dir, plan.lost_blobs), plan, console)
         self._blob_dir = blob_dir

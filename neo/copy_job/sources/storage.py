@@ -3,6 +3,9 @@ import logging
 
 from ...cluster.table.facts import Facts
 from ...copying.readers import FileReader, Reader, reader_of
+from ...migrate.uris import URISide
+from ..console import Console
+from ..plan import Plan
 from .base import Gap, Identity, Source
 
 # These serve the records of their FileStorage as they are, or only decompress them.
@@ -10,7 +13,11 @@ TRANSPARENT = {'file', 'filestorage', 'blobstorage', 'zlibstorage', 'serverzlibs
 
 
 class StorageSource(Source):
-    """`side` is a URISide.  A client cannot know the settings of its server."""
+    """A client cannot know the settings of its server."""
+
+    def __init__(self, side: URISide, plan: Plan, console: Console) -> None:
+        super().__init__(side, plan, console)
+        self.has_file = side.may_be_file
 
     def identity(self) -> Identity:
         return Identity()
