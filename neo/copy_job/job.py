@@ -172,8 +172,8 @@ class Job:
         try:
             yield
         except Misread as error:
-            way_in = WAY_IN + '. ' if self._source.has_file else ''
-            raise Misread('%s, so the source is probably damaged. Do not use this copy. %sBegin'
+            way_in = '. ' + WAY_IN if self._source.has_file else ''
+            raise Misread('%s, so the source is probably damaged%s. Do not use this copy: begin'
                           ' again with %s' % (error, way_in, side.replacement)) from error
         except Differ as error:
             if not (self._is_migration and self._target.is_cluster):

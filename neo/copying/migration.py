@@ -11,7 +11,7 @@ from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
 from .counts import Counts
 from .records import Past, difference, digest, lacks_what_was_packed, without_pointers
-from .sides import Batch, MigrationError, reason
+from .sides import Batch, DamagedSource, MigrationError, reason
 
 # How many transactions `--quick` compares.
 QUICK = 1000
@@ -34,6 +34,11 @@ class OidTooHigh(MigrationError):
     def __init__(self, text: str, oid: int) -> None:
         super().__init__(text)
         self.oid = oid
+
+    def as_damage(self, name: str) -> DamagedSource:
+        """Return the error for a FileStorage whose index does not have that object."""
+        return DamagedSource('%s is damaged: a record names object %#x, which its index does not'
+                             ' have' % (name, self.oid))
 
 
 @contextmanager

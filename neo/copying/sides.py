@@ -34,8 +34,8 @@ from .records import PACKED, Revision, extension_of, past_of
 Batch = namedtuple('Batch', 'transactions position digest', defaults=(None,))
 
 NO_BLOB_DIR = 'the source has blobs: specify the blob directory with --blob-dir'
-WAY_IN = ('If its site still works, --no-history copies the current state, with the path of the'
-          ' FileStorage as the source')
+WAY_IN = ('If its site still works, name the file itself as the source, and use --no-history: see'
+          ' "A damaged Data.fs" in docs/migration.md')
 _PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):[^\s/]*@')
 
 

@@ -4,6 +4,7 @@ import sys
 from ..cluster.formatting import count, printable
 from ..cluster.table.policies import PLACEHOLDERS
 from ..copy_job.report import Report
+from ..runtime.system.output import is_result_lost
 
 
 def print_report(report: Report, new_blob_dir: str | None) -> None:
@@ -14,10 +15,12 @@ def print_report(report: Report, new_blob_dir: str | None) -> None:
         return
     contents = report.state or 'all %d transactions of %s, up to %#018x' % (
         report.transactions, source, report.last)
-    print('%s has %s%s' % (target, contents, _uncompared(report)))
+    result = '%s has %s%s' % (target, contents, _uncompared(report))
+    print(result, flush=True)
+    if is_result_lost():                # Ctrl-C also ends a `tee`
+        print(result, file=sys.stderr)
     if new_blob_dir:
-        print('its blob directory is %s' % printable(new_blob_dir))
-    sys.stdout.flush()
+        print('its blob directory is %s' % printable(new_blob_dir), flush=True)
     for line in *_losses(report, source, target), *_counts(report):
         print(line, file=sys.stderr)
 

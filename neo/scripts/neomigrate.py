@@ -84,7 +84,8 @@ def parser():
     declare(result, REFRESHED, 'change nothing: show what --refresh would do')
     result.add_argument('-b', '--blob-dir', metavar='DIR', help='blob directory of the FileStorage')
     result.add_argument('--lost-blobs', action='store_true', help='copy objects whose blob file is'
-                        ' missing, or corrupt in a bucket (default: copy nothing)')
+                        ' missing, or corrupt in a bucket; omit damaged objects of a FileStorage'
+                        ' with --no-history (default: copy nothing)')
     result.add_argument('--future', action='store_true', help='copy transactions that are more than'
                         ' a year ahead of the clock, or have oids above 2^40 (default: refuse'
                         ' them). With TLS, this requires an operator certificate')

@@ -62,8 +62,7 @@ class FileSource(Source):
 
     def recover(self, error: MigrationError) -> bool:
         if isinstance(error, OidTooHigh) and not self._is_indexed(error.oid):
-            error = DamagedSource('%s is damaged: a record names object %#x, which its index does'
-                                  ' not have' % (self.name, error.oid))
+            error = error.as_damage(self.name)
         if not isinstance(error, DamagedSource):
             return False
         if self._plan.history:

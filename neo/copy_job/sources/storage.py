@@ -1,8 +1,13 @@
 """Any storage of ZODB that has an iterator, such as ZEO or RelStorage."""
 import logging
 
+from ZODB.POSException import POSKeyError
+from ZODB.utils import p64
+
 from ...cluster.table.facts import Facts
+from ...copying.migration import OidTooHigh, reading
 from ...copying.readers import FileReader, Reader, reader_of
+from ...copying.sides import MigrationError
 from ...migrate.uris import URISide
 from ..console import Console
 from ..plan import Plan
@@ -39,6 +44,15 @@ class StorageSource(Source):
             return FileReader(self.side.file)   # the open storage sees no later commit
         logging.getLogger('ZEO.asyncio.client').addFilter(_is_not_of_prefetch)
         return reader_of(self.side.storage)
+
+    def recover(self, error: MigrationError) -> bool:
+        if self.has_file and isinstance(error, OidTooHigh):
+            with reading(self.side):
+                try:
+                    self.side.storage.history(p64(error.oid), 1)
+                except POSKeyError:
+                    raise error.as_damage(self.name) from None
+        return False
 
 
 def _is_not_of_prefetch(record: logging.LogRecord) -> bool:

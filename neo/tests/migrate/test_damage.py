@@ -137,6 +137,17 @@ def test_what_the_iterator_of_a_server_omits(site: Site, server: str, history: b
     copy_to_file(server, site.copy, history=history, verification=Verification.NONE)
 
 
+def test_a_wrong_oid_behind_a_server_is_not_taken_for_a_high_one(site: Site) -> None:
+    site.flip(site.superseded + 1)
+    address, stop = ZEO.server(str(site.path))
+    try:
+        with pytest.raises(MigrationError, match='which its index does not have.*--no-history'):
+            copy_to_file('zeo://%s:%d' % address, site.copy)
+    finally:
+        stop()
+
+
+@pytest.mark.release
 def test_no_later_run_accepts_a_copy_that_lacks_objects(site: Site, server: str) -> None:
     with Cluster(admin=True) as cluster:
         for options in [], ['--quick'], ['--follow']:
