@@ -135,6 +135,8 @@ class Job:
         if self._plan.verification is Verification.FULL:
             transfer.verify()
         if witness is not None:
+            if not transfer.skipped:    # otherwise, the report says what was not compared
+                witness.distrust()
             witness.check(transfer.last)
 
     def _follow(self, transfer: Any, witness: Witness | None) -> None:
@@ -172,6 +174,7 @@ class Job:
         try:
             yield
         except Misread as error:
+            self._target.mark(self._mark)       # an earlier run may have removed the mark
             way_in = '. ' + WAY_IN if self._source.has_file else ''
             raise Misread('%s, so the source is probably damaged%s. Do not use this copy: begin'
                           ' again with %s' % (error, way_in, side.replacement)) from error

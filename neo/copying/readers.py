@@ -22,8 +22,9 @@ from ..protocol.types import CHUNKS, MAX_ID
 from .cluster import NEOSide
 
 _HEADER = Struct('>8sQ18xQ')            # of a record in a FileStorage: oid, tid, length of its data
-# An oid, a serial and, if it was asked for, the data.  A serial of None says that only
-# `load_before` can tell more.
+# An oid, a serial and, if it was asked for, the data.  The serial is None if all revisions are
+# later, and DAMAGED if the record cannot be read.
+DAMAGED = -1
 Listed = tuple[int, int | None, bytes | None]
 
 
@@ -103,7 +104,8 @@ class IndexReader(Reader):
         except POSKeyError:
             return
         except Exception:               # damage can raise anything
-            served = None
+            yield oid, DAMAGED, None
+            return
         if served is None:
             yield oid, None, None
         else:
@@ -164,7 +166,9 @@ class ClusterReader(Reader):
     def load_before(self, oid: int, before: int) -> Served | None:
         return self._side.retry(super().load_before, oid, before)
 
-    def objects(self, before: int, with_data: bool) -> Iterator[Listed]:
+    def objects(self, before: int, with_data: bool) -> Iterator[Listed] | None:
+        if self._side.retry(self._side.cluster.table).packed >= before:
+            return None                 # the list would omit what the pack has removed
         read = self._with_data if with_data else self._serials
         return self._side.resume(partial(read, before), 0, itemgetter(0))
 

@@ -58,10 +58,17 @@ class Witness:
 
     def note(self, past: Past) -> None:
         """Note a transaction that was copied."""
-        if self._since:
-            oids = [oid for oid, data, _ in past.revisions if data is not None]
-            self._seen.update(oids)
-            self._waiting.update(oids)
+        if not (self._since or self._before):   # the first check is still to come
+            return
+        oids = [oid for oid, data, _ in past.revisions if data is not None]
+        self._seen.update(oids)
+        self._waiting.update(oids)
+        for oid in past.oids().difference(oids):
+            self._waiting.discard(oid)
+
+    def distrust(self) -> None:
+        """Have the next check cover all objects."""
+        self._since, self._seen, self._waiting = 0, OidSet(), OidSet()
 
     def check(self, last: int) -> None:
         """Compare the states at this tid.  Raises Misread, or Interrupted.  After any error, the
@@ -90,7 +97,6 @@ class Witness:
         theirs = self._target.objects(self._before, self._with_data)
         if ours is None or theirs is None:
             return False
-        unchecked = Counter[Unchecked]()
         for number, (one, other) in enumerate(paired(ours, theirs), 1):
             if not number % LISTED:
                 self._advance(LISTED)
@@ -98,9 +104,7 @@ class Witness:
                 continue
             if one[1] is not None:
                 return False
-            served = self._served(one[0], self._before)
-            unchecked[served if isinstance(served, Unchecked) else Unchecked.UNREADABLE] += 1
-        self._unchecked += unchecked
+            self._changed.update([one[0]])
         return True
 
     def _walk(self) -> None:
@@ -143,9 +147,9 @@ class Witness:
             return Unchecked.ABSENT
         except MigrationError:
             raise
-        except TransientError as error:
-            raise self._unreadable(error)
-        except Exception:               # damage can raise anything
+        except Exception as error:      # damage can raise anything
+            if _is_of_connection(error):
+                raise self._unreadable(error)
             return Unchecked.UNREADABLE
         if served is None:
             return Unchecked.CHANGED
@@ -205,6 +209,13 @@ def paired(ours: Iterator[Listed],
         while other is not None and other[0] < one[0]:
             other = next(theirs, None)
         yield one, other if other is not None and other[0] == one[0] else None
+
+
+def _is_of_connection(error: Exception) -> bool:
+    """Each SQL driver has its own exceptions, but the DB-API prescribes their names."""
+    names = {kind.__name__ for kind in type(error).__mro__}
+    return isinstance(error, (TransientError, ConnectionError, TimeoutError)) or bool(
+        names & {'OperationalError', 'InterfaceError'})
 
 
 def _oid_of(reference: tuple[bytes | str, object] | bytes | str) -> int:

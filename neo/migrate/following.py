@@ -43,10 +43,17 @@ class Following:
         self._is_unsure = False         # how far the last copy got is unknown
         self._anchor = 0                # the last copied transaction that the source still has
         self._is_current = False        # the last round was brief
-        self._recent = deque[tuple[int, int]](maxlen=RECENT)    # copied revisions: oid, tid
+        self._recent: dict[int, int] = {}       # the objects that were copied last, with their tids
+        self._has_sampled = False       # they have stood in for a comparison
         if not self._source.keeps_history:
-            migration.watch(lambda past: self._recent.extend(
-                (oid, past.tid) for oid, _, _ in past.revisions[-RECENT:]))
+            migration.watch(self._remember)
+
+    def _remember(self, past: Past) -> None:
+        for oid, _, _ in past.revisions[-RECENT:]:
+            self._recent.pop(oid, None)
+            self._recent[oid] = past.tid
+            if len(self._recent) > RECENT:
+                del self._recent[next(iter(self._recent))]
 
     def run(self) -> None:
         """Copy until asked to stop, then once more.  Raises Interrupted if it has not caught up
@@ -88,6 +95,8 @@ class Following:
             raise MigrationError('%s is still being written to, so %s may be missing the latest'
                                  ' transactions. Stop all applications, then run the same command'
                                  ' again' % (self._source.name, self._destination.name))
+        if self._has_sampled:
+            self._compare(is_known=True)
         if migration.last and next(self._destination.tids(migration.last), None) != migration.last:
             raise self._changed()
 
@@ -166,7 +175,7 @@ class Following:
         """Return whether later commits explain that a source without history has lost the last
         copied transaction.  If it had gone back, it would serve older revisions instead."""
         has_later = False
-        for oid, tid in dict(self._recent).items():
+        for oid, tid in self._recent.items():
             try:
                 served = self._source.storage.loadBefore(p64(oid), p64(last + 1))
             except POSKeyError:
@@ -174,6 +183,7 @@ class Following:
             if served is not None and u64(served[1]) != tid:
                 return False
             has_later |= served is None
+        self._has_sampled |= has_later
         return has_later
 
     def _compare(self, is_known: bool) -> tuple[int, int]:

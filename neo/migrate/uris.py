@@ -75,6 +75,7 @@ def _resolve(uri: str, guard: Guard) -> Callable[[], Any]:
         _visit(factory, guard)
         return factory.open
     if demo := DEMO.fullmatch(uri):
+        guard.kinds.add('demostorage')
         base = _resolve(demo['base'], guard)
         if demo['changes'].startswith('memory:'):       # only its default one supports blobs
             return lambda: DemoStorage(base=base())

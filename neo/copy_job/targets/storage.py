@@ -3,6 +3,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
 from ...client.Storage import Storage
+from ...cluster.table.incomplete import is_partial
 from ...copying.cluster import NEOSide
 from ...copying.readers import ClusterReader, Reader, reader_of
 from ...migrate.uris import URISide
@@ -29,6 +30,9 @@ class StorageTarget(Target):
 
     def reader(self) -> Reader:
         return ClusterReader(self.side) if self.is_cluster else reader_of(self.side.storage)
+
+    def is_unfinished(self) -> bool:
+        return self.is_cluster and is_partial(self.side.incomplete())
 
     def mark(self, reason: Incomplete) -> None:
         if self.is_cluster:

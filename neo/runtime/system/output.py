@@ -28,6 +28,8 @@ class ProtectedStream:
     def write(self, text: str) -> int:
         try:
             self._stream.write(text)
+        except UnicodeEncodeError:
+            self.write(text.encode('ascii', 'backslashreplace').decode())
         except OSError as error:
             self.error = self.error or error
         return len(text)
