@@ -46,6 +46,13 @@ class Site:
         data[place] ^= bit
         self.path.write_bytes(data)
 
+    def disguise_root(self) -> None:
+        """Give an old record of the root the oid of a page that was written before it."""
+        with closing(FileStorage(str(self.path), read_only=True)) as storage:
+            roots = [record for past in storage.iterator() for record in past
+                     if not u64(record.oid)]
+        self.flip(roots[3].pos + 7, 0x01)
+
     def remove_copy(self) -> None:
         for path in self.path.parent.glob('Copy.fs*'):
             path.unlink()
@@ -87,10 +94,7 @@ def test_any_wrong_bit_in_an_old_header(site: Site, bit: int) -> None:
 
 
 def test_an_old_record_that_looks_like_the_latest_of_another_object(site: Site) -> None:
-    with closing(FileStorage(str(site.path), read_only=True)) as storage:
-        root = [record for past in storage.iterator() for record in past if not u64(record.oid)][3]
-    site.flip(root.pos + 7, 0x01)
-    assert u64(root.oid) == 0
+    site.disguise_root()
     with pytest.raises(Misread, match='serves object 0x1 .* but .* has the revision'):
         copy_to_file(site.path, site.copy)
     site.remove_copy()
@@ -111,6 +115,22 @@ def test_a_damaged_current_record_is_lost_only_with_consent(site: Site) -> None:
     assert 'has 1 object whose current revision is damaged' in report.left_behind[0]
     with closing(FileStorage(str(site.copy), read_only=True)) as copy:
         assert p64(oid) not in copy._index and len(copy) == 11
+
+
+def test_a_wrong_oid_in_a_current_record_is_not_passed_over(site: Site) -> None:
+    site.flip(site.pages[0] + 6)
+    assert copy_to_file(site.path, site.copy).unchecked == [
+        '1 record whose data or references cannot be read']
+    site.remove_copy()
+    with pytest.raises(MigrationError, match='--lost-blobs'):
+        copy_to_file(site.path, site.copy, history=False)
+
+
+def test_the_base_of_a_demo_uri_is_witnessed(site: Site, tmp_path: Path) -> None:
+    site.disguise_root()
+    FileStorage(str(changes := tmp_path / 'Changes.fs')).close()
+    with pytest.raises(Misread):
+        copy_to_file('demo:(file://%s)/(file://%s)' % (site.path, changes), site.copy)
 
 
 @pytest.mark.parametrize('offset', [9, TRANS_HDR_LEN + TRANSACTION_POINTER])
@@ -137,6 +157,12 @@ def test_what_the_iterator_of_a_server_omits(site: Site, server: str, history: b
     copy_to_file(server, site.copy, history=history, verification=Verification.NONE)
 
 
+def test_quick_checks_all_objects_unless_it_says_what_it_skips(site: Site, server: str) -> None:
+    copy_to_file(server, site.copy, verification=Verification.NONE)
+    with pytest.raises(Misread):
+        copy_to_file(server, site.copy, quick=True)
+
+
 def test_a_wrong_oid_behind_a_server_is_not_taken_for_a_high_one(site: Site) -> None:
     site.flip(site.superseded + 1)
     address, stop = ZEO.server(str(site.path))
@@ -150,6 +176,7 @@ def test_a_wrong_oid_behind_a_server_is_not_taken_for_a_high_one(site: Site) -> 
 @pytest.mark.release
 def test_no_later_run_accepts_a_copy_that_lacks_objects(site: Site, server: str) -> None:
     with Cluster(admin=True) as cluster:
+        assert neomigrate(*into(cluster, server, '--no-check'))[0] == 0
         for options in [], ['--quick'], ['--follow']:
             status, _, errors = neomigrate(*into(cluster, server, *options))
             assert status == 1 and 'lacks it' in errors and 'up to date' not in errors, errors

@@ -8,11 +8,17 @@ import ZODB.config
 from persistent.timestamp import TimeStamp
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
+from ZODB.utils import u64
 
+from ...copying.cluster import NEOSide
+from ...copying.readers import ClusterReader, IndexReader, Reader, reader_of
+from ...copying.sides import MigrationError
+from ...copying.witness import Witness
 from ...migrate.uris import URISide
 from ...protocol.limits import MAX_METADATA
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
+from .copies import silence
 from .moves import succeed
 from .sites import content, edit, read
 from .stores import HAS_PGJSONB, Store
@@ -244,3 +250,37 @@ def test_a_revision_that_the_iterator_omits_after_a_pack(source, cluster):
     succeed('neomigrate', *into(cluster, source.uri))
     assert len(cluster.client().undoLog()) == 1
     assert content(cluster.client()) == read(db)
+
+
+def witness_of(source, copy, stop=bool):
+    return Witness(source, copy, ('the site', 'the copy'), False, silence(), stop)
+
+
+@pytest.mark.parametrize('kind', ['postgresql'])
+def test_a_lost_server_is_no_unreadable_record(source, cluster):
+    def cut_off():
+        name, = source.execute('SELECT current_database()')[0]
+        source.execute('ALTER DATABASE %s ALLOW_CONNECTIONS false' % name, 'bench')
+        source.execute("SELECT pg_terminate_backend(pid, 9000) FROM pg_stat_activity"
+                       " WHERE datname = '%s'" % name, 'bench')
+
+    with closing(ZODB.DB(source.open())) as db:
+        edit(db)
+    succeed('neomigrate', *into(cluster, source.uri))
+    with closing(URISide(source.uri, read_only=True)) as side:
+        witness = witness_of(reader_of(side.storage), Reader(cluster.client()), cut_off)
+        with pytest.raises(MigrationError, match='the site cannot be read'):
+            witness.check(side.last_tid())
+
+
+def test_what_a_cluster_has_packed_is_counted(cluster, tmp_path):
+    db = ZODB.DB(cluster.client())
+    edit(db)
+    with closing(FileStorage(str(tmp_path / 'Copy.fs'), blob_dir=str(tmp_path / 'b'))) as copy:
+        copy.copyTransactionsFrom(db.storage)
+        edit(db)
+        db.pack()
+        reader = ClusterReader(NEOSide('the site', cluster.client(), print))
+        witness = witness_of(reader, IndexReader(copy))
+        witness.check(u64(copy.lastTransaction()))
+    assert 'that the source has since changed or packed' in witness.unchecked()[0]

@@ -2,6 +2,7 @@
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
+from itertools import chain, repeat
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -57,8 +58,9 @@ class Pair(ExitStack):
                 records = [record for record in past if record.oid != without]
                 self.copy.tpc_begin(commit := TransactionMetaData(), past.tid)
                 for record in records:
-                    data = record.data.replace(b'first', b'wrong' if record.oid == altered
-                                               else b'first')
+                    data = record.data
+                    if record.oid == altered:
+                        data = data.replace(b'first', b'wrong')
                     self.copy.restore(record.oid, past.tid, data, '', None, commit)
                 self.copy.tpc_vote(commit)
                 self.copy.tpc_finish(commit)
@@ -181,6 +183,30 @@ def test_an_interrupted_walk_is_continued(pair: Pair) -> None:
     witness = pair.witness(Reader(pair.db.storage), stop=answers.__next__)
     with pytest.raises(Interrupted):
         witness.check(pair.last)
+    with pytest.raises(Misread):
+        witness.check(pair.last)
+
+
+def test_an_undone_creation_is_no_dangling_reference(pair: Pair) -> None:
+    pair.transfer()
+    (witness := pair.witness(Reader(pair.db.storage))).check(pair.last)
+    pair.edit('new')
+    with pair.db.transaction() as connection:
+        pair.db.undo(pair.db.undoLog(0, 1)[0]['id'], connection.transaction_manager.get())
+    for past in pair.transfer():
+        witness.note(past)
+    witness.check(pair.last)
+    assert witness.unchecked() == []
+
+
+def test_commits_between_two_parts_of_the_first_walk_are_checked(pair: Pair) -> None:
+    pair.transfer()
+    answers = chain([False, False, True], repeat(False))
+    witness = pair.witness(Reader(pair.db.storage), stop=answers.__next__)
+    with pytest.raises(Interrupted):
+        witness.check(pair.last)
+    for past in pair.transfer(without=pair.edit('new')):
+        witness.note(past)
     with pytest.raises(Misread):
         witness.check(pair.last)
 
