@@ -19,7 +19,7 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.MappingStorage import MappingStorage
 from ZODB.serialize import referencesf
-from ZODB.utils import load_current, u64, z64
+from ZODB.utils import load_current, z64
 
 from ...copying.cluster import NEOSide
 from ...copying.filestorage import FileSide, NewFileSide
@@ -276,12 +276,14 @@ def test_a_source_without_history_that_has_gone_back(site: Site, tmp_path: Path)
         rewrite_blob(site.db)
         with site.db.transaction() as connection:
             connection.root()[9]['number'] = 1
-        page = u64(site.db.lastTransaction())
+        follower.catch_up()
+        page = site.copy.last_tid()
         for _ in range(RECENT):         # one hot object must not crowd the page out
             rewrite_blob(site.db)
             follower.catch_up()
         with closing(sqlite3.connect(tmp_path / 'sql' / 'main.sqlite3')) as sql, sql:
-            sql.execute('UPDATE object_state SET tid = tid - 1 WHERE tid = ?', [page])
+            moved = sql.execute('UPDATE object_state SET tid = tid - 1 WHERE tid = ?', [page])
+            assert moved.rowcount == 1
         rewrite_blob(site.db)
         with pytest.raises(Differ, match='different history'):
             follower.catch_up()
