@@ -181,8 +181,10 @@ class Job:
         except Differ as error:
             if not (self._is_migration and self._target.is_cluster):
                 raise
-            advice = '' if self._plan.follow else (' If the source was packed, or keeps no history,'
-                                                   ' --follow continues the copy instead.')
+            advice = ''
+            if self._target.may_follow and not self._plan.follow:
+                advice = (' If the source was packed, or keeps no history, --follow continues the'
+                          ' copy instead.')
             raise Differ('%s.%s If an application has used the cluster, see "If Zope was started'
                          ' too early" in docs/migration.md' % (error, advice)) from error
         except Interrupted:

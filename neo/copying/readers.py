@@ -1,5 +1,4 @@
 """Reading objects as applications do, by `loadBefore`.  No reader uses a storage's iterator."""
-import inspect
 import logging
 import os
 from collections.abc import Iterator
@@ -13,7 +12,7 @@ from typing import Any, NamedTuple
 from ZODB.FileStorage import FileStorage
 from ZODB.FileStorage.FileStorage import read_index
 from ZODB.POSException import POSKeyError
-from ZODB.utils import maxtid, p64, u64
+from ZODB.utils import p64, u64
 
 from ..client.history.iteration import Pages
 from ..client.history.scans import Chunk, ObjectsChunk
@@ -64,23 +63,11 @@ class Reader:
         return None
 
 
-class CurrentReader(Reader):
-    """RelStorage prefetches and caches only current revisions."""
+class SingleReader(Reader):
+    """RelStorage prefetches only current revisions, into a cache that a live database outruns."""
 
     def prefetch(self, oids: list[int], before: int) -> None:
-        self.storage.prefetch(list(map(p64, oids)))
-
-    def load_before(self, oid: int, before: int) -> Served | None:
-        data, serial, _ = self.storage.loadBefore(p64(oid), maxtid)
-        if u64(serial) < before:
-            return Served(data, u64(serial), True)
-        return super().load_before(oid, before)
-
-
-def reader_of(storage: Any) -> Reader:
-    prefetch = getattr(storage, 'prefetch', None)
-    takes_no_tid = prefetch is not None and len(inspect.signature(prefetch).parameters) == 1
-    return (CurrentReader if takes_no_tid else Reader)(storage)
+        pass
 
 
 class IndexReader(Reader):

@@ -12,6 +12,7 @@ from ZODB.DemoStorage import DemoStorage
 from ZODB.utils import u64
 
 from ..cluster.table.facts import Facts
+from ..copying.readers import Reader, SingleReader
 from ..copying.records import Past, without_pointers
 from ..copying.sides import DamagedSource, MigrationError, StorageSide, reason, shown
 from .guards import RELSTORAGE_SCHEMES, ZEO_KINDS, DestinationGuard, Guard, SourceGuard
@@ -42,14 +43,23 @@ class URISide(StorageSide):
         self.keeps_history = guard.keeps_history
         self.kinds = guard.kinds
         self.may_be_file = bool(guard.file or guard.kinds & set(ZEO_KINDS))
+        self._is_relstorage = bool(guard.kinds & {'relstorage', *RELSTORAGE_SCHEMES})
         self.hides_packs = 'pgjsonb' in guard.kinds
         self._collects = guard.collects
 
     def facts(self) -> Facts:
         return super().facts()._replace(collects=self._collects)
 
+    def reader(self) -> Reader:
+        return (SingleReader if self._is_relstorage else Reader)(self.storage)
+
+    def adopt_settings(self, facts: Facts) -> list[str]:
+        if not self._collects:          # its configuration has that setting already
+            facts = facts._replace(collects=True)
+        return super().adopt_settings(facts)
+
     def fit(self, past: Past) -> Past:
-        if self.kinds & {'relstorage', *RELSTORAGE_SCHEMES}:   # it stores the data again
+        if self._is_relstorage:         # it stores the data again
             past = without_pointers(past, past.tid)
         return super().fit(past)
 

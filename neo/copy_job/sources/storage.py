@@ -6,7 +6,7 @@ from ZODB.utils import p64
 
 from ...cluster.table.facts import Facts
 from ...copying.migration import OidTooHigh, reading
-from ...copying.readers import FileReader, Reader, reader_of
+from ...copying.readers import FileReader, Reader
 from ...copying.sides import MigrationError
 from ...migrate.uris import URISide
 from ..console import Console
@@ -43,7 +43,7 @@ class StorageSource(Source):
         if self.side.file and self.side.kinds <= TRANSPARENT:
             return FileReader(self.side.file)   # the open storage sees no later commit
         logging.getLogger('ZEO.asyncio.client').addFilter(_is_not_of_prefetch)
-        return reader_of(self.side.storage)
+        return self.side.reader()
 
     def recover(self, error: MigrationError) -> bool:
         if self.has_file and isinstance(error, OidTooHigh):

@@ -14,6 +14,7 @@ class Target(ABC):
 
     is_cluster = is_file = False
     takes_blobs = True
+    may_follow = False          # --follow can copy into it
     side: Any
 
     @abstractmethod

@@ -41,6 +41,8 @@ class ClusterTarget(Target):
 class ImportingCluster(ClusterTarget):
     """Is written and read back through a client that `connect` opens."""
 
+    may_follow = True
+
     def __init__(self, name: str, masters: str, connect: Callable[[], Storage], future: bool,
                  console: Console) -> None:
         super().__init__(name, masters, console)

@@ -5,7 +5,7 @@ from contextlib import closing, contextmanager
 from ...client.Storage import Storage
 from ...cluster.table.incomplete import is_partial
 from ...copying.cluster import NEOSide
-from ...copying.readers import ClusterReader, Reader, reader_of
+from ...copying.readers import ClusterReader, Reader
 from ...migrate.uris import URISide
 from ...protocol.types import Incomplete
 from ..console import Console
@@ -22,14 +22,17 @@ class StorageTarget(Target):
     @contextmanager
     def open(self, spool: str) -> Iterator[None]:
         with writing(self._uri), closing(URISide(self._uri, read_only=False).to_write()) as side:
-            self.side, self.is_cluster = side, isinstance(side.storage, Storage)
+            self.side = side
+            # A standby can adopt nothing, but it can be compared.
+            self.is_cluster = (isinstance(side.storage, Storage)
+                               and not side.storage.internals.table().follows)
             if self.is_cluster:
                 self.side = NEOSide(side.name, side.storage, self._console.unavailable,
                                     self._future)
             yield
 
     def reader(self) -> Reader:
-        return ClusterReader(self.side) if self.is_cluster else reader_of(self.side.storage)
+        return ClusterReader(self.side) if self.is_cluster else self.side.reader()
 
     def is_unfinished(self) -> bool:
         return self.is_cluster and is_partial(self.side.incomplete())

@@ -11,7 +11,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64
 
 from ...copying.cluster import NEOSide
-from ...copying.readers import ClusterReader, IndexReader, Reader, reader_of
+from ...copying.readers import ClusterReader, IndexReader, Reader
 from ...copying.sides import MigrationError
 from ...copying.witness import Witness
 from ...migrate.uris import URISide
@@ -268,7 +268,7 @@ def test_a_lost_server_is_no_unreadable_record(source, cluster):
         edit(db)
     succeed('neomigrate', *into(cluster, source.uri))
     with closing(URISide(source.uri, read_only=True)) as side:
-        witness = witness_of(reader_of(side.storage), Reader(cluster.client()), cut_off)
+        witness = witness_of(side.reader(), Reader(cluster.client()), cut_off)
         with pytest.raises(MigrationError, match='the site cannot be read'):
             witness.check(side.last_tid())
 

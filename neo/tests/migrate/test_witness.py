@@ -20,6 +20,7 @@ from ...copying.oid_sets import OidSet
 from ...copying.readers import FileReader, IndexReader, Reader
 from ...copying.records import Past, Revision
 from ...copying.witness import Misread, Witness
+from ...migrate.uris import URISide
 from .copies import silence
 
 
@@ -224,3 +225,17 @@ def test_a_set_of_oids() -> None:
     while oids:
         taken += oids.take(100)
     assert sorted(taken) == sorted(expected)
+
+
+def test_relstorage_as_the_copy(pair: Pair, tmp_path: Path) -> None:
+    """Its `prefetch` takes other arguments."""
+    pair.edit('second')
+    config = tmp_path / 'sql.conf'
+    config.write_text('%%import relstorage\n<relstorage>\n<sqlite3>\ndata-dir %s/sql\n</sqlite3>\n'
+                      '</relstorage>' % tmp_path)
+    with closing(URISide('zconfig:%s' % config, read_only=False)) as side:
+        side.storage.copyTransactionsFrom(pair.db.storage)
+        witness = Witness(Reader(pair.db.storage), side.reader(), ('the site', 'the copy'), True,
+                          silence(), bool)
+        witness.check(side.last_tid())
+    assert witness.unchecked() == []
