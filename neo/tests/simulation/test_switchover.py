@@ -236,7 +236,9 @@ def test_a_grant_outlasts_a_forced_start_that_loses_commits(sites: TwoSites) -> 
     assert described(a).last_tid < a.tids[-1]
     sites.run_for(15)
     assert state(sites) == [STANDBY, 1, ACTIVE, 1] and not any(host.kept for host in b.hosts)
-    assert described(a).last_tid == described(b).last_tid == a.tids[-1]
+    # The application of a standby keeps trying to commit, so one attempt may outlast the promotion.
+    assert described(a).last_tid == described(b).last_tid == max(a.tids + b.tids)
+    assert a.tids[-1] in a.sim.past().transactions
 
 
 def test_a_takeover_after_the_grant_outranks_the_standby(sites: TwoSites) -> None:
