@@ -16,7 +16,10 @@ from ZODB.utils import p64, u64
 
 from ..client.history.iteration import Pages
 from ..client.history.scans import Chunk, ObjectsChunk
-from ..protocol.packets import ListObjects, ListSerials
+from ..client.load.failover import Fetcher
+from ..client.packing.reference_index import SerialsChunk
+from ..protocol.limits import INDEX_SPAN
+from ..protocol.packets import ListCurrent, ListObjects, ListSerials
 from ..protocol.types import CHUNKS, MAX_ID
 from .cluster import NEOSide
 
@@ -176,6 +179,29 @@ class ClusterReader(Reader):
 
         rows = self._side.cluster.scan(Pages(page, MAX_ID, attrgetter('oid')), start)
         return takewhile(lambda row: row.oid < CHUNKS, rows)
+
+
+class CopyReader(ClusterReader):
+    """A cluster as the copy.  It lists serials from its keys alone, and so with those of deletions.
+    A source that lists its objects knows from each header whether a record is a deletion."""
+
+    def _serials(self, before: int, start: int) -> Iterator[Listed]:
+        def page(partitions: tuple[int, ...], start: int) -> _Keys:
+            return _Keys(ListCurrent(start, before, partitions, False), None)
+
+        return self._side.cluster.scan(Pages(page, CHUNKS, itemgetter(0)), start)
+
+
+class _Keys(SerialsChunk):
+    """Result: `(sorted Listed, next oid or None)`, or Regroup."""
+
+    __slots__ = ()
+
+    def take(self, client: Fetcher, answer: Any) -> None:
+        base = self.packet.start - self.packet.start % INDEX_SPAN
+        found = [(base + slot, tid, None) for slot, tid in sorted(zip(*self._serials))]
+        has_more = answer.next is not None and answer.next < CHUNKS
+        self.succeed(client, (found, answer.next if has_more else None))
 
 
 @contextmanager

@@ -8,7 +8,7 @@ from ...backup.verifying.report import suspensions
 from ...client.Storage import Storage
 from ...cluster.table.incomplete import is_partial
 from ...copying.cluster import NEOSide
-from ...copying.readers import ClusterReader, Reader
+from ...copying.readers import CopyReader, Reader
 from ...protocol.types import Incomplete
 from ..console import Console
 from .base import Target, writing
@@ -23,7 +23,7 @@ class ClusterTarget(Target):
         self.name, self.masters, self._console = name, masters, console
 
     def reader(self) -> Reader:
-        return ClusterReader(self.side)
+        return CopyReader(self.side)
 
     def is_unfinished(self) -> bool:
         return is_partial(self.side.incomplete())

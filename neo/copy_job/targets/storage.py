@@ -5,7 +5,7 @@ from contextlib import closing, contextmanager
 from ...client.Storage import Storage
 from ...cluster.table.incomplete import is_partial
 from ...copying.cluster import NEOSide
-from ...copying.readers import ClusterReader, Reader
+from ...copying.readers import CopyReader, Reader
 from ...migrate.uris import URISide
 from ...protocol.types import Incomplete
 from ..console import Console
@@ -32,7 +32,7 @@ class StorageTarget(Target):
             yield
 
     def reader(self) -> Reader:
-        return ClusterReader(self.side) if self.is_cluster else self.side.reader()
+        return CopyReader(self.side) if self.is_cluster else self.side.reader()
 
     def is_unfinished(self) -> bool:
         return self.is_cluster and is_partial(self.side.incomplete())

@@ -11,16 +11,20 @@ import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
 from persistent.wref import WeakRef
+from ZODB.blob import Blob
 from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
-from ZODB.utils import u64
+from ZODB.utils import p64, u64
 
+from ...copying.cluster import NEOSide
 from ...copying.migration import Interrupted
 from ...copying.oid_sets import OidSet
-from ...copying.readers import FileReader, IndexReader, Reader
+from ...copying.readers import ClusterReader, CopyReader, FileReader, IndexReader, Reader
 from ...copying.records import Past, Revision
 from ...copying.witness import Misread, Witness
 from ...migrate.uris import URISide
+from ...protocol.limits import INDEX_SPAN
+from ..daemons import Cluster
 from .copies import silence
 
 
@@ -239,3 +243,22 @@ def test_relstorage_as_the_copy(pair: Pair, tmp_path: Path) -> None:
                           silence(), bool)
         witness.check(side.last_tid())
     assert witness.unchecked() == []
+
+
+def test_a_cluster_lists_what_a_file_lists(tmp_path: Path) -> None:
+    """Over several blocks of oids, on two storages, and without the chunks of a blob."""
+    path, blobs = str(tmp_path / 'Data.fs'), str(tmp_path / 'blobs')
+    with closing(ZODB.DB(path, blob_dir=blobs)) as db, Cluster(storages=2, replicas=0) as cluster:
+        for first in 0, INDEX_SPAN - 5, 5 * INDEX_SPAN:
+            db.storage.set_max_oid(p64(first))
+            with db.transaction() as connection:
+                connection.root()[first] = [Blob(b'x'), *(PersistentMapping() for _ in range(9))]
+        side = NEOSide('the copy', cluster.client(), print)
+        side.storage.copyTransactionsFrom(db.storage)
+        before = side.last_tid()
+        for with_data in False, True:
+            expected = list(IndexReader(db.storage).objects(before + 1, with_data))
+            assert len(expected) == 31
+            for reader in ClusterReader(side), CopyReader(side):
+                assert list(reader.objects(before + 1, with_data)) == expected
+        assert len(list(CopyReader(side).objects(before, False))) == 21
