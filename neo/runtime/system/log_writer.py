@@ -121,15 +121,18 @@ class LogWriter:
 
     # -- with the lock ----------------------------------------------------------------------
     def _submit(self) -> None:
-        if self._is_busy or not self._start():
+        if self._is_busy:
+            return
+        if not self._start():
+            self._work()                # a log that may block is better than none
             return
         self._is_busy = True
         self._has_work.notify()
         self._budget.wait(self._has_finished, lambda: not self._is_busy)
 
     def _start(self) -> bool:
-        """Return whether the thread runs.  If the system has no room for it, the lines wait for
-        the next attempt, or for `close`."""
+        """Return whether the thread runs.  If the system has no room for it, the next line tries
+        again."""
         if self._thread is None:
             thread = threading.Thread(target=self._run, name='NEO log writer', daemon=True)
             try:
@@ -146,15 +149,18 @@ class LogWriter:
     # -- in the thread ----------------------------------------------------------------------
     def _run(self) -> None:
         while self._await_work():
-            if self._must_reopen:
-                self._must_reopen = False
-                self._reopen()
-            self._write_batch()
+            self._work()
             if self._budget.is_used_up:
                 time.sleep(BATCH_DELAY)
         if self._open_again is not None:
             with suppress(OSError):
                 self._stream.close()
+
+    def _work(self) -> None:
+        if self._must_reopen:
+            self._must_reopen = False
+            self._reopen()
+        self._write_batch()
 
     def _await_work(self) -> bool:
         """Return False once the writer is closed and has nothing left to do."""

@@ -19,7 +19,7 @@ from .test_slips import ARGUMENTS, Watchful, prod  # noqa: F401
 HARMLESS_ARGUMENTS = {
     'maintenance': 'S1', 'set primary': 'M1', 'kill': 'S1', 'add': 'all', 'drain': 'S1',
     'set rebuild-after': '1d', 'set check-every': '1d', 'set staging': 'false',
-    'set blob-store': 'cluster'}
+    'set blob-store': 'cluster', 'set bypass-slow': 'false'}
 QUERIES = 'print ', 'watch', 'top', 'may-stop', 'blobs check'
 
 

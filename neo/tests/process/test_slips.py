@@ -43,8 +43,11 @@ def prod():
 class Watchful(io.StringIO):
     """An operator who presses Ctrl-C on seeing a countdown."""
 
+    has_pressed = False
+
     def flush(self):
-        if 'Continuing in' in self.getvalue():
+        if 'Continuing in' in self.getvalue() and not self.has_pressed:
+            self.has_pressed = True
             raise KeyboardInterrupt
 
 
