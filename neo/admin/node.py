@@ -239,6 +239,7 @@ class Admin(Node):
             pack_awaits_standby=ids is not None and ids.pack_awaits_standby,
             configured_masters=tuple([Address(*address) for address in self.seek.given]),
             used=0 if ids is None else ids.used,
+            size=None if ids is None else ids.size,
             awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
 
     def _backup(self, age):

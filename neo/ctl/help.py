@@ -1,8 +1,6 @@
 """The layout of neoctl's help: descriptions in paragraphs."""
 import argparse
 
-from .details import DETAILS
-
 
 class Paragraphs(argparse.HelpFormatter):
     """Wraps each paragraph of a description separately."""
@@ -12,11 +10,11 @@ class Paragraphs(argparse.HelpFormatter):
         return '\n\n'.join([fill(paragraph, width, indent) for paragraph in text.split('\n\n')])
 
 
-def description(name: str, summary: str, destroys: str) -> str:
+def description(name: str, summary: str, details: str, destroys: str) -> str:
     """Return the text of a command's own --help."""
     verb = name.split()[-1 if name == 'cert list' else 0]
     if verb in ('print', 'set', 'list') and name not in ('set cluster', 'set primary'):
         summary = verb + ' ' + summary      # it continues the name of the command
     paragraphs = [summary and '%s%s.' % (summary[0].upper(), summary[1:]),
-                  DETAILS.get(name, ''), destroys and 'Destructive. At risk: %s.' % destroys]
+                  details, destroys and 'Destructive. At risk: %s.' % destroys]
     return '\n\n'.join(filter(None, paragraphs))

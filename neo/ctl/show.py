@@ -1,6 +1,6 @@
 """What neoctl prints for people, from the description of a cluster;
 neo/cluster/monitoring/summary.py has the same for programs."""
-from ..cluster.formatting import count, duration, printable, rows_text
+from ..cluster.formatting import count, duration, printable, rows_text, size_text
 from ..cluster.monitoring.health import RESTORING, is_restoring
 from ..cluster.monitoring.summary import (Nothing, has_room, ids, nodes, pack, primary, pt,
                                           state_of, summary, table_of)
@@ -158,6 +158,8 @@ def summary_lines(description):
     if lose is not None:
         found['may_lose'] = ', '.join('any ' + count(number, nouns[:-1]) if number
                                       else 'no ' + nouns[:-1] for nouns, number in lose.items())
+    if found['size'] is not None:
+        found['size'] = 'about %s per copy' % size_text(found['size'], decimal=True)
     rows = found.pop('lacking')
     settings = found.pop('policies')
     extra = policies.summary_lines(settings, found.pop('pack_metadata'), found.pop('bypass_slow'))

@@ -26,13 +26,13 @@ PARTS = [re.compile(part, re.IGNORECASE) for part in (
 
 def tid(text: str) -> int:
     """Parse `tid:0x…`, `0x…`, `tid:N`, a UNIX timestamp or a date."""
-    return _span(text)[0]
+    return span(text)[0]
 
 
 def tid_to_keep(text: str) -> int:
     """Parse like `tid`, but return the last tid of a second.  Refuse a time before all transactions
     as a likely mistake, since it would remove everything."""
-    first, last = _span(text)
+    first, last = span(text)
     if not _is_id(text) and last < tid_at(FIRST_TIME):
         raise ArgumentTypeError(
             '%s is %s, before any transaction: everything would be removed. To do that, give tid:0.'
@@ -44,7 +44,7 @@ def _is_id(text: str) -> bool:
     return text.lower().startswith(('tid:', '0x'))
 
 
-def _span(text: str) -> tuple[int, int]:
+def span(text: str) -> tuple[int, int]:
     """Return the first and the last tid that the text denotes."""
     try:
         if _is_id(text):

@@ -8,10 +8,14 @@ from ZODB.POSException import StorageError
 from ..client.tool_storages import WorkerStorage
 from ..cluster.addresses import readable
 from ..cluster.monitoring.summary import Nothing
+from ..copying.progress import Line
+from ..inspection.snapshot import Snapshot
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState
 from ..runtime.ask import NoAnswer
+from .call import Call
 from .identity import masters_of
+from .progress import progress_line
 
 
 def masters(description: DescribeCluster.Answer) -> str:
@@ -41,3 +45,12 @@ def connected(description: DescribeCluster.Answer, timeout: float, tls: dict[str
             masters(description), description.cluster, read_only=read_only, wait_timeout=timeout,
             **tls)) as storage:
         yield storage
+
+
+@contextmanager
+def snapshot_of(call: Call, holds_history: bool) -> Iterator[tuple[Snapshot, Line]]:
+    """Yield the present state of the database, and a line for progress."""
+    options = {**call.tls, 'cache_size': 0}
+    with progress_line() as line, connected(call.describe(), call.options.timeout,
+                                            options) as storage:
+        yield Snapshot(storage.internals, holds_history), line

@@ -15,7 +15,7 @@ from ..protocol.types import HoldKind
 from ..runtime.ask import Unsupported
 from .call import Call, Result, Risk
 from .client_connection import connected
-from .top import progress_line
+from .progress import progress_line
 
 COUNTED = 'blob chunks count as objects, but the bytes exclude the contents of blobs'
 UNPACKED = 'the first transaction'

@@ -10,6 +10,7 @@ from ..configuration.client_options import print_hints
 from ..configuration.option_sources import CREDENTIALS
 from ..ctl.arguments import Argument
 from ..ctl.commands import Command, named
+from ..ctl.details import DETAILS
 from ..ctl.effects import HARMLESS, SHOWS
 from ..protocol.limits import WAIT_TIMEOUT
 from ..protocol.types import NodeKind
@@ -37,7 +38,7 @@ class Entry:
     With -n, whose help is `shows`, the loss or the `preview` replaces the action.  The arguments
     name nodes of these `kinds`, unless `for_master` finds that they ask to change the masters.
     Unless it is `read_only`, the cluster must be the one that the configuration file describes.
-    If it `only_prints`, it fails when its output is lost.
+    If it `only_prints`, it fails when its output is lost.  Its own --help adds the `details`.
     """
 
     def __init__(self, name: str, help: str, *arguments: Argument,
@@ -45,7 +46,7 @@ class Entry:
                  kinds: Collection[NodeKind] = (NodeKind.STORAGE,),
                  for_master: MasterRequest | None = None,
                  make: Callable[[Namespace], Command] | None = None,
-                 read_only: bool = False, only_prints: bool = False,
+                 read_only: bool = False, only_prints: bool = False, details: str = '',
                  destroys: str = HARMLESS, shows: str = SHOWS,
                  survey: Callable[[Call], Iterable[Risk]] | None = None,
                  preview: Action | None = None, action: Action = send) -> None:
@@ -55,6 +56,7 @@ class Entry:
         self.needs, self.kinds, self.for_master = needs, kinds, for_master
         self.read_only = read_only
         self.only_prints = only_prints
+        self.details = details or DETAILS.get(name, '')
         self.destroys, self.shows = destroys, shows
         self.make, self.survey, self.preview, self.action = make, survey, preview, action
 

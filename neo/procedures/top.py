@@ -1,11 +1,7 @@
 """`neoctl top`: what uses space in the database, and what conflicts."""
-import logging
-import sys
 import time
 from argparse import Namespace
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-
+from collections.abc import Callable
 
 from ..client.history.usage import ClassUsage, Usage, Watcher
 from ..client.packing.pack import DAY
@@ -14,16 +10,18 @@ from ..cluster.ids import tid_at, time_of, utc
 from ..cluster.monitoring import summary
 from ..copying.progress import Line
 from ..ctl import top
-from ..ctl.top import Data
+from ..ctl.tables import Data
 from ..protocol.packets import DescribeCluster, DescribeConflicts
 from ..protocol.types import MAX_TIME
 from ..runtime.ask import NoAnswer
 from .call import Call, Result
 from .client_connection import connected, masters
+from .progress import progress_line
 
 PACKED = ('The history was packed up to %s: older data is counted only if the pack kept it.')
 PACKING = ('A pack ran during the scan, so the figures may be too low. Run this again after the'
            ' pack.')
+TOO_MANY = 'There are too many %ss to count them all, so their figures may be too low.'
 
 
 def show(call: Call) -> Result:
@@ -51,24 +49,6 @@ def show(call: Call) -> Result:
     return Result(found, top.lines(found, options.limit))
 
 
-@contextmanager
-def progress_line() -> Iterator[Line]:
-    """Yield a progress line that is cleared for the client's warnings, and at the end."""
-    line = Line(sys.stderr)
-
-    def make_room(record: logging.LogRecord) -> bool:
-        line.clear()
-        return True
-    logger, handler = logging.getLogger('neo.client'), logging.StreamHandler(sys.stderr)
-    handler.addFilter(make_room)
-    logger.addHandler(handler)
-    try:
-        yield line
-    finally:
-        logger.removeHandler(handler)
-        line.clear()
-
-
 def _scan(found: Data, storage: Storage, description: DescribeCluster.Answer, options: Namespace,
           since: int | None, line: Line) -> None:
     usage: Usage = storage.usage()
@@ -80,7 +60,8 @@ def _scan(found: Data, storage: Storage, description: DescribeCluster.Answer, op
         usage.count_current(steps.objects('objects', len(storage)))
     if has_former:
         usage.count_former(since or 0, steps.objects('earlier objects', len(storage)))
-    usage.count_history(0 if has_classes else since or 0, since or 0, options.limit,
+    usage.count_history(0 if has_classes else since or 0, since or 0,
+                        0 if options.topic == 'classes' else options.limit,
                         steps.history(usage.last_tid))
     found['last_tid'] = '0x%016x' % usage.last_tid
     if has_classes:
@@ -90,11 +71,21 @@ def _scan(found: Data, storage: Storage, description: DescribeCluster.Answer, op
             {'tid': '0x%016x' % commit.tid, 'time': utc(time_of(commit.tid)), 'bytes': commit.bytes,
              'objects': commit.objects, 'class': commit.main_class or None, 'user': user,
              'description': text} for commit, user, text in usage.largest()]
+        _add_writers(found, usage, options.limit)
     if packed and (since or 0) <= packed and (since is not None or 'transactions' in found):
         found['notes'].append(PACKED % utc(time_of(packed)))
     pack = description.table and summary.pack(description)
     if pack and pack['state'] != 'done' or usage.table().packed != packed:
         found['notes'].append(PACKING)
+
+
+def _add_writers(found: Data, usage: Usage, limit: int) -> None:
+    found['written'] = sum([used.growth for used in usage.classes.values()])
+    for name, writers in ('user', usage.users), ('description', usage.descriptions):
+        found[name + 's'] = [{name: text, **share._asdict()}
+                             for text, share in writers.largest(limit)]
+        if not writers.is_exact:
+            found['notes'].append(TOO_MANY % name)
 
 
 def _classes(usage: Usage, has_growth: bool, has_former: bool) -> Data:

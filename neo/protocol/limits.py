@@ -389,6 +389,7 @@ CONFLICTS_KEPT, CONFLICT_HOURS = 100, 24
 CONFLICTS_TOLD = 1.0            # a client tells so long after the first one, with all that followed
 # Classes that `neoctl top` tells apart (Plone has some hundreds), and rows of its tables.
 TOP_CLASSES, TOP_ROWS = 10_000, 1000
+TOP_WRITERS = 25_000            # users, or descriptions, whose sums stay in memory
 
 # -- storage --------------------------------------------------------------------------------
 # Stores are refused below this, so that locks don't meet a full disk.

@@ -728,6 +728,7 @@ class ListTransactions:
     stop: Tid
     rows: Rows
     around: Default(Bool, False)
+    background: New(Bool, False, since=NEO_2_6)     # as in `ListRecords`
 
     class Answer:
         transactions: List(StoredMetadata)
@@ -873,6 +874,7 @@ class DescribeCluster:
         staging: New(Optional(Staging), None, since=NEO_2_5)
         configured_masters: New(List(Address), (), since=NEO_2_6)   # the admin node's `masters`
         bypass_slow: New(Optional(Bool), None, since=NEO_2_6)       # None: unknown
+        size: New(Optional(Count), None, since=NEO_2_6)     # bytes of one copy; None: unknown
 
 
 @request(code=61, route='ctl -> admin, admin -> master')
@@ -932,6 +934,7 @@ class DescribeIds:
         used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
         staging: New(Optional(Staging), None, since=NEO_2_5)
         bypass_slow: New(Optional(Bool), None, since=NEO_2_6)
+        size: New(Optional(Count), None, since=NEO_2_6)     # bytes of one copy; None: unknown
 
 
 @request(code=104, route='master -> client, master -> storage')
@@ -975,7 +978,7 @@ class DescribeConflicts:
 
     class Answer:
         since: Time                 # start of the period: a full hour, or the earliest known
-        conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)      # the most frequent come first
+        conflicts: List(Conflicts, 2 * CONFLICTS_KEPT)      # those that failed most come first
 
 
 @request(code=57, route='master -> storage, master -> master, master -> admin')

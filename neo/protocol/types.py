@@ -444,9 +444,9 @@ by the primary, and `where` describes what took the time.""",
                        class_name=Label, user=Label, description=Label, where=Label)
 Conflicts = Struct('Conflicts', """Conflicts on an object, or on a whole class if `oid` is None: how
 many occurred (`met`), how many made a transaction fail (`failed`), and how long commits took to
-detect them.""",
+detect them.  `description` is that of a recent transaction that failed.""",
                    oid=Optional(Oid), class_name=Label, met=Count, failed=Count,
-                   microseconds=Count)
+                   microseconds=Count, description=New(Label, '', since=NEO_2_6))
 
 # -- objects and transactions -----------------------------------------------------------------
 Record = Struct('Record', """A revision sent to a storage.  `base` is the tid that it is based on

@@ -602,6 +602,7 @@ class Conflicts(NamedTuple):
     met: int
     failed: int
     microseconds: int
+    description: str = ...
 
 class Record(NamedTuple):
     oid: int

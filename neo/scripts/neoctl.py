@@ -67,9 +67,9 @@ def add_commands(parser: Parser, general: argparse.ArgumentParser) -> None:
         prefix, _, word = entry.name.rpartition(' ')
         listed = {'help': entry.help} if entry.help else {}
         sub = after[prefix].add_parser(
-            word, description=description(entry.name, entry.help, entry.destroys), **listed,
+            word, description=description(entry.name, entry.help, entry.details, entry.destroys),
             parents=[] if entry.needs == 'nothing' else [general], formatter_class=Paragraphs,
-            allow_abbrev=False)
+            allow_abbrev=False, **listed)
         sub.set_defaults(entry=entry)
         add_arguments(sub, entry.arguments)
         declare(sub, entry.destroys, entry.shows)
@@ -100,8 +100,8 @@ def add_general(parser, hidden=False):
         help=shown('host name for that file (default: the short host name)'))
     add('-t', '--timeout', metavar='SECONDS', type=typed(seconds),
         help=shown('total time limit (default: %g for each response, and no limit for `drain` and'
-                   ' `drop`). A last request may take 2 s more. `pack` and `top` always run to'
-                   ' completion' % TIMEOUT))
+                   ' `drop`). A last request may take 2 s more. `pack`, `top`, `log` and'
+                   ' `inspect` always run to completion' % TIMEOUT))
     for option in tls_options('neoctl'):
         add('--' + option.key, metavar=option.metavar, help=shown(option.help))
 

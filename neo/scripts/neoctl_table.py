@@ -12,7 +12,7 @@ from ..ctl.arguments import Argument, argument, flag
 from ..ctl.commands import (AUTHORITY_LIFETIME, CERTIFICATES, LIFETIME, boolean, days, message,
                             node, number)
 from ..ctl.tids import tid
-from ..procedures import actions, holds, sites, surveys
+from ..procedures import actions, holds, inspect, log, sites, surveys
 from ..procedures.actions import send_when_ready
 from ..procedures.call import Risk
 from ..procedures.runner import Entry, lazy
@@ -80,12 +80,17 @@ TABLE = {
         query('print cluster', 'the state of the cluster', make=commands.printing('cluster')),
         query('print primary', 'the id of the primary master', make=commands.printing('primary')),
         query('print ids', 'the last oid and the last tid', make=commands.printing('ids')),
-        query('top', 'show which classes and transactions use the most space, and which objects'
-              ' conflict most. Reads all records at background priority',
+    ],
+    'Investigate the data': [
+        log.COMMAND,
+        inspect.COMMAND,
+        query('top', 'show which classes, users and transactions use the most space, and on which'
+              ' objects requests fail. Reads all records at background priority',
               argument('topic', nargs='?', choices=('classes', 'transactions', 'conflicts'),
-                       help='show only these (default: all three). `conflicts` reads no records'),
+                       help='show only these (default: all three). `transactions` includes the'
+                       ' users and descriptions, and `conflicts` reads no records'),
               argument('--since', exclusive=True, type=tid, metavar='TIME', help='show the growth'
-                       ' of classes since then, and only later transactions and conflicts:'
+                       ' since then, and only later transactions and conflicts:'
                        ' "2026-12-31 14:30" (UTC), a UNIX timestamp or a tid'),
               argument('--days', exclusive=True, type=days, metavar='N',
                        help='the same for the last N days'),

@@ -148,6 +148,8 @@ def check_packed(node, packet, records=()):
 def list_transactions(node, peer, packet, request_id):
     if peer.kind == STORAGE and node.throttle.must_wait(node, peer, packet, request_id):
         return
+    if peer.kind == CLIENT and packet.background and scan_must_wait(node, peer, packet, request_id):
+        return
     if range_must_wait(node, peer, packet, packet.stop, request_id):
         return
     origins = node.origins.of(packet.rows) if peer.kind == STORAGE else ()

@@ -24,7 +24,7 @@ ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
                       'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', *FILES,
                       'neo.configuration', 'neo.procedures', 'neo.setup', 'neo.jobs', 'neo.copying',
-                      'neo.copy_job'}
+                      'neo.copy_job', 'neo.inspection'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
     'neo.platforms': set(),
@@ -42,6 +42,7 @@ MAY_IMPORT = {
     'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby', 'neo.jobs', 'neo.copying'},
     'neo.jobs': BASE | {'neo.client', 'neo.jobs', 'neo.runtime'},
     'neo.copying': BASE | {'neo.client', 'neo.jobs', 'neo.copying', 'neo.disk'},
+    'neo.inspection': BASE | {'neo.client', 'neo.jobs', 'neo.inspection'},
     'neo.migrate': BASE | {'neo.client', 'neo.copying', 'neo.migrate'},
     'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.copying', 'neo.backup', *FILES},
     'neo.standby': BASE | {'neo.client', 'neo.copying', 'neo.runtime', 'neo.standby', 'neo.disk'},

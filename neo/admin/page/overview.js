@@ -18,6 +18,7 @@ function overview(summary) {
     ['Storages', `${summary.storages_running} of ${summary.storages} running`],
     ['Can be lost', lose ? Object.entries(lose).map(([what, n]) => plural(n, what.slice(0, -1))).join(', ')
       : '–'],
+    ['Size of one copy', summary.size === null ? '–' : size(summary.size)],
     ['Clients', summary.clients], ['Last transaction', (summary.last_time || '–').replace(/\.\d+/, '')]]
   for (const it of summary.shared_servers)
     found.push(['Database server ' + it.host, `the machines of ${it.nodes.join(', ')} count as one`])

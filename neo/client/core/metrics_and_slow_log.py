@@ -136,7 +136,9 @@ class ConflictReports:
 
     def not_resolved(self, client: Metered, transaction: Timed, oid: int) -> None:
         """Record that the transaction fails because of a conflict that it has `met`."""
-        self._add(client, Conflicts(oid, _class_of(client, transaction, oid), 0, 1, 0))
+        _, _, description, _ = transaction.metadata
+        self._add(client, Conflicts(oid, _class_of(client, transaction, oid), 0, 1, 0,
+                                    as_label(description)))
 
     def _add(self, client: Metered, conflicts: Conflicts) -> None:
         if self._unsent is None:

@@ -87,15 +87,15 @@ class History:
         """StoredMetadata of all transactions above this tid, the last one first."""
         return chain.from_iterable(self.pages_backwards(after))
 
-    def pages_backwards(self, after):
-        stop, count = self.last_tid() + 1, FIRST_PAGE
+    def pages_backwards(self, after, last=None, fetch=Transactions):
+        stop, count = (self.last_tid() if last is None else last) + 1, FIRST_PAGE
         while True:
             groups = self.groups()
             start = _earlier(self._ask, groups, stop, count)
             if start is None or stop <= after + 1:
                 return
             start = max(start, after + 1)
-            yield list(merged(self._ask, groups, Transactions(stop), start))[::-1]
+            yield list(merged(self._ask, groups, fetch(stop), start))[::-1]
             stop, count = start, min(2 * count, limits.CHUNK_ROWS)
 
     def sizes_of(self, page: list[StoredMetadata], tids: set[int]) -> dict[int, int]:

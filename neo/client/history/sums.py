@@ -5,6 +5,7 @@ from ...cluster.records.references import class_name
 from ...protocol.limits import POINTER_SIZE
 from ...protocol.packets import ListRecords, SumObjects, SumRecords
 from ...protocol.types import CHUNKS, NO_PACK, Encoding, RecordPosition, StoredRecord
+from ..blobs import record as blob_record
 from ..load.failover import Fetcher
 from .scans import PLACE, Chunk, RecordsChunk
 
@@ -18,6 +19,10 @@ class Sum(NamedTuple):
     records: int
     bytes: int
     blob: StoredRecord | None = None
+
+
+def size_with_blob(found: Sum) -> int:
+    return found.bytes + (blob_record.parse(found.blob.data).size if found.blob else 0)
 
 
 class SumsChunk(Chunk):

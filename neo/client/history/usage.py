@@ -1,4 +1,4 @@
-"""Space usage: bytes by class, and the largest transactions.
+"""Space usage: bytes by class, by user and by description, and the largest transactions.
 
 The storages add up their records page by page, within their background share; no pickle is loaded.
 docs/design/operators.md explains the design."""
@@ -13,11 +13,12 @@ from typing import Any, NamedTuple
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.limits import TOP_CLASSES
 from ...protocol.types import MAX_ID, as_label
-from ..blobs import record as blob_record
 from ..session.access import Access
+from .background import background_metadata
 from .history import History
 from .iteration import Asked, Pages, merged
-from .sums import ObjectSums, RevisionSums, Sum
+from .sums import ObjectSums, RevisionSums, Sum, size_with_blob
+from .writers import Writers
 
 OTHERS = '(others)'             # the name of all classes beyond TOP_CLASSES
 SHOWN_EVERY = 500               # records
@@ -44,6 +45,8 @@ class Written(NamedTuple):
     tid: int
     objects: int
     main_class: str                 # the class with the most bytes
+    user: str                       # shortened, like the next
+    description: str
 
 
 class Usage:
@@ -55,6 +58,7 @@ class Usage:
         self._hold = access.hold(0)     # for the lifetime of this object
         self.last_tid: int = history.last_tid()
         self.classes: dict[str, ClassUsage] = {}
+        self.users, self.descriptions = Writers(), Writers()
         self._largest: list[Written] = []               # a heap
 
     def count_current(self, watch: Watcher) -> None:
@@ -69,9 +73,11 @@ class Usage:
             usage.former += size
 
     def count_history(self, start: int, since: int, keep: int, watch: Watcher) -> None:
-        """Count the revisions from tid `start` on.  Those from `since` on count as growth, and the
-        `keep` largest of their transactions are kept."""
+        """Count the revisions from tid `start` on.  Those from `since` on count as growth.  Unless
+        `keep` is 0, their writers are counted, and so many of the largest transactions are kept."""
         stop = self.last_tid + 1
+        labels = self._labels(since, stop)
+        labeled, user, description = -1, '', ''
         scan = Pages(lambda partitions, at: RevisionSums(partitions, at[0], at[1], stop), stop)
         for tid, written in groupby(self._scan(scan, (start, None), watch), attrgetter('tid')):
             objects, sizes = 0, dict[str, int]()
@@ -85,15 +91,27 @@ class Usage:
             if tid >= since and sizes:
                 for name, size in sizes.items():
                     self.classes[name].growth += size
-                (heappush if len(self._largest) < keep else heappushpop)(self._largest, Written(
-                    sum(sizes.values()), tid, objects, max(sizes, key=sizes.__getitem__)))
+                if keep:
+                    while labeled < tid:
+                        labeled, user, description = next(labels, (stop, '', ''))
+                    self._add(keep, Written(
+                        sum(sizes.values()), tid, objects, max(sizes, key=sizes.__getitem__),
+                        *((user, description) if labeled == tid else ('', ''))))
+
+    def _labels(self, start: int, stop: int) -> Iterator[tuple[int, str, str]]:
+        for metadata in merged(partial(Asked, self._access), self._history.groups(),
+                               background_metadata(stop), start):
+            yield metadata.tid, as_label(metadata.user), as_label(metadata.description)
+
+    def _add(self, keep: int, written: Written) -> None:
+        self.users.add(written.user, written.bytes, written.objects)
+        self.descriptions.add(written.description, written.bytes, written.objects)
+        (heappush if len(self._largest) < keep else heappushpop)(self._largest, written)
 
     def largest(self) -> Iterator[tuple[Written, str, str]]:
         """Yield the kept transactions, largest first, with their shortened user and description."""
         for written in sorted(self._largest, reverse=True):
-            info = self._access.run(lambda core, tid: core.transaction_info(tid), written.tid)
-            yield (written, '', '') if info is None else (
-                written, as_label(info.user), as_label(info.description))
+            yield written, written.user, written.description
 
     def table(self) -> PartitionTable:
         """Return the committed partition table, which records the packs."""
@@ -120,5 +138,4 @@ class Usage:
         if name not in self.classes:
             name = name if len(self.classes) < TOP_CLASSES else OTHERS
             self.classes.setdefault(name, ClassUsage())
-        size = found.bytes + (blob_record.parse(found.blob.data).size if found.blob else 0)
-        return name, self.classes[name], size
+        return name, self.classes[name], size_with_blob(found)

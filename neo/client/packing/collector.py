@@ -17,6 +17,7 @@ from typing import NamedTuple
 from ZODB import serialize
 from ZODB.utils import p64
 
+from ...cluster.formatting import count as counted
 from ...cluster.formatting import progress_text
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import CHUNKS, MAX_ID, Encoding, StoredRecord
@@ -28,7 +29,7 @@ from .blocks import COLLECTED
 from .deletions import CONTENDED, Change, check, deletion, return_of
 from .fingerprint import fingerprint
 from .index import Index, Misleading
-from .marks import Marks
+from .marks import MOST_MISSING, Marks
 from .references import of_record
 from .unreadable import KEPT, MOST, ROOT, Unreadable
 
@@ -39,6 +40,8 @@ LITTLE = 100            # revisions that came meanwhile: what follows is not wor
 OVERTAKEN = 20          # times in a row that other packs may pass what has been read
 SHOWN = 10              # oids in a report
 SAID = 10.0             # seconds between two lines in the log
+DANGLING = ('the database refers to %s%s, such as %#x. `neoctl inspect --dangling` shows which of'
+            ' these references are still in use')
 BLOB, CHUNK = Encoding.BLOB, Encoding.CHUNK     # members of an enum are slow to look up
 
 
@@ -324,6 +327,15 @@ class Collector:
                 oids.append(oid)
         self.total = count
         return Garbage(count, size, oids)
+
+    def dangling(self) -> str:
+        """Describe the references to missing objects that were met, or return ''."""
+        missing = self._marks.missing()
+        objects = [oid for oid in missing if oid < CHUNKS]
+        if not objects:
+            return ''
+        return DANGLING % ('at least ' * (len(missing) == MOST_MISSING),
+                           counted(len(objects), 'missing object'), objects[0])
 
     def bring_back(self):
         """What was deleted, and is referred to.  After it, storages may remove all that was

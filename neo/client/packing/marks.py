@@ -20,6 +20,7 @@ BITS = 10
 PAGE = 1 << BITS                # oids
 MASK = PAGE - 1
 HEADER = 8                      # bytes
+MOST_MISSING = 100_000          # oids that are remembered
 
 # What is known of an oid.  An object waits when something reached refers to it, until its own
 # references have been followed.  It is missed when it was collected, and is reached nevertheless.
@@ -41,6 +42,7 @@ class Marks:
         self._places = {}               # number -> array of (offset, length) of its segments
         # Numbers of the pages that may have such oids.  A pack asks after each of its deletions.
         self._waiting, self._missed = set(), set()
+        self._unknown = set()           # oids of which nothing was known when they were reached
 
     def close(self):
         self._file.close()
@@ -192,21 +194,30 @@ class Marks:
                 for target in (targets[begin:ends[i]] if stop - slot == 1 else
                                set(targets[begin:ends[bisect_left(slots, stop, i) - 1]])):
                     other = pages.get(target >> BITS)
-                    if other is not None:
-                        known = other[target & MASK]
-                        if known == FOUND:
-                            other[target & MASK] = WAITING
-                            if other is not page:
-                                woken.add(target >> BITS)
-                        elif known == COLLECTED:
-                            other[target & MASK] = MISSED
-                            self._missed.add(target >> BITS)
+                    known = NOTHING if other is None else other[target & MASK]
+                    if known == FOUND:
+                        other[target & MASK] = WAITING
+                        if other is not page:
+                            woken.add(target >> BITS)
+                    elif known == COLLECTED:
+                        other[target & MASK] = MISSED
+                        self._missed.add(target >> BITS)
+                    elif known == NOTHING and len(self._unknown) < MOST_MISSING:
+                        self._unknown.add(target)
             slot = page.find(WAITING)
         return woken
 
     def is_reached(self, oid: int) -> bool:
         page = self._pages.get(oid >> BITS)
         return page is not None and page[oid & MASK] == REACHED
+
+    def exists(self, oid: int) -> bool:
+        page = self._pages.get(oid >> BITS)
+        return page is not None and page[oid & MASK] != NOTHING
+
+    def missing(self) -> list[int]:
+        """Return up to MOST_MISSING oids that a reached object refers to, and that do not exist."""
+        return sorted([oid for oid in self._unknown if not self.exists(oid)])
 
     def reference_to(self, oids: set[int]) -> tuple[int, int] | None:
         """Return a reached object and another one, among `oids`, to which it refers.  This may read

@@ -206,8 +206,8 @@ class Packer:
                     self._say('pack-gc was set to false: unreferenced objects are kept, and those'
                               ' already deleted were restored')
                     return None
-            if collector.hindrance:
-                self._log(logging.WARNING, 'pack: ' + collector.hindrance)
+            for warning in filter(None, [collector.dangling(), collector.hindrance]):
+                self._log(logging.WARNING, 'pack: ' + warning)
             return garbage
 
     def _collected_by(self, collector, tid, garbage):

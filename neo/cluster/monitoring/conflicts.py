@@ -6,12 +6,12 @@ from operator import attrgetter
 from ...protocol.types import Conflicts
 from .activity import added
 
-RANK = attrgetter('met', 'failed', 'microseconds')
+RANK = attrgetter('failed', 'met', 'microseconds')     # resolved conflicts displace no failure
 
 
 class ConflictTable:
-    """Keeps at least the `size` objects and the `size` classes that conflict most.  An evicted
-    entry restarts from 0."""
+    """Keeps at least the `size` objects and the `size` classes that fail most, and then those
+    that conflict most.  An evicted entry restarts from 0."""
 
     def __init__(self, size: int) -> None:
         self._size = size
@@ -26,12 +26,13 @@ class ConflictTable:
             known = table.get(key)
             table[key] = new if known is None else Conflicts(
                 new.oid, new.class_name or known.class_name, added(known.met, new.met),
-                added(known.failed, new.failed), added(known.microseconds, new.microseconds))
+                added(known.failed, new.failed), added(known.microseconds, new.microseconds),
+                new.description or known.description)
             if len(table) > 2 * self._size:
                 for dropped in sorted(table, key=lambda key: RANK(table[key]))[:-self._size]:
                     del table[dropped]
 
     def most(self) -> tuple[Conflicts, ...]:
-        """Return at most `size` objects, then at most `size` classes, highest count first."""
+        """Return at most `size` objects, then at most `size` classes, in the order of RANK."""
         return (*nlargest(self._size, self._objects.values(), RANK),
                 *nlargest(self._size, self._classes.values(), RANK))

@@ -451,6 +451,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'policies': policies(description),
             'blob_store': blob_store(description),
             'maintenance': maintenance(description),
+            'size': description.size,
             'last_tid': last(description, description.last_tid),
             'last_time': moment(description.last_tid),
             'backup': backup(description),

@@ -19,7 +19,7 @@ class Opaque(Exception):
 def references(data: bytes) -> list[bytes]:
     """Return what ZODB's `referencesf` returns for the application.  Raises Opaque."""
     oids = []
-    for reference in _parse(_unwrapped(data))[1]:
+    for reference in _parse(unwrapped(data))[1]:
         if not isinstance(reference, list):     # weak, or to another database
             oid = reference[0] if isinstance(reference, tuple) and reference else reference
             if isinstance(oid, str) and oid.isascii():      # written by Python 2
@@ -33,14 +33,15 @@ def references(data: bytes) -> list[bytes]:
 def check_root(data: bytes) -> None:
     """Raise Opaque unless the root's state fits its class.  This detects a wrapper that keeps the
     class and writes valid pickles, behind which everything would look unreferenced."""
-    data = _unwrapped(data)
+    data = unwrapped(data)
     state = _parse(data)[0]
     if class_name(Encoding.PLAIN, data).endswith('.PersistentMapping') and not (
             isinstance(state, dict) and state.keys() & {'data', '_container'}):
         raise Opaque('its state is not that of a mapping')
 
 
-def _unwrapped(data: bytes) -> bytes:
+def unwrapped(data: bytes) -> bytes:
+    """Undo the compression of zc.zlibstorage.  Raises Opaque."""
     if not data.startswith(ZLIBSTORAGE):
         return data
     stream = zlib.decompressobj()

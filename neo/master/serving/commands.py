@@ -27,6 +27,7 @@ from ..last_backup import Backups
 from .checks import departing_cells
 from .checks.comparison import Task
 from .copies.retiring import dismiss
+from .database_size import size_of_one_copy
 from .parts import MasterWithServing
 from .reachability.slow_storages import bypasses_slow
 
@@ -74,6 +75,7 @@ def start(master: MasterWithServing, peer: Peer, packet: SetClusterState, reques
 def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
                  request_id: int) -> None:
     serving = master.serving
+    used = {id: storage.data.space.used for id, storage in master.members.storages.items()}
     master.answer(peer, request_id, DescribeIds.Answer(
         master.cluster.id,
         serving.standby.last_shown if serving else 0,
@@ -84,7 +86,8 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         serving.standby.lag() if serving else None,
         tuple(filter(None, [part.status() for part in serving.policies])) if serving else (),
         serving.switching.status() if serving else None,
-        used=min(MAX_ID, sum(it.data.space.used or 0 for it in master.members.storages.values())),
+        used=min(MAX_ID, sum(filter(None, used.values()))),
+        size=size_of_one_copy(master.tables.in_force, used) if serving else None,
         protocols=master.members.protocols(),
         jobs=job_problems(master.backups, master.imports,
                           serving.transactions.last_told if serving else None,

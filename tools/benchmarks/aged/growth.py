@@ -11,6 +11,7 @@ import tempfile
 from argparse import Namespace
 from collections.abc import Callable, Iterator
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 
 from ..peers import ROOT, BenchError
@@ -18,9 +19,9 @@ from . import database
 from .database import Contents
 from .meter import Meter
 from .relstorage_site import new_relstorage
-from .steps import Site, new_site, pack_file
+from .steps import Site, check_file, new_site, pack_file
 
-JOBS = 'import', 'backup', 'rebuild', 'check', 'restore', 'pack'
+JOBS = 'import', 'log', 'inspect', 'path', 'dangling', 'backup', 'rebuild', 'check', 'restore', 'pack'
 SIZES = [2_000_000, 20_000_000]     # records
 SPACE = 4.3                         # bytes of disk per byte of data
 SPACE_WITH_MARIADB = 9
@@ -59,6 +60,7 @@ class Run:
             self._run_neo(options.against, options.against.name, path, contents)
         if 'relstorage-mysql' in options.peers:
             self._run_relstorage(path, contents)
+        self._step(None, 'fsrefs', 'dangling', lambda: check_file(path))
         self._step(None, 'FileStorage', 'pack', lambda: pack_file(path))
 
     def _run_neo(self, root: Path, peer: str, path: Path, contents: Contents) -> None:
@@ -69,6 +71,8 @@ class Run:
                 if not self._step(site, peer, 'import', lambda: site.migrate(path),
                                   lambda: site.verify(contents)):
                     return
+                if not peer:
+                    self._ask_questions(site, contents)
                 has_backup = self._step(site, peer, 'backup', lambda: site.backup(backup))
                 if 'rebuild' not in self._jobs or self._step(site, peer, 'rebuild', site.rebuild):
                     self._step(site, peer, 'check', site.check)
@@ -82,6 +86,17 @@ class Run:
                               lambda: site.verify(contents)):
                     shutil.rmtree(backup)
                     self._step(site, peer, 'pack', site.pack, lambda: site.verify_pack(contents))
+
+    def _ask_questions(self, site: Site, contents: Contents) -> None:
+        oid = hex(contents.objects - database.CREATED + 1)      # an entry of the deepest folder
+        reachable = contents.objects - contents.garbage
+        questions = {'log': (['log'], '%#018x' % max(contents.samples)),
+                     'inspect': (['inspect', oid], 'PersistentMapping'),
+                     'path': (['inspect', oid, '--path'], 'path     links/'),
+                     'dangling': (['inspect', '--dangling'], 'among %d reachable' % reachable)}
+        for name, (arguments, answer) in questions.items():
+            self._step(site, '', name, partial(site.ask, *arguments),
+                       partial(site.expect_output, answer))
 
     def _run_relstorage(self, path: Path, contents: Contents) -> None:
         peer = 'RelStorage'

@@ -29,6 +29,8 @@ SHORTEST_POLL, LONGEST_POLL = 0.05, 1.0
 PRECISION = 0.01                        # of elapsed times
 PACK_FILE = '''import sys, time, ZODB.FileStorage, ZODB.serialize
 ZODB.FileStorage.FileStorage(sys.argv[1]).pack(time.time(), ZODB.serialize.referencesf)'''
+CHECK_FILE = '''import sys, ZODB.scripts.fsrefs
+ZODB.scripts.fsrefs.main(sys.argv[1])'''
 
 
 def expect(what: str, found: object, expected: object) -> None:
@@ -77,6 +79,17 @@ def pack_file(path: Path) -> Meter:
     return meter
 
 
+def check_file(path: Path) -> Meter:
+    """Run fsrefs, which prints nothing if no reference dangles."""
+    FileStorage(str(path)).close()      # saves the index
+    script, log = path.with_name('fsrefs.py'), path.with_suffix('.log')
+    script.write_text(CHECK_FILE)
+    meter = Meter()
+    run(meter, 'fsrefs', [script, path], log)
+    expect('the output of fsrefs', log.read_text(), '')
+    return meter
+
+
 @contextmanager
 def new_site(root: Path, profiler: Any = None, pool: int | None = None) -> Iterator['Site']:
     """Run an empty cluster with one storage, and delete it afterwards.
@@ -112,6 +125,15 @@ class Site:
 
     def pack(self) -> Meter:
         return self._run('neoctl', '-a', self._cluster.admin_port, '-t', PATIENCE, 'pack')
+
+    def ask(self, *arguments: object) -> Meter:
+        """Run a command of neoctl that only reads."""
+        return self._run('neoctl', '-a', self._cluster.admin_port, *arguments)
+
+    def expect_output(self, text: str) -> None:
+        """Check what the last program has printed."""
+        if text not in (output := self._output.read_text()):
+            raise BenchError('%r is not in the output:\n%s' % (text, output[-2000:]))
 
     def rebuild(self) -> Meter:
         """Add a second storage, and replicate everything to it."""

@@ -1,0 +1,59 @@
+"""Pages of the history for an operator's commands.  Storages serve applications first, and what is
+corrupt in all copies is reported in its place, instead of ending the scan."""
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import Any
+
+from ...protocol.checksum import NO_DATA
+from ...protocol.packets import ListRecords, ListTransactions
+from ...protocol.types import NO_PACK, RecordPosition, StoredMetadata, StoredRecord
+from ..load.failover import Fetcher
+from .iteration import Pages
+from .scans import Chunk, RecordsChunk, TransactionsChunk
+
+CORRUPT = '?'                   # the status of a transaction whose metadata is unreadable
+
+
+class Skipping(Chunk):
+    """Asks to skip the damage, but only once every copy has refused the page."""
+
+    def nowhere(self, client: Fetcher, candidates: Sequence[str]) -> None:
+        is_lost = candidates and self.broken and self.broken.keys() >= set(candidates)
+        if is_lost and len(self.partitions) == 1 and not self.packet.around:
+            self.packet.around = True
+            self.tried = self.broken = None
+            self.resume(client)
+        else:
+            super().nowhere(client, candidates)
+
+
+class SkippingMetadata(Skipping, TransactionsChunk):
+
+    def __init__(self, partitions: tuple[int, ...], start: int, stop: int) -> None:
+        super().__init__(ListTransactions(start, stop, partitions, background=True))
+
+    def take(self, client: Fetcher, answer: Any) -> None:
+        found = answer.transactions
+        if answer.broken is not None:
+            found = [StoredMetadata(answer.broken, 0, CORRUPT, b'', b'', b'', ())]
+        self.succeed(client, (found, answer.next))
+
+
+class SkippingRecords(Skipping, RecordsChunk):
+    """A corrupt record has None as its encoding."""
+
+    def __init__(self, partitions: tuple[int, ...], position: RecordPosition, stop: int) -> None:
+        super().__init__(ListRecords(*position, stop, partitions, NO_PACK, background=True))
+
+    def take(self, client: Fetcher, answer: Any) -> None:
+        found = answer.records
+        if answer.broken and answer.next is not None:
+            tid, oid = answer.next
+            found = [StoredRecord(oid, tid, None, NO_DATA, None, None)]  # type: ignore[arg-type]
+        self.succeed(client, (found, answer.next))
+
+
+def background_metadata(stop: int) -> Pages:
+    """Return how to fetch the StoredMetadata below tid `stop`; a position is a tid."""
+    return Pages(lambda partitions, start: SkippingMetadata(partitions, start, stop), stop,
+                 attrgetter('tid'))

@@ -1,0 +1,201 @@
+"""All references of a snapshot: what refers to an object, how the root reaches it, what is missing.
+
+The scan and its temporary file are those of a garbage collection.  A breadth-first search then logs
+from where it has reached each object.  That log is a file too, so about three bytes per object stay
+in memory.
+"""
+from array import array
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from os import pread
+from tempfile import TemporaryFile
+
+from ..client.exception import BrokenData, NEOStorageError
+from ..client.packing.blocks import LIVE, Entry
+from ..client.packing.fingerprint import STANDARD, fingerprint
+from ..client.packing.index import Index, Misleading
+from ..client.packing.marks import BITS, FOUND, MASK, NOTHING, REACHED, Marks
+from ..client.packing.references import of_record
+from ..client.packing.unreadable import MOST, ROOT
+from ..jobs.collect_every.unreadable_references import (OID, Opaque, check_root, references,
+                                                        unwrapped)
+from ..protocol.types import CHUNKS, StoredRecord
+from .snapshot import Snapshot
+
+LOGGED_AT_ONCE = 1 << 15        # oids
+UNKNOWABLE = ('the references between objects cannot be known: %s. If the application encrypts its'
+              ' records, only the application can follow them')
+
+Watcher = Callable[[str, int], None]    # called with the step, and the objects that it has done
+
+
+class Graph(Marks):
+    """Call `build` first, and `close` in the end."""
+
+    def __init__(self, snapshot: Snapshot, watch: Watcher) -> None:
+        super().__init__()
+        self._snapshot, self._watch = snapshot, watch
+        self._log = TemporaryFile(prefix='neo-inspect-')    # an oid, then its parent, and so on
+        self._parents = {ROOT: ROOT}    # the part of the log that has been looked up
+        self._unreadable: set[int] = set()
+        self.objects = 0
+        self.reachable = 0
+        self._dangling = array('Q')     # a referrer, then a missing oid, and so on
+
+    def close(self) -> None:
+        super().close()
+        self._log.close()
+
+    def build(self) -> None:
+        """Read all references, and follow them from the root.  Raise NEOStorageError."""
+        self._check_root()
+        try:
+            self._scan(trusts_index=True)
+        except Misleading:
+            self._pages.clear()
+            self._scan(trusts_index=False)
+        self._file.flush()
+        self._search()
+
+    # -- the scan ---------------------------------------------------------------------------------
+    def _check_root(self) -> None:
+        root = self._snapshot.load(ROOT)
+        if root is None:
+            return
+        try:
+            if root.problem:
+                raise Opaque(root.problem)
+            check_root(self._snapshot.cluster.reads.revision(ROOT, root.tid or 0))
+        except Opaque as error:
+            raise NEOStorageError(UNKNOWABLE % ('the root object cannot be read (%s)' % error))
+
+    def _scan(self, trusts_index: bool) -> None:
+        cluster = self._snapshot.cluster
+        # Use the index of the collections that this cluster usually runs.
+        writer = fingerprint(references) if cluster.table().policies.collect_every else None
+        index = Index(cluster.access, cluster.history, cluster.access.core.past,
+                      writer or STANDARD, self._describe, self._unreadable,
+                      lambda oid, *_: self._note_unreadable(oid), updates=False, background=True)
+        self.objects = 0
+        for base, block, older in index.scan(self._snapshot.tid, trusts_index):
+            changes: dict[int, Entry | None] = {slot: None for slot, _, _ in block.deletions()}
+            for oid, tid, size, targets in older:       # applications read these revisions
+                changes[oid - base] = Entry(tid, LIVE, size, targets) if size else None
+            live = block.changed(changes)
+            self.find_block(base, live)
+            self.objects += len(live)
+            self._watch('reading references', self.objects)
+
+    def _describe(self, records: list[StoredRecord]) -> list[tuple[int, int, int, bytes]]:
+        found, decode = [], self._snapshot.cluster.history.decode
+        for oid, tid, encoding, checksum, data, _ in records:
+            if data is None:
+                continue
+            try:
+                targets = _targets(decode(encoding, checksum, data, oid, tid))
+            except (BrokenData, Opaque):
+                self._note_unreadable(oid)
+                targets = b''
+            found.append((oid, tid, len(data), targets))
+        return found
+
+    def _note_unreadable(self, oid: int) -> None:
+        self._unreadable.add(oid)
+        if len(self._unreadable) > MOST:
+            raise NEOStorageError(UNKNOWABLE % (
+                'more than %d objects cannot be read, such as %#x' % (MOST, oid)))
+
+    # -- the search -------------------------------------------------------------------------------
+    def _search(self) -> None:
+        if not self.exists(ROOT):
+            return
+        self._pages[ROOT >> BITS][ROOT & MASK] = REACHED
+        level = {ROOT >> BITS: array('H', [ROOT & MASK])}       # slots by page
+        log = array('Q')
+        while level:
+            following: dict[int, array[int]] = defaultdict(lambda: array('H'))
+            for number in sorted(level):
+                slots = level.pop(number)
+                self._visit(number, slots, following, log)
+                self.reachable += len(slots)
+                if len(log) >= LOGGED_AT_ONCE:
+                    self._log.write(log)
+                    del log[:]
+                    self._watch('following references', self.reachable)
+            level = following
+        self._log.write(log)
+        self._log.flush()
+
+    def _visit(self, number: int, visited: 'array[int]', following: dict[int, 'array[int]'],
+               log: 'array[int]') -> None:
+        """Follow the references of these slots of one page."""
+        (slots, ends, _, _, targets), = self._segments(number)
+        pages = self._pages
+        for slot in sorted(visited):
+            i = bisect_left(slots, slot)
+            for target in targets[ends[i - 1] if i else 0:ends[i]]:
+                page = pages.get(target >> BITS)
+                known = NOTHING if page is None else page[target & MASK]
+                if known == FOUND:
+                    pages[target >> BITS][target & MASK] = REACHED
+                    following[target >> BITS].append(target & MASK)
+                    log.append(target)
+                    log.append(number << BITS | slot)
+                elif known == NOTHING and not CHUNKS <= target < 2 * CHUNKS:
+                    self._dangling.extend((number << BITS | slot, target))
+
+    # -- the answers ------------------------------------------------------------------------------
+    def dangling(self) -> list[tuple[int, int]]:
+        """Return each reachable referrer with each missing oid that it refers to."""
+        return list(dict.fromkeys(zip(self._dangling[::2], self._dangling[1::2])))
+
+    def unreadable(self, only_reachable: bool) -> list[int]:
+        """Return the objects whose references are unknown."""
+        return sorted(filter(self.is_reached if only_reachable else self.exists, self._unreadable))
+
+    def referrers(self, oid: int) -> Iterator[int]:
+        """Yield the objects with a strong reference to this one, by oid."""
+        for number in sorted(self._pages):
+            for slots, ends, _, _, targets in self._segments(number):
+                if oid in targets:
+                    places = [place for place, target in enumerate(targets) if target == oid]
+                    yield from dict.fromkeys(
+                        [number << BITS | slots[bisect_right(ends, place)] for place in places])
+
+    def trace(self, oids: Iterable[int]) -> None:
+        """Prepare `chain` for these objects, in one pass.  The log names a parent before its
+        children, so it is read backwards."""
+        wanted = {oid for oid in oids if oid not in self._parents and self.is_reached(oid)}
+        end = self._log.tell()
+        while wanted:
+            start = max(0, end - OID * LOGGED_AT_ONCE)
+            log = memoryview(pread(self._log.fileno(), end - start, start)).cast('Q')
+            if not wanted.isdisjoint(log[::2]):
+                for oid, parent in zip(log[-2::-2], log[::-2]):
+                    if oid in wanted:
+                        wanted.remove(oid)
+                        self._parents[oid] = parent
+                        if parent not in self._parents:
+                            wanted.add(parent)
+            end = start
+
+    def chain(self, oid: int) -> list[int]:
+        """Return a shortest series of objects from the root to this one, which is reachable."""
+        self.trace([oid])
+        chain = [oid]
+        while chain[-1] != ROOT:
+            chain.append(self._parents[chain[-1]])
+        return chain[::-1]
+
+
+def _targets(data: bytes) -> bytes:
+    """Return the oids of the strong references, joined.  Raise Opaque."""
+    try:
+        oids = of_record(unwrapped(data))
+        joined = b''.join(oids)
+    except Exception as error:
+        raise Opaque(str(error)) from None
+    if len(joined) != OID * len(oids):
+        raise Opaque('a reference is not an oid')
+    return joined

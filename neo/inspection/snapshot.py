@@ -1,0 +1,86 @@
+"""The database as of one transaction: single objects, and their revisions."""
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import NamedTuple
+
+from ..client.blobs import record as blob_record
+from ..client.encoding.compression import decompress
+from ..client.exception import BrokenData, NEOStorageError, NoObject, NoRevision
+from ..client.internals import Internals
+from ..client.load.reads import stored
+from ..cluster.records.references import class_name
+from ..jobs.collect_every.unreadable_references import Opaque
+from ..protocol.limits import LOAD_WINDOW
+from ..protocol.types import Encoding, Revision
+from .pickles import Contents, Link, contents_of
+
+CACHED = 256                    # objects: paths share their beginnings
+FOREIGN = "its record is encrypted, or not in ZODB's format for another reason"
+PACKED = 'a pack has removed the state that was being read. Run the command again'
+REVERTED = 'the cluster has gone back in time while it was being read. Run the command again'
+
+
+class Object(NamedTuple):
+    """A revision.  If there is a `problem`, its references are unknown."""
+    oid: int
+    tid: int | None                 # None if it is corrupt
+    class_name: str
+    bytes: int | None               # as stored, with a blob's file
+    blob: blob_record.Blob | None
+    links: list[Link]
+    own_name: str | None
+    problem: str
+
+
+class Snapshot:
+    """Automatic packs keep this state for as long as the instance exists.  With `holds_history`,
+    they keep all earlier states too."""
+
+    def __init__(self, cluster: Internals, holds_history: bool) -> None:
+        self.cluster = cluster
+        self._hold = cluster.access.hold(0)
+        self._past = cluster.access.ready().core.past
+        self.tid: int = cluster.history.last_tid()
+        if not holds_history:
+            self._hold.tid = self.tid
+        self.load = lru_cache(CACHED)(self.load_as_of)
+
+    def check(self) -> None:
+        """Raise NEOStorageError unless all that was read so far belongs to this state."""
+        self.cluster.sync()
+        if self.cluster.access.core.past != self._past:
+            raise NEOStorageError(REVERTED)
+        if self.cluster.table().packed > self.tid:
+            raise NEOStorageError(PACKED)
+
+    def load_as_of(self, oid: int, tid: int | None = None) -> Object | None:
+        """Return None if the object does not exist at `tid`, by default that of the snapshot."""
+        before = 1 + (self.tid if tid is None else tid)
+        try:
+            record = self.cluster.access.repeat(stored, oid, before)
+            data = decompress(record.encoding, record.data)
+            blob = blob_record.parse(record.data) if record.encoding == Encoding.BLOB else None
+        except (NoObject, NoRevision):
+            return None
+        except BrokenData as error:
+            return Object(oid, None, '', None, None, [], None, str(error))
+        try:
+            contents, problem = contents_of(data), ''
+        except Opaque:
+            contents, problem = Contents('', [], None), FOREIGN
+        return Object(oid, record.tid,
+                      contents.class_name or class_name(record.encoding, record.data),
+                      len(record.data) + (blob.size if blob else 0), blob, contents.links,
+                      contents.own_name, problem)
+
+    def revisions(self, oid: int, last: int) -> Iterator[Revision]:
+        """Yield those up to tid `last`, newest first.  A deletion has the size 0."""
+        before = min(last, self.tid) + 1
+        while True:
+            try:
+                page = self.cluster.access.run(
+                    lambda core, before: core.object_history(oid, before, LOAD_WINDOW), before)
+            except NoObject:
+                return
+            yield from page
+            before = page[-1].tid

@@ -1,0 +1,180 @@
+"""`neoctl log`: who committed what, and when."""
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from ..cluster.formatting import count, printable
+from ..cluster.ids import tid_at, tid_text, time_of, utc
+from ..cluster.monitoring.summary import Nothing
+from ..ctl import zodb_ids
+from ..ctl.arguments import argument
+from ..ctl.commands import Misused, up_to
+from ..ctl.tables import Data, id_text, short, short_oid, size
+from ..protocol.types import MAX_ID
+from ..runtime.system.output import is_result_lost
+from .call import Call, Result
+from .runner import Entry
+
+if TYPE_CHECKING:
+    from ..copying.progress import Line
+    from ..inspection.snapshot import Snapshot
+    from ..inspection.transactions import Log, Transaction, Written
+
+PAGE = 20                       # transactions
+USER, DESCRIPTION = 40, 200     # characters in a line of the list
+FILTERS = 'since', 'until', 'user', 'grep', 'oid'
+TRANSACTION = '%-19s  %-18s  %7s  %8s  %-20s  %s'
+RECORD = '%-12s  %8s  %s'
+PACKED = ('The history was packed up to %s: earlier transactions are incomplete, or are no longer'
+          ' listed.')
+
+
+def run(call: Call) -> Result | None:
+    from ..inspection.transactions import Log
+    from .client_connection import snapshot_of
+    options = call.options
+    if options.tid is not None and any(getattr(options, name) is not None for name in FILTERS):
+        raise Misused('give either a TID, or options that search for transactions')
+    if options.since is not None and options.until is not None and options.since > options.until:
+        raise Misused('--since is later than --until')
+    with snapshot_of(call, holds_history=True) as (snapshot, line):
+        show = _list if options.tid is None else _one
+        found = show(call, snapshot, Log(snapshot), line)
+    if call.is_json:
+        return Result(found, ())
+    for note in found['notes']:
+        print(note, file=sys.stderr)
+    return None
+
+
+COMMAND = Entry(
+    'log', 'list transactions, newest first, with their users and descriptions. Given a tid, list'
+    ' the objects that it wrote',
+    argument('tid', nargs='?', type=zodb_ids.exact_tid, metavar='TID',
+             help='as this list or a message of ZODB shows it'),
+    argument('--since', type=zodb_ids.first_tid, metavar='TIME',
+             help='only from then on: "2026-12-31 14:30" (UTC), a UNIX timestamp or a tid'),
+    argument('--until', type=zodb_ids.last_tid, metavar='TIME', help='only up to then'),
+    argument('--user', metavar='NAME',
+             help="only those of this user, with or without the path of Zope's user folder"),
+    argument('--grep', metavar='TEXT', help='only those whose description contains this text'),
+    argument('--oid', type=zodb_ids.oid, metavar='OID', help='only those that wrote this object'),
+    argument('--limit', type=partial(up_to, 10 ** 9, 'number'), metavar='N',
+             help='most lines (default: %d transactions, or all objects of one)' % PAGE),
+    details='It reads one snapshot, at background priority. `--user` and `--grep` ignore case, and'
+    ' take no patterns. They read the metadata of each transaction until they have enough matches,'
+    ' so `--since` makes them faster.',
+    read_only=True, only_prints=True, action=run)
+
+
+# -- the list -------------------------------------------------------------------------------------
+def _list(call: Call, snapshot: 'Snapshot', log: 'Log', line: 'Line') -> Data:
+    """Print the matches as they are found, unless JSON is wanted."""
+    from ..inspection.transactions import Search
+    options = call.options
+    search = Search(options.since or 0, MAX_ID if options.until is None else options.until,
+                    options.oid, options.user, options.grep)
+    if search.first > max(tid_at(time.time()), snapshot.tid):
+        raise Nothing('%s is in the future. Times are in UTC, unless an offset is given:'
+                      ' "2026-12-31 14:30 +01:00"' % utc(time_of(search.first)))
+
+    def watch(tid: int) -> None:
+        if line.is_due():
+            line.show('searching, at %s' % utc(time_of(tid)))
+    limit = options.limit or PAGE
+    rows: list[Data] = []
+    matches, oldest = 0, search.first
+    for run in log.search(search, limit, watch):
+        if call.is_json:
+            rows += map(_transaction, run)
+        elif not _print(line, _transaction_lines(run, has_heading=not matches)):
+            return {'notes': []}
+        matches += len(run)
+        if matches == limit:
+            oldest = run[-1].tid
+    notes = _packed(snapshot, oldest)
+    if not matches:
+        notes.insert(0, 'No transaction matches.')
+    elif matches == limit and options.limit is None:
+        notes.insert(0, 'These are the latest %d. For earlier ones, use --limit or --until.' % PAGE)
+    if log.corrupt:
+        notes.append('The user and description of %s are corrupt in all copies, so they are shown'
+                     ' and searched as empty.' % count(log.corrupt, 'transaction'))
+    return {'last_tid': id_text(snapshot.tid), 'transactions': rows, 'notes': notes}
+
+
+def _transaction(transaction: 'Transaction') -> Data:
+    return {'tid': id_text(transaction.tid), 'time': utc(time_of(transaction.tid)),
+            'user': transaction.user, 'description': transaction.description,
+            'objects': transaction.objects, 'bytes': transaction.bytes}
+
+
+def _transaction_lines(run: list['Transaction'], has_heading: bool) -> Iterator[str]:
+    if has_heading:
+        yield TRANSACTION % ('time (UTC)', 'tid', 'objects', 'bytes', 'user', 'description')
+    for row in map(_transaction, run):
+        yield TRANSACTION % (
+            row['time'].removesuffix(' UTC'), row['tid'],
+            '?' if row['objects'] is None else row['objects'], size(row['bytes']),
+            short(row['user'], USER), short(row['description'], DESCRIPTION))
+
+
+# -- one transaction ------------------------------------------------------------------------------
+def _one(call: Call, snapshot: 'Snapshot', log: 'Log', line: 'Line') -> Data:
+    tid = call.options.tid
+    transaction = log.measured(tid)
+    if transaction is None:
+        raise Nothing(' '.join(['there is no transaction %s.' % tid_text(tid),
+                                *_packed(snapshot, tid)]).removesuffix('.'))
+    found = _transaction(transaction)
+    records = map(_record, islice(log.records(tid), call.options.limit))
+    if call.is_json:
+        found['records'] = list(records)
+    elif not _print(line, _record_lines(found, records)):
+        return {'notes': []}
+    return {**found, 'notes': _packed(snapshot, tid)}
+
+
+def _record(written: 'Written') -> Data:
+    return {'oid': id_text(written.oid), 'class': written.class_name or None,
+            'bytes': written.bytes, 'deleted': written.is_deleted,
+            'restores': written.restores and id_text(written.restores)}
+
+
+def _record_lines(found: Data, records: Iterable[Data]) -> Iterator[str]:
+    shown = {**found, 'bytes': size(found['bytes'])}
+    for name, value in shown.items():
+        first, *more = str('?' if value is None else value).splitlines() or ['-']
+        yield '%-12s %s' % (name, first)
+        yield from ['%-12s %s' % ('', text) for text in more]
+    yield ''
+    yield RECORD % ('oid', 'bytes', 'class')
+    for row in records:
+        what = row['class'] or '(unknown)'
+        if row['bytes'] is None:
+            what += ', corrupt'
+        elif row['deleted']:
+            what += ', deleted'
+        elif row['restores']:
+            what += ', restored as of ' + row['restores']
+        yield RECORD % (short_oid(row['oid']), size(row['bytes']), what)
+
+
+# -- both -----------------------------------------------------------------------------------------
+def _print(progress: 'Line', lines: Iterable[str]) -> bool:
+    """Return whether anybody still reads the output."""
+    progress.clear()
+    for line in lines:
+        print(printable(line))
+        if is_result_lost():
+            return False
+    sys.stdout.flush()
+    return not is_result_lost()
+
+
+def _packed(snapshot: 'Snapshot', oldest: int) -> list[str]:
+    packed = snapshot.cluster.table().packed
+    return [PACKED % utc(time_of(packed))] if packed and oldest <= packed else []
