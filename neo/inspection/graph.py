@@ -12,6 +12,8 @@ from os import pread
 from tempfile import TemporaryFile
 
 from ..client.exception import BrokenData, NEOStorageError
+from ..client.history.background import ObjectsPage
+from ..client.history.iteration import Pages, chunks
 from ..client.packing.blocks import LIVE, Entry
 from ..client.packing.fingerprint import STANDARD, fingerprint
 from ..client.packing.index import Index, Misleading
@@ -50,11 +52,17 @@ class Graph(Marks):
     def build(self) -> None:
         """Read all references, and follow them from the root.  Raise NEOStorageError."""
         self._check_root()
+        index = self._index()
         try:
-            self._scan(trusts_index=True)
-        except Misleading:
+            if index.exists():
+                self._scan_index(index, is_trusted=True)
+            else:
+                self._scan_records()
+        except (Misleading, BrokenData):
+            # A listing ends at a corrupt record, whereas an Index asks for objects by oid.
             self._pages.clear()
-            self._scan(trusts_index=False)
+            self.objects = 0
+            self._scan_index(index, is_trusted=False)
         self._file.flush()
         self._search()
 
@@ -70,22 +78,34 @@ class Graph(Marks):
         except Opaque as error:
             raise NEOStorageError(UNKNOWABLE % ('the root object cannot be read (%s)' % error))
 
-    def _scan(self, trusts_index: bool) -> None:
+    def _index(self) -> Index:
+        """Return the reference index of the collections that this cluster usually runs."""
         cluster = self._snapshot.cluster
-        # Use the index of the collections that this cluster usually runs.
         writer = fingerprint(references) if cluster.table().policies.collect_every else None
-        index = Index(cluster.access, cluster.history, cluster.access.core.past,
-                      writer or STANDARD, self._describe, self._unreadable,
-                      lambda oid, *_: self._note_unreadable(oid), updates=False, background=True)
-        self.objects = 0
-        for base, block, older in index.scan(self._snapshot.tid, trusts_index):
+        return Index(cluster.access, cluster.history, cluster.access.core.past,
+                     writer or STANDARD, self._describe, self._unreadable,
+                     lambda oid, *_: self._note_unreadable(oid), updates=False, background=True)
+
+    def _scan_records(self) -> None:
+        cluster, before = self._snapshot.cluster, self._snapshot.tid + 1
+        pages = Pages(lambda partitions, start: ObjectsPage(partitions, start, before), CHUNKS)
+        for records in chunks(cluster.access, pages, cluster.history.groups(), 0):
+            found = self._describe(records)
+            self.find(found)
+            self._count(len(found))
+
+    def _count(self, objects: int) -> None:
+        self.objects += objects
+        self._watch('reading references', self.objects)
+
+    def _scan_index(self, index: Index, is_trusted: bool) -> None:
+        for base, block, older in index.scan(self._snapshot.tid, is_trusted):
             changes: dict[int, Entry | None] = {slot: None for slot, _, _ in block.deletions()}
             for oid, tid, size, targets in older:       # applications read these revisions
                 changes[oid - base] = Entry(tid, LIVE, size, targets) if size else None
             live = block.changed(changes)
             self.find_block(base, live)
-            self.objects += len(live)
-            self._watch('reading references', self.objects)
+            self._count(len(live))
 
     def _describe(self, records: list[StoredRecord]) -> list[tuple[int, int, int, bytes]]:
         found, decode = [], self._snapshot.cluster.history.decode
@@ -130,20 +150,25 @@ class Graph(Marks):
     def _visit(self, number: int, visited: 'array[int]', following: dict[int, 'array[int]'],
                log: 'array[int]') -> None:
         """Follow the references of these slots of one page."""
-        (slots, ends, _, _, targets), = self._segments(number)
         pages = self._pages
-        for slot in sorted(visited):
-            i = bisect_left(slots, slot)
-            for target in targets[ends[i - 1] if i else 0:ends[i]]:
+        for oid, targets in self._references(number, sorted(visited)):
+            for target in targets:
                 page = pages.get(target >> BITS)
                 known = NOTHING if page is None else page[target & MASK]
                 if known == FOUND:
                     pages[target >> BITS][target & MASK] = REACHED
                     following[target >> BITS].append(target & MASK)
                     log.append(target)
-                    log.append(number << BITS | slot)
+                    log.append(oid)
                 elif known == NOTHING and not CHUNKS <= target < 2 * CHUNKS:
-                    self._dangling.extend((number << BITS | slot, target))
+                    self._dangling.extend((oid, target))
+
+    def _references(self, number: int, wanted: list[int]) -> Iterator[tuple[int, memoryview]]:
+        for slots, ends, _, _, targets in self._segments(number):
+            for slot in wanted[bisect_left(wanted, slots[0]):bisect_right(wanted, slots[-1])]:
+                i = bisect_left(slots, slot)
+                if slots[i] == slot:
+                    yield number << BITS | slot, targets[ends[i - 1] if i else 0:ends[i]]
 
     # -- the answers ------------------------------------------------------------------------------
     def dangling(self) -> list[tuple[int, int]]:
@@ -155,7 +180,7 @@ class Graph(Marks):
         return sorted(filter(self.is_reached if only_reachable else self.exists, self._unreadable))
 
     def referrers(self, oid: int) -> Iterator[int]:
-        """Yield the objects with a strong reference to this one, by oid."""
+        """Yield the objects with a strong reference to this one."""
         for number in sorted(self._pages):
             for slots, ends, _, _, targets in self._segments(number):
                 if oid in targets:

@@ -39,11 +39,11 @@ class Paths:
 
     @staticmethod
     def best(ways: list[list[Hop]]) -> list[Hop]:
-        """Choose among the ways to a missing object: that through its folder has fewest private
-        attributes."""
-        def private_steps(hops: list[Hop]) -> int:
-            return sum(step.startswith('_') for step in text_of(hops).split('/'))
-        return min(ways, key=private_steps, default=[])
+        """Choose among the ways to a missing object.  Those through indexes have more numbers and
+        private attributes than that through its folder."""
+        def technical_steps(hops: list[Hop]) -> int:
+            return sum(not step[:1].isalpha() for step in text_of(hops).split('/'))
+        return min(ways, key=technical_steps, default=[])
 
     def hop(self, referrer: int, oid: int) -> Hop:
         """Name a reference, also to a missing object."""

@@ -223,7 +223,7 @@ def _tree_node(class_name: str, state: tuple[Any, ...]) -> list[tuple[Target, Li
     subclass of a BTree is recognized by the shape of its state."""
     is_set = class_name.endswith('Set')
     match state:
-        case ((((tuple(items), *_),),),) if not _is_leaf(class_name):
+        case (((tuple(items), *_),),) if not _is_leaf(class_name):       # with its only bucket
             return _leaf(items, is_set)
         case (tuple(items), *following) if _is_leaf(class_name):
             return _leaf(items, is_set) + _inner(following)

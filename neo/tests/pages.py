@@ -14,3 +14,16 @@ def files(name: str) -> dict[str, str]:
     """What each begins with, behind the #, and its text: the path, for those that have one."""
     blocks = re.findall(r'^```\w*\n(# ([^\n]*)\n.*?)^```', text(name), re.S | re.M)
     return {path: block for block, path in blocks}
+
+
+def fields_are_documented(command: str, *results: object) -> None:
+    """Assert that the reference names each field of these JSON results."""
+    section = text('reference/neoctl-output.md').split('\n### %s\n' % command)[1].split('\n#')[0]
+    values = list(results)
+    for value in values:
+        if isinstance(value, dict):
+            for field in value:
+                assert '`%s`' % field in section, field
+            values += value.values()
+        elif isinstance(value, list):
+            values += value

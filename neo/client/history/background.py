@@ -1,21 +1,21 @@
-"""Pages of the history for an operator's commands.  Storages serve applications first, and what is
-corrupt in all copies is reported in its place, instead of ending the scan."""
+"""Pages of scans for which storages serve applications first."""
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import Any
 
 from ...protocol.checksum import NO_DATA
-from ...protocol.packets import ListRecords, ListTransactions
-from ...protocol.types import NO_PACK, RecordPosition, StoredMetadata, StoredRecord
+from ...protocol.packets import ListObjects, ListRecords, ListTransactions
+from ...protocol.types import CHUNKS, NO_PACK, RecordPosition, StoredMetadata, StoredRecord
 from ..load.failover import Fetcher
 from .iteration import Pages
-from .scans import Chunk, RecordsChunk, TransactionsChunk
+from .scans import Chunk, ObjectsChunk, RecordsChunk, TransactionsChunk
 
 CORRUPT = '?'                   # the status of a transaction whose metadata is unreadable
 
 
 class Skipping(Chunk):
-    """Asks to skip the damage, but only once every copy has refused the page."""
+    """Reports what is corrupt in its place, instead of ending the scan.  It asks for that only once
+    every copy has refused the page."""
 
     def nowhere(self, client: Fetcher, candidates: Sequence[str]) -> None:
         is_lost = candidates and self.broken and self.broken.keys() >= set(candidates)
@@ -51,6 +51,20 @@ class SkippingRecords(Skipping, RecordsChunk):
             tid, oid = answer.next
             found = [StoredRecord(oid, tid, None, NO_DATA, None, None)]  # type: ignore[arg-type]
         self.succeed(client, (found, answer.next))
+
+
+class ObjectsPage(ObjectsChunk):
+    """A page of the objects that applications know: the scan ends before the chunks of blobs."""
+
+    __slots__ = ()
+
+    def __init__(self, partitions: tuple[int, ...], start: int, before: int, blobs: bool = False,
+                 storage: str | None = None) -> None:
+        super().__init__(ListObjects(start, before, partitions, True, blobs), storage)
+
+    def take(self, client: Fetcher, answer: Any) -> None:
+        self.succeed(client, ([record for record in answer.records if record.oid < CHUNKS],
+                              answer.next if answer.next and answer.next < CHUNKS else None))
 
 
 def background_metadata(stop: int) -> Pages:

@@ -68,6 +68,11 @@ class Index:
         self._storing: Asked | None = None
         self.loaded = 0                 # records
 
+    def exists(self) -> bool:
+        """Return whether a collection has left an index, judging by its first block."""
+        stored, = self._ask_block(0, LoadIndex(0, self._variant)).answer() or (b'',)
+        return bool(unsealed(stored, self._label(0)))
+
     def scan(self, tid: int, trusted: bool = True) -> Iterator[Found]:
         """Yield all objects except blob chunks.  Raise Misleading if the index is `trusted` and
         proves wrong."""

@@ -5,27 +5,12 @@ from typing import Any
 from ...cluster.records import columns
 from ...protocol.checksum import matches
 from ...protocol.limits import INDEX_LOADED, INDEX_SPAN
-from ...protocol.packets import ListCurrent, ListObjects, LoadObjects, ReadSnapshot
-from ...protocol.types import CHUNKS
-from ..history.scans import ObjectsChunk, RowsRead
+from ...protocol.packets import ListCurrent, LoadObjects, ReadSnapshot
+from ..history.scans import RowsRead
 from ..load.failover import Fetcher, Read
 
 LISTING = 16 * INDEX_SPAN       # bytes that the serials of a block cannot exceed
 READ_AT_ONCE = 512              # so many small records fit into a reader's answer
-
-
-class BlobsChunk(ObjectsChunk):
-    """A page of the blobs on `storage`, read in the background.  The scan ends before chunks."""
-
-    __slots__ = ()
-
-    def __init__(self, partitions: tuple[int, ...], start: int, before: int,
-                 storage: str | None) -> None:
-        super().__init__(ListObjects(start, before, partitions, True, True), storage)
-
-    def take(self, client: Fetcher, answer: Any) -> None:
-        self.succeed(client, ([record for record in answer.records if record.oid < CHUNKS],
-                              answer.next if answer.next and answer.next < CHUNKS else None))
 
 
 class SerialsChunk(RowsRead):

@@ -5,10 +5,10 @@ from typing import Any
 
 from ...protocol.types import CHUNKS, MAX_ID, Candidates
 from ..core.holds import Snapshot
+from ..history.background import ObjectsPage
 from . import candidates
 from .collector import ChunkCollector, Collector
 from .index import every_copy
-from .reference_index import BlobsChunk
 
 GROUP = 10                      # Marks returns oids in order, but for these low bits
 
@@ -38,7 +38,7 @@ class Chunks(Unattended, ChunkCollector):
         count = 0
         for storage, partitions in every_copy(self._history):
             def fetch(core: Any, group: tuple[int, ...], start: int, at: Any = storage) -> Any:
-                return core.attempt(BlobsChunk(group, start, tid + 1, at))
+                return core.attempt(ObjectsPage(group, start, tid + 1, True, at))
             count = self._mark(fetch, [partitions], 0, count)
         return CHUNKS, count
 

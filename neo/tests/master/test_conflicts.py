@@ -18,11 +18,12 @@ def test_those_of_all_clients_are_added_up() -> None:
     talk, _ = running()
     admin = talk.admin()
     assert not described(admin).conflicts
-    talk.client().say(ConflictsMet((Conflicts(1, 'a.A', 2, 1, 10), Conflicts(None, 'a.A', 2, 1, 10),
-                                    Conflicts(2, 'b.B', 4, 0, 5))))
+    talk.client().say(ConflictsMet((Conflicts(1, 'a.A', 2, 1, 10, '/edit'),
+                                    Conflicts(None, 'a.A', 2, 1, 10), Conflicts(2, 'b.B', 4, 0, 5))))
     talk.client().say(ConflictsMet((Conflicts(1, '', 3, 0, 20), Conflicts(None, 'a.A', 3, 0, 20))))
     found = described(admin)
-    assert found.conflicts == ((1, 'a.A', 5, 1, 30), (2, 'b.B', 4, 0, 5), (None, 'a.A', 5, 1, 30))
+    assert found.conflicts == ((1, 'a.A', 5, 1, 30, '/edit'), (2, 'b.B', 4, 0, 5, ''),
+                               (None, 'a.A', 5, 1, 30, ''))
     assert talk.now - 60 < found.since <= talk.now
 
 
@@ -30,14 +31,21 @@ def test_what_a_client_claims_can_be_told() -> None:
     talk, _ = running()
     talk.client().say(ConflictsMet((Conflicts(1, '', MAX_ID, MAX_ID, MAX_ID),) * 3))
     found, = described(talk.admin()).conflicts
-    assert max(found[2:]) <= MAX_ID
+    assert max(found[2:5]) <= MAX_ID
 
 
 def test_a_hot_object_stays_among_many_others() -> None:
     table = ConflictTable(10)
     for oid in range(1, 1000):
         table.add([Conflicts(oid, '', 1, 0, 0)] + [Conflicts(0, '', 1, 0, 0)] * (oid % 5 == 0))
-    assert len(table.most()) == 10 and table.most()[0] == (0, '', 199, 0, 0)
+    assert len(table.most()) == 10 and table.most()[0] == (0, '', 199, 0, 0, '')
+
+
+def test_resolved_conflicts_displace_no_failure() -> None:
+    table = ConflictTable(10)
+    table.add([Conflicts(0, '', 1, 1, 0, '/edit')])
+    table.add([Conflicts(oid, '', 50, 0, 0) for oid in range(1, 1000)])
+    assert table.most()[0] == (0, '', 1, 1, 0, '/edit')
 
 
 def test_whole_hours_of_the_last_day_count() -> None:

@@ -91,6 +91,7 @@ def test_commands(cluster: Any, folder: Path, tmp_path: Path) -> None:
     assert refused.returncode == 1 and 'the other side uses TLS' in refused.stderr
     assert run_command('neoctl', *admin, *options, 'pack').returncode == 0
     assert 'Classes by bytes' in run_command('neoctl', *admin, 'top', *options).stdout
+    assert run_command('neoctl', *admin, 'inspect', '--dangling', *options).returncode == 0
     copied = run_command('neomigrate', '-s', cluster.masters, '-d', tmp_path / 'copy.fs', '-c',
                          'test', *options)
     assert copied.returncode == 0, copied.stderr
@@ -112,7 +113,7 @@ def test_a_monitor_looks_and_does_nothing_else(cluster: Any, folder: Path, capsy
     assert capsys.readouterr().out.startswith(('OK', 'WARNING'))
     before = cluster.describe().table
     for typed in ('truncate -y 0x0', 'stop', 'set replicas 0 -y', 'kill S1', 'check :', 'pack',
-                  'top'):
+                  'top', 'log', 'inspect 0', 'inspect --dangling'):
         assert neoctl.main([*general, *typed.split()]) == 1
         assert 'a monitor' in capsys.readouterr().err.splitlines()[-1]
     with pytest.raises(ClusterRefused, match='this is that of a monitor'):

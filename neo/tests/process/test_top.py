@@ -136,16 +136,17 @@ def test_conflicts_of_all_clients(cluster: Any) -> None:
             wait_for(lambda: one.lastTransaction() == two.lastTransaction(), 'both know all')
             with first.transaction() as late, second.transaction() as early:
                 late.root()['length'].change(1), early.root()['length'].change(1)
-        with pytest.raises(ConflictError), two.transaction() as late, one.transaction() as early:
+        with (pytest.raises(ConflictError), two.transaction('/page/edit') as late,
+              one.transaction() as early):
             late.root()['page'].text, early.root()['page'].text = 'late', 'early'
 
         def rows(name: str) -> list[Any]:
             return top(cluster, 'conflicts')['conflicts'][name]
         wait_for(lambda: [(it['class'], it['conflicts'], it['failed']) for it in rows('classes')]
-                 == [('BTrees.Length.Length', 2, 0), (PAGE, 1, 1)], 'all are told', interval=.2)
-    _, failed = rows('objects')
+                 == [(PAGE, 1, 1), ('BTrees.Length.Length', 2, 0)], 'all are told', interval=.2)
+    failed, _ = rows('objects')
     assert int(failed['oid'], 16) == u64(page._p_oid) and 0 < failed['seconds'] < DEADLINE
-    assert re.search(r'1 +1 +\d+\.\d+ s  %#x +%s\n' % (u64(page._p_oid), PAGE),
+    assert re.search(r'1 +1 +\d+\.\d+ s  %#x +%s +/page/edit\n' % (u64(page._p_oid), PAGE),
                      cluster.ctl('top', 'conflicts')[0])
 
 
