@@ -1,6 +1,6 @@
 """How time and memory grow with an aged database: `tools/bench --growth`.
 
-The pack is last, so that every step sees all records.  The disk holds at most the source, two
+The pack is last, so that every job sees all records.  The disk holds at most the source, two
 copies and the backup.  A run takes long, so it continues after a failure with the steps that are
 still possible.
 """
@@ -25,6 +25,7 @@ JOBS = 'import', 'log', 'inspect', 'path', 'dangling', 'backup', 'rebuild', 'che
 SIZES = [2_000_000, 20_000_000]     # records
 SPACE = 4.3                         # bytes of disk per byte of data
 SPACE_WITH_MARIADB = 9
+PACKED = ' after the pack'
 WARNINGS = 10                       # shown for each step
 
 
@@ -61,7 +62,8 @@ class Run:
         if 'relstorage-mysql' in options.peers:
             self._run_relstorage(path, contents)
         self._step(None, 'fsrefs', 'dangling', lambda: check_file(path))
-        self._step(None, 'FileStorage', 'pack', lambda: pack_file(path))
+        if self._step(None, 'FileStorage', 'pack', lambda: pack_file(path)):
+            self._step(None, 'fsrefs', 'dangling' + PACKED, lambda: check_file(path))
 
     def _run_neo(self, root: Path, peer: str, path: Path, contents: Contents) -> None:
         pool = self._options.buffer_pool if 'neo-mysql' in self._options.peers else None
@@ -77,7 +79,7 @@ class Run:
                 if 'rebuild' not in self._jobs or self._step(site, peer, 'rebuild', site.rebuild):
                     self._step(site, peer, 'check', site.check)
                 if 'restore' not in self._jobs:
-                    self._step(site, peer, 'pack', site.pack, lambda: site.verify_pack(contents))
+                    self._pack(site, peer, contents)
                     return
             if not has_backup:
                 return
@@ -85,9 +87,14 @@ class Run:
                 if self._step(site, peer, 'restore', lambda: site.restore(backup),
                               lambda: site.verify(contents)):
                     shutil.rmtree(backup)
-                    self._step(site, peer, 'pack', site.pack, lambda: site.verify_pack(contents))
+                    self._pack(site, peer, contents)
 
-    def _ask_questions(self, site: Site, contents: Contents) -> None:
+    def _pack(self, site: Site, peer: str, contents: Contents) -> None:
+        if self._step(site, peer, 'pack', site.pack, lambda: site.verify_pack(contents)) and (
+                not peer):
+            self._ask_questions(site, contents, PACKED)
+
+    def _ask_questions(self, site: Site, contents: Contents, when: str = '') -> None:
         oid = hex(contents.objects - database.CREATED + 1)      # an entry of the deepest folder
         reachable = contents.objects - contents.garbage
         questions = {'log': (['log'], '%#018x' % max(contents.samples)),
@@ -95,7 +102,7 @@ class Run:
                      'path': (['inspect', oid, '--path'], 'path     links/'),
                      'dangling': (['inspect', '--dangling'], 'among %d reachable' % reachable)}
         for name, (arguments, answer) in questions.items():
-            self._step(site, '', name, partial(site.ask, *arguments),
+            self._step(site, '', name + when, partial(site.ask, *arguments),
                        partial(site.expect_output, answer))
 
     def _run_relstorage(self, path: Path, contents: Contents) -> None:
@@ -108,7 +115,7 @@ class Run:
     def _step(self, site: Site | None, peer: str, name: str, job: Callable[[], Meter],
               verify: Callable[[], None] | None = None) -> bool:
         """Return whether the job is wanted and has finished.  `peer` is empty for this checkout."""
-        if name not in self._jobs:
+        if name.removesuffix(PACKED) not in self._jobs:
             return False
         if peer:
             name += ' of ' + peer
