@@ -100,7 +100,8 @@ def test_missing_objects_are_those_that_fsrefs_finds(site: Site, tmp_path: Any) 
 
     path = tmp_path / 'Data.fs'
     run_command('neomigrate', '-s', site.cluster.masters, '-c', 'test', '-d', path)
-    printed = subprocess.check_output([sys.executable, '-m', 'ZODB.scripts.fsrefs', path], text=True)
+    printed = subprocess.check_output([sys.executable, '-m', 'ZODB.scripts.fsrefs', path],
+                                      text=True)
     pairs = {(int(part.split()[1], 16), int(oid, 16)) for part in printed.split('\n\n')
              for oid in re.findall(r'\toid (\w+)', part)}
     assert pairs - {(u64(garbage._p_oid), int(unreachable, 16))} == {

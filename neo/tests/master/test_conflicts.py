@@ -19,7 +19,8 @@ def test_those_of_all_clients_are_added_up() -> None:
     admin = talk.admin()
     assert not described(admin).conflicts
     talk.client().say(ConflictsMet((Conflicts(1, 'a.A', 2, 1, 10, '/edit'),
-                                    Conflicts(None, 'a.A', 2, 1, 10), Conflicts(2, 'b.B', 4, 0, 5))))
+                                    Conflicts(None, 'a.A', 2, 1, 10),
+                                    Conflicts(2, 'b.B', 4, 0, 5))))
     talk.client().say(ConflictsMet((Conflicts(1, '', 3, 0, 20), Conflicts(None, 'a.A', 3, 0, 20))))
     found = described(admin)
     assert found.conflicts == ((1, 'a.A', 5, 1, 30, '/edit'), (2, 'b.B', 4, 0, 5, ''),

@@ -21,7 +21,8 @@ from .meter import Meter
 from .relstorage_site import new_relstorage
 from .steps import Site, check_file, new_site, pack_file
 
-JOBS = 'import', 'log', 'inspect', 'path', 'dangling', 'backup', 'rebuild', 'check', 'restore', 'pack'
+JOBS = ('import', 'log', 'inspect', 'path', 'dangling',
+        'backup', 'rebuild', 'check', 'restore', 'pack')
 SIZES = [2_000_000, 20_000_000]     # records
 SPACE = 4.3                         # bytes of disk per byte of data
 SPACE_WITH_MARIADB = 9
