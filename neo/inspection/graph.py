@@ -26,6 +26,7 @@ from ..protocol.types import CHUNKS, StoredRecord
 from .snapshot import Snapshot
 
 LOGGED_AT_ONCE = 1 << 15        # oids
+CHUNK_OIDS = range(CHUNKS, CHUNKS + (1 << 48))      # the index lists them as references of blobs
 UNKNOWABLE = ('the references between objects cannot be known: %s. If the application encrypts its'
               ' records, only the application can follow them')
 
@@ -43,6 +44,7 @@ class Graph(Marks):
         self._unreadable: set[int] = set()
         self.objects = 0
         self.reachable = 0
+        self.is_from_index = False
         self._dangling = array('Q')     # a referrer, then a missing oid, and so on
 
     def close(self) -> None:
@@ -56,6 +58,7 @@ class Graph(Marks):
         try:
             if index.exists():
                 self._scan_index(index, is_trusted=True)
+                self.is_from_index = True
             else:
                 self._scan_records()
         except (Misleading, BrokenData):
@@ -160,7 +163,7 @@ class Graph(Marks):
                     following[target >> BITS].append(target & MASK)
                     log.append(target)
                     log.append(oid)
-                elif known == NOTHING and not CHUNKS <= target < 2 * CHUNKS:
+                elif known == NOTHING and not (self.is_from_index and target in CHUNK_OIDS):
                     self._dangling.extend((oid, target))
 
     def _references(self, number: int, wanted: list[int]) -> Iterator[tuple[int, memoryview]]:

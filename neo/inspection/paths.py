@@ -3,18 +3,22 @@
 The shortest chain to a page often leads through an index, such as that of the intids.  So if an
 object names a `__parent__` that really contains it, the path takes that way instead.
 """
-from itertools import pairwise
+from functools import lru_cache
+from heapq import nsmallest
+from itertools import islice, pairwise
 from typing import NamedTuple
 
 from ..client.packing.unreadable import ROOT
 from .graph import Graph
 from .pickles import Link, Steps
-from .snapshot import Snapshot
+from .snapshot import CACHED, Snapshot
 
 ZOPE_ROOT = 'OFS.Application.Application'       # Zope's own paths begin below it
 FOLDER_TREE = '_tree'           # the attribute with the items of Zope's large folders
 ENDS = 50                       # objects that are named at each end of a longer chain
 GAP = '…'
+PARENT = '__parent__',
+EXAMINED = 10_000               # referrers of a missing object
 
 
 class Hop(NamedTuple):
@@ -28,8 +32,10 @@ class Paths:
 
     def __init__(self, snapshot: Snapshot, graph: Graph) -> None:
         self._load, self._graph = snapshot.load, graph
+        self.to = lru_cache(CACHED)(self._to)
+        self._targets = lru_cache(CACHED)(self._links_by_target)
 
-    def to(self, oid: int) -> list[Hop]:
+    def _to(self, oid: int) -> list[Hop]:
         """Return the way from the root to a reachable object."""
         chain = self._through_containers(self._graph.chain(oid))
         if len(chain) <= 2 * ENDS:
@@ -37,17 +43,18 @@ class Paths:
         return [self._first(ROOT, ()), *self._hops(chain[:ENDS]),
                 self._first(chain[-ENDS], (GAP,)), *self._hops(chain[-ENDS:])]
 
-    @staticmethod
-    def best(ways: list[list[Hop]]) -> list[Hop]:
-        """Choose among the ways to a missing object.  Those through indexes have more numbers and
-        private attributes than that through its folder."""
-        def technical_steps(hops: list[Hop]) -> int:
-            return sum(not step[:1].isalpha() for step in text_of(hops).split('/'))
-        return min(ways, key=technical_steps, default=[])
+    def to_missing(self, oid: int) -> list[Hop]:
+        """Return the most telling way to a missing object, or [] if there is none."""
+        referrers = islice(filter(self._graph.is_reached, self._graph.referrers(oid)), EXAMINED)
+        # The items of a folder refer to it too, and may be many.
+        candidates = nsmallest(ENDS, referrers, lambda it: self.hop(it, oid).steps == PARENT)
+        self._graph.trace(candidates)
+        return min([[*self.to(it), self.hop(it, oid)] for it in candidates], key=_obscurity,
+                   default=[])
 
     def hop(self, referrer: int, oid: int) -> Hop:
         """Name a reference, also to a missing object."""
-        links = [link for link in self._links(referrer) if link.oid == oid]
+        links = self._targets(referrer).get(oid, [])
         name = self.class_of(oid) or next((it.class_name for it in links if it.class_name), '')
         named = [link.steps for link in links if link.steps is not None]
         unnamed = '<%s %#x>' % (name.rpartition('.')[2] or 'object', oid)
@@ -68,6 +75,12 @@ class Paths:
         found = self._load(oid)
         return [link for link in found.links if link.kind == 'strong'] if found else []
 
+    def _links_by_target(self, oid: int) -> dict[int, list[Link]]:
+        found: dict[int, list[Link]] = {}
+        for link in self._links(oid):
+            found.setdefault(link.oid, []).append(link)
+        return found
+
     # -- containers -------------------------------------------------------------------------------
     def _through_containers(self, chain: list[int]) -> list[int]:
         for place in reversed(range(max(1, len(chain) - ENDS), len(chain))):
@@ -82,14 +95,13 @@ class Paths:
 
     def _route_from_container(self, oid: int) -> list[int]:
         """Return this object's container, and the nodes of its BTree that lead to the object."""
-        container = next((it.oid for it in self._links(oid) if it.steps == ('__parent__',)), None)
+        container = next((it.oid for it in self._links(oid) if it.steps == PARENT), None)
         found = self._load(oid)
-        if container is None or found is None:
+        if container is None or found is None or not self._graph.is_reached(container):
             return []
-        links = self._links(container)
-        if any(link.oid == oid for link in links):
+        if oid in self._targets(container):
             return [container]
-        for link in links:
+        for link in self._links(container):
             if found.own_name and link.class_name.endswith('.OOBTree') and (
                     nodes := self._look_up(link.oid, found.own_name, oid)):
                 return [container, *nodes]
@@ -114,6 +126,13 @@ class Paths:
 
 def _is_private(steps: Steps) -> bool:
     return bool(steps) and steps[0].startswith('_')
+
+
+def _obscurity(hops: list[Hop]) -> tuple[bool, int]:
+    """An item of a folder is best.  Ways through indexes have numbers and private attributes."""
+    named = [hop.steps for hop in hops if hop.steps]
+    return (named[-2:-1] != [(FOLDER_TREE,)],
+            sum(not step[:1].isalpha() for step in text_of(hops).split('/')))
 
 
 def text_of(hops: list[Hop]) -> str:

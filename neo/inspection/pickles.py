@@ -4,7 +4,7 @@ Wherever a pickle names a class or a function, it gets an inert placeholder.  No
 and none of the application's code runs.
 """
 import pickle
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from io import BytesIO
 from typing import Any, Literal, NamedTuple
 
@@ -69,6 +69,9 @@ class Target:
         self.link = link
 
 
+COMPOUND = Target, Placeholder, dict, list, tuple, set, frozenset      # may hold a reference
+
+
 class InertUnpickler(pickle.Unpickler):
 
     def __init__(self, data: bytes) -> None:
@@ -94,7 +97,9 @@ def contents_of(data: bytes) -> Contents:
         class_name, state = _class_name(unpickler.load()), unpickler.load()
     except Exception:
         raise Opaque('it does not consist of two pickles') from None
-    if isinstance(state, tuple) and (node := _tree_node(class_name, state)) is not None:
+    if not unpickler.targets:
+        named = {}
+    elif isinstance(state, tuple) and (node := _tree_node(class_name, state)) is not None:
         named = dict(node)
     else:
         named = dict(_walk([(state, ())]))
@@ -181,8 +186,7 @@ def _walk(values: list[tuple[Any, Steps]]) -> Iterator[tuple[Target, Link]]:
     """Yield the references within these values, each with the steps that reach it first."""
     seen = set()
     for value, steps in values:         # the list grows
-        if isinstance(value, (Target, Placeholder, dict, list, tuple, set, frozenset)) and (
-                id(value) not in seen):
+        if isinstance(value, COMPOUND) and id(value) not in seen:
             seen.add(id(value))
             if isinstance(value, Target):
                 yield value, value.link._replace(steps=steps or None)
@@ -197,12 +201,12 @@ def _parts(value: Any, steps: Steps) -> list[tuple[Any, Steps]]:
         own = [(part, steps) for part in (value.state, *value.arguments)]
         return own + _items(value.items, steps)
     if isinstance(value, dict):
-        return _items(list(value.items()), steps)
+        return _items(value.items(), steps)
     if isinstance(value, (set, frozenset)):
-        return [(member, (*steps, KEY)) for member in value]
+        return [(member, (*steps, KEY)) for member in value if isinstance(member, COMPOUND)]
     if isinstance(value, tuple) and _has_slots(value):
         return [(part, steps) for part in value]
-    return _items(list(enumerate(value)), steps)
+    return _items(enumerate(value), steps)
 
 
 def _has_slots(state: tuple[Any, ...]) -> bool:
@@ -210,10 +214,13 @@ def _has_slots(state: tuple[Any, ...]) -> bool:
     return len(state) == 2 and isinstance(state[1], dict) and isinstance(state[0], dict | None)
 
 
-def _items(items: list[tuple[Any, Any]], steps: Steps) -> list[tuple[Any, Steps]]:
+def _items(items: Iterable[tuple[Any, Any]], steps: Steps) -> list[tuple[Any, Steps]]:
     parts = []
     for key, value in items:
-        parts += [(key, (*steps, KEY)), (value, (*steps, _name(key)))]
+        if isinstance(key, COMPOUND):
+            parts.append((key, (*steps, KEY)))
+        if isinstance(value, COMPOUND):
+            parts.append((value, (*steps, _name(key))))
     return parts
 
 
@@ -221,12 +228,11 @@ def _items(items: list[tuple[Any, Any]], steps: Steps) -> list[tuple[Any, Steps]
 def _tree_node(class_name: str, state: tuple[Any, ...]) -> list[tuple[Target, Link]] | None:
     """Name the references of a BTree's node, or return None if the state is something else.  A
     subclass of a BTree is recognized by the shape of its state."""
-    is_set = class_name.endswith('Set')
     match state:
         case (((tuple(items), *_),),) if not _is_leaf(class_name):       # with its only bucket
-            return _leaf(items, is_set)
+            return _leaf(items, _is_set(class_name, items))
         case (tuple(items), *following) if _is_leaf(class_name):
-            return _leaf(items, is_set) + _inner(following)
+            return _leaf(items, _is_set(class_name, items)) + _inner(following)
         case (tuple(items), Target() as first) if len(items) % 2 and all(
                 isinstance(child, Target) for child in items[::2]):
             separators = items[1::2]
@@ -240,10 +246,16 @@ def _is_leaf(class_name: str) -> bool:
     return class_name.startswith('BTrees.') and 'Tree' not in class_name.rpartition('.')[2]
 
 
+def _is_set(class_name: str, items: tuple[Any, ...]) -> bool:
+    if class_name.startswith('BTrees.'):
+        return class_name.endswith('Set')
+    return len(items) % 2 == 1 or any(isinstance(key, Target) for key in items[::2])
+
+
 def _leaf(items: tuple[Any, ...], is_set: bool) -> list[tuple[Target, Link]]:
     if is_set:
         return list(_walk([(key, (KEY,)) for key in items]))
-    return list(_walk(_items(list(zip(items[::2], items[1::2])), ())))
+    return list(_walk(_items(zip(items[::2], items[1::2]), ())))
 
 
 def _inner(nodes: list[Any]) -> list[tuple[Target, Link]]:

@@ -11,7 +11,7 @@ from ..client.load.reads import stored
 from ..cluster.records.references import class_name
 from ..jobs.collect_every.unreadable_references import Opaque
 from ..protocol.limits import LOAD_WINDOW
-from ..protocol.types import Encoding, Revision
+from ..protocol.types import MAX_OID, Encoding, Revision
 from .pickles import Contents, Link, contents_of
 
 CACHED = 256                    # objects: paths share their beginnings
@@ -47,14 +47,20 @@ class Snapshot:
 
     def check(self) -> None:
         """Raise NEOStorageError unless all that was read so far belongs to this state."""
-        self.cluster.sync()
-        if self.cluster.access.core.past != self._past:
-            raise NEOStorageError(REVERTED)
+        self.check_timeline()
         if self.cluster.table().packed > self.tid:
             raise NEOStorageError(PACKED)
 
+    def check_timeline(self) -> None:
+        """The same, but accept that a pack has removed a part of the history."""
+        self.cluster.sync()
+        if self.cluster.access.core.past != self._past:
+            raise NEOStorageError(REVERTED)
+
     def load_as_of(self, oid: int, tid: int | None = None) -> Object | None:
         """Return None if the object does not exist at `tid`, by default that of the snapshot."""
+        if oid > MAX_OID:
+            return None
         before = 1 + (self.tid if tid is None else tid)
         try:
             record = self.cluster.access.repeat(stored, oid, before)

@@ -44,8 +44,9 @@ class Search(NamedTuple):
         """Zope writes the user's name after the path of its user folder, and a space."""
         if self.text is not None and self.text.casefold() not in transaction.description.casefold():
             return False
-        return self.user is None or (' ' + transaction.user.strip()).casefold().endswith(
-            ' ' + self.user.strip().casefold())
+        user = transaction.user.casefold()
+        name = user.partition(' ')[2] if user.startswith('/') else user
+        return self.user is None or self.user.strip().casefold() in (user.strip(), name.strip())
 
 
 class Log:

@@ -22,12 +22,14 @@ from .runner import Entry
 if TYPE_CHECKING:
     from ..copying.progress import Line
     from ..inspection.graph import Graph
-    from ..inspection.paths import Hop, Paths
+    from ..inspection.paths import Paths
     from ..inspection.snapshot import Object, Snapshot
 
 LINES = 20                      # of each table about one object
 EXAMPLES = 10                   # oids in a note
 INCOMPLETE = 'The data is incomplete: a restore, a migration or a first copy has not finished.'
+INDEXED = ('Records that have not changed since the last pack were not read again, so corrupt ones'
+           ' among them were not noticed.')
 UNREADABLE = ('%s cannot be read, such as %s. They are corrupt or encrypted, and what they refer to'
               ' is not known.')
 
@@ -146,9 +148,7 @@ def _add_paths(found: Data, graph: 'Graph', paths: 'Paths', oid: int, limit: int
     from ..inspection.paths import text_of
     shown = nsmallest(limit, graph.referrers(oid), lambda referrer: not graph.is_reached(referrer))
     graph.trace([oid, *shown])
-    ways = {referrer: [*paths.to(referrer), paths.hop(referrer, oid)]
-            for referrer in shown if graph.is_reached(referrer)}
-    hops: list[Hop] = paths.to(oid) if graph.is_reached(oid) else paths.best(list(ways.values()))
+    hops = paths.to(oid) if graph.is_reached(oid) else paths.to_missing(oid)
     found.update(
         path=text_of(hops) if hops else None,
         hops=[{'oid': id_text(hop.oid), 'class': hop.class_name or None,
@@ -156,7 +156,7 @@ def _add_paths(found: Data, graph: 'Graph', paths: 'Paths', oid: int, limit: int
         referrer_count=sum(1 for _ in graph.referrers(oid)),
         referrers=[{'oid': id_text(referrer), 'class': paths.class_of(referrer) or None,
                     'name': '/'.join(paths.hop(referrer, oid).steps),
-                    'path': text_of(ways[referrer][:-1]) if referrer in ways else None}
+                    'path': text_of(paths.to(referrer)) if graph.is_reached(referrer) else None}
                    for referrer in shown])
     if found['class'] is None and shown:
         found['class'] = paths.hop(shown[0], oid).class_name or None
@@ -180,6 +180,8 @@ def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None
             'referrer': {'oid': id_text(referrer), 'class': hops[-1].class_name or None,
                          'path': text_of(hops)}})
     _add_unreadable(found, graph.unreadable(only_reachable=True))
+    if graph.is_from_index:
+        found['notes'].append(INDEXED)
 
 
 def _add_unreadable(found: Data, oids: list[int]) -> None:

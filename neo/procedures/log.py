@@ -7,7 +7,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from ..cluster.formatting import count, printable
-from ..cluster.ids import tid_at, tid_text, time_of, utc
+from ..cluster.ids import tid_at, time_of, utc
 from ..cluster.monitoring.summary import Nothing
 from ..ctl import zodb_ids
 from ..ctl.arguments import argument
@@ -43,6 +43,7 @@ def run(call: Call) -> Result | None:
     with snapshot_of(call, holds_history=True) as (snapshot, line):
         show = _list if options.tid is None else _one
         found = show(call, snapshot, Log(snapshot), line)
+        snapshot.check_timeline()
     if call.is_json:
         return Result(found, ())
     for note in found['notes']:
@@ -88,6 +89,7 @@ def _list(call: Call, snapshot: 'Snapshot', log: 'Log', line: 'Line') -> Data:
     rows: list[Data] = []
     matches, oldest = 0, search.first
     for run in log.search(search, limit, watch):
+        snapshot.check_timeline()
         if call.is_json:
             rows += map(_transaction, run)
         elif not _print(line, _transaction_lines(run, has_heading=not matches)):
@@ -101,8 +103,8 @@ def _list(call: Call, snapshot: 'Snapshot', log: 'Log', line: 'Line') -> Data:
     elif matches == limit and options.limit is None:
         notes.insert(0, 'These are the latest %d. For earlier ones, use --limit or --until.' % PAGE)
     if log.corrupt:
-        notes.append('The user and description of %s are corrupt in all copies, so they are shown'
-                     ' and searched as empty.' % count(log.corrupt, 'transaction'))
+        notes.append('The user and description of %s are corrupt in all copies, so they cannot'
+                     ' be searched.' % count(log.corrupt, 'transaction'))
     return {'last_tid': id_text(snapshot.tid), 'transactions': rows, 'notes': notes}
 
 
@@ -127,7 +129,7 @@ def _one(call: Call, snapshot: 'Snapshot', log: 'Log', line: 'Line') -> Data:
     tid = call.options.tid
     transaction = log.measured(tid)
     if transaction is None:
-        raise Nothing(' '.join(['there is no transaction %s.' % tid_text(tid),
+        raise Nothing(' '.join(['there is no transaction %s.' % id_text(tid),
                                 *_packed(snapshot, tid)]).removesuffix('.'))
     found = _transaction(transaction)
     records = map(_record, islice(log.records(tid), call.options.limit))

@@ -11,6 +11,7 @@ from .iteration import Pages
 from .scans import Chunk, ObjectsChunk, RecordsChunk, TransactionsChunk
 
 CORRUPT = '?'                   # the status of a transaction whose metadata is unreadable
+LOST = b'(corrupt)'             # stands for its user and its description
 
 
 class Skipping(Chunk):
@@ -35,7 +36,7 @@ class SkippingMetadata(Skipping, TransactionsChunk):
     def take(self, client: Fetcher, answer: Any) -> None:
         found = answer.transactions
         if answer.broken is not None:
-            found = [StoredMetadata(answer.broken, 0, CORRUPT, b'', b'', b'', ())]
+            found = [StoredMetadata(answer.broken, 0, CORRUPT, LOST, LOST, b'', ())]
         self.succeed(client, (found, answer.next))
 
 

@@ -29,7 +29,7 @@ from .blocks import COLLECTED
 from .deletions import CONTENDED, Change, check, deletion, return_of
 from .fingerprint import fingerprint
 from .index import Index, Misleading
-from .marks import MOST_MISSING, Marks
+from .marks import Marks
 from .references import of_record
 from .unreadable import KEPT, MOST, ROOT, Unreadable
 
@@ -330,11 +330,11 @@ class Collector:
 
     def dangling(self) -> str:
         """Describe the references to missing objects that were met, or return ''."""
-        missing = self._marks.missing()
+        missing, is_complete = self._marks.missing()
         objects = [oid for oid in missing if oid < CHUNKS]
         if not objects:
             return ''
-        return DANGLING % ('at least ' * (len(missing) == MOST_MISSING),
+        return DANGLING % ('' if is_complete else 'at least ',
                            counted(len(objects), 'missing object'), objects[0])
 
     def bring_back(self):

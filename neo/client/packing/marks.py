@@ -215,9 +215,10 @@ class Marks:
         page = self._pages.get(oid >> BITS)
         return page is not None and page[oid & MASK] != NOTHING
 
-    def missing(self) -> list[int]:
-        """Return up to MOST_MISSING oids that a reached object refers to, and that do not exist."""
-        return sorted([oid for oid in self._unknown if not self.exists(oid)])
+    def missing(self) -> tuple[list[int], bool]:
+        """Return oids that reached objects refer to and that do not exist, and if those are all."""
+        return (sorted([oid for oid in self._unknown if not self.exists(oid)]),
+                len(self._unknown) < MOST_MISSING)
 
     def reference_to(self, oids: set[int]) -> tuple[int, int] | None:
         """Return a reached object and another one, among `oids`, to which it refers.  This may read

@@ -8,6 +8,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from BTrees.IOBTree import IOBTree
 from persistent.wref import WeakRef
 from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
@@ -23,7 +24,7 @@ from ..daemons import Cluster
 from ..pages import fields_are_documented
 from ..zodb import test_reference_index
 from ..zodb.test_unreadable_records import spoil
-from .site import FOLDER, PAGE, Page, Site, oid_of
+from .site import FOLDER, PAGE, Folder, Page, Site, oid_of
 
 PATH = 'site/a/b/item077'
 
@@ -66,6 +67,27 @@ def test_a_parent_that_no_longer_contains_it_is_not_on_the_path(site: Site) -> N
     assert found['path'] is None and {row['path'] for row in found['referrers']} == {None}
 
 
+def test_a_missing_folder_has_its_own_path_and_not_that_of_an_item(site: Site) -> None:
+    top = site.root['site'] = Folder()
+    year = top.add('2026', Folder())
+    folder = year.add('12', Folder())
+    pages = [folder.add('page%d' % number, Page()) for number in range(60)]
+    site.root['intids'] = IOBTree(dict(enumerate([folder, *pages])))
+    site.commit()
+    for number in range(40):            # the folder moves into a bucket with a later oid
+        year.add('0%d' % number, Page())
+    site.commit()
+    assert site.ask('inspect', site.lose(folder), '--path')['path'] == 'site/2026/12'
+
+
+def test_references_to_impossible_oids(site: Site, caplog: Any) -> None:
+    oids = [2 ** 62 + 5, 2 ** 63 + 5, 2 ** 64 - 1]
+    test_reference_index.Site(site.cluster, caplog).write({0: oids})
+    found = site.ask('inspect', '--dangling', status=1)
+    assert [int(row['oid'], 16) for row in found['dangling']] == oids
+    assert [row['exists'] for row in site.ask('inspect', 0)['references']] == [False] * 3
+
+
 def test_the_middle_of_a_long_chain_is_left_out(site: Site) -> None:
     last = first = Page()
     for _ in range(150):
@@ -78,6 +100,7 @@ def test_the_middle_of_a_long_chain_is_left_out(site: Site) -> None:
 
 def test_missing_objects_are_those_that_fsrefs_finds(site: Site, tmp_path: Any) -> None:
     page = site.fill()
+    site.root['file'] = Blob(bytes(600_000))
     garbage = site.root['garbage'] = Page(lost=Page())
     site.root['weak'] = WeakRef(garbage.lost)
     site.commit()
@@ -110,7 +133,8 @@ def test_missing_objects_are_those_that_fsrefs_finds(site: Site, tmp_path: Any) 
     packed = site.ctl('pack', '-y')
     assert packed.returncode == 0 and 'refers to 2 missing objects' in packed.stderr
     command = advised(packed.stderr, '`neoctl inspect --dangling`', 'packing/collector.py')
-    assert site.ask(*command, status=1)['dangling'] == found['dangling']    # now from the index
+    indexed = site.ask(*command, status=1)
+    assert indexed['dangling'] == found['dangling'] and 'not read again' in indexed['notes'][0]
     missing = site.ask('inspect', body, '--path')
     assert (missing['class'], missing['revisions']) == (PAGE, [])
 

@@ -29,7 +29,7 @@ def test_filters(site: Site) -> None:
     others = []
     for number in range(70):
         site.root['counter'] = number
-        others.append(site.commit('/Plone fred', '/Plone/count'))
+        others.append(site.commit('/Plone Mr Ed', '/Plone/count'))
     page.text = 'new'
     edited = site.commit('ED', '/Plone/page/edit')
     assert tids(site) == [edited, *others[:-20:-1]]
@@ -137,7 +137,7 @@ def test_damage_costs_only_what_no_copy_has(site: Site, damaged: Any) -> None:
     rows = found['transactions'][::-1]
     assert [row['tid'] for row in rows] == made
     is_lost = damaged is None
-    assert [row['description'] for row in rows] == ['0', '' if is_lost else '1', *'2345']
+    assert [row['description'] for row in rows] == ['0', '(corrupt)' if is_lost else '1', *'2345']
     assert [row['objects'] for row in rows] == [2, 2, 2, None if is_lost else 2, 2, 2]
     assert len(found['notes']) == is_lost
     assert [row['bytes'] is None for row in site.ask('log', made[3])['records']] == [is_lost, False]

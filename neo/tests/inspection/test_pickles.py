@@ -46,6 +46,14 @@ class OwnTree(OOBTree):
     pass
 
 
+class ChangeSet(OOBTree):
+    pass
+
+
+class Members(OOTreeSet):
+    pass
+
+
 @pytest.fixture
 def connection() -> Iterator[Any]:
     databases: dict[str, Any] = {}
@@ -86,6 +94,8 @@ def slotted(child: Any) -> Slotted:
     (lambda it: OwnTree({'key': it}), 'key'),
     (lambda it: IOBTree({-5: it}), '-5'),
     (lambda it: OOTreeSet([it]), '(key)'),
+    (lambda it: ChangeSet({'key': it}), 'key'),
+    (lambda it: Members([it]), '(key)'),
     (slotted, 'child'),
 ])
 def test_names(connection: Any, holder: Any, steps: str) -> None:
