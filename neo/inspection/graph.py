@@ -17,7 +17,7 @@ from ..client.history.iteration import Pages, chunks
 from ..client.packing.blocks import LIVE, Entry
 from ..client.packing.fingerprint import STANDARD, fingerprint
 from ..client.packing.index import Index, Misleading
-from ..client.packing.marks import BITS, FOUND, MASK, NOTHING, REACHED, Marks
+from ..client.packing.marks import BITS, FOUND, MASK, NOTHING, REACHED, WAITING, Marks
 from ..client.packing.references import of_record
 from ..client.packing.unreadable import MOST, ROOT
 from ..jobs.collect_every.unreadable_references import (OID, Opaque, check_root, references,
@@ -51,8 +51,9 @@ class Graph(Marks):
         super().close()
         self._log.close()
 
-    def build(self) -> None:
-        """Read all references, and follow them from the root.  Raise NEOStorageError."""
+    def build(self, detours: dict[int, int]) -> None:
+        """Read all references, and follow them from the root.  The search enters the `detours`,
+        each given with a referrer, only at its end.  Raise NEOStorageError."""
         self._check_root()
         index = self._index()
         try:
@@ -67,7 +68,7 @@ class Graph(Marks):
             self.objects = 0
             self._scan_index(index, is_trusted=False)
         self._file.flush()
-        self._search()
+        self._search(detours)
 
     # -- the scan ---------------------------------------------------------------------------------
     def _check_root(self) -> None:
@@ -130,12 +131,21 @@ class Graph(Marks):
                 'more than %d objects cannot be read, such as %#x' % (MOST, oid)))
 
     # -- the search -------------------------------------------------------------------------------
-    def _search(self) -> None:
+    def _search(self, detours: dict[int, int]) -> None:
         if not self.exists(ROOT):
             return
-        self._pages[ROOT >> BITS][ROOT & MASK] = REACHED
-        level = {ROOT >> BITS: array('H', [ROOT & MASK])}       # slots by page
-        log = array('Q')
+        postponed = [oid for oid in detours if self.exists(oid) and oid != ROOT]
+        for oid in postponed:
+            self._pages[oid >> BITS][oid & MASK] = WAITING
+        self._search_from(ROOT, ROOT)
+        for oid in postponed:
+            if self.is_reached(detours[oid]):   # or the scan could not read the way to it
+                self._search_from(oid, detours[oid])
+
+    def _search_from(self, start: int, parent: int) -> None:
+        self._pages[start >> BITS][start & MASK] = REACHED
+        level = {start >> BITS: array('H', [start & MASK])}     # slots by page
+        log = array('Q', [start, parent])
         while level:
             following: dict[int, array[int]] = defaultdict(lambda: array('H'))
             for number in sorted(level):
@@ -209,7 +219,7 @@ class Graph(Marks):
             end = start
 
     def chain(self, oid: int) -> list[int]:
-        """Return a shortest series of objects from the root to this one, which is reachable."""
+        """Return a short series of objects from the root to this one, which is reachable."""
         self.trace([oid])
         chain = [oid]
         while chain[-1] != ROOT:

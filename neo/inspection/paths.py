@@ -1,8 +1,4 @@
-"""Turns a chain of objects into a path of attribute names and keys.
-
-The shortest chain to a page often leads through an index, such as that of the intids.  So if an
-object names a `__parent__` that really contains it, the path takes that way instead.
-"""
+"""Turns a chain of objects into a path of attribute names and keys."""
 from functools import lru_cache
 from heapq import nsmallest
 from itertools import islice, pairwise
@@ -17,6 +13,8 @@ ZOPE_ROOT = 'OFS.Application.Application'       # Zope's own paths begin below i
 FOLDER_TREE = '_tree'           # the attribute with the items of Zope's large folders
 ENDS = 50                       # objects that are named at each end of a longer chain
 GAP = '…'
+REGISTRIES = ('_components',), ('_sm',)         # in Zope, and in zope.site
+NEAR_STEPS, NEAR_OBJECTS = 3, 200               # how far from the root sites are looked for
 PARENT = '__parent__',
 EXAMINED = 10_000               # referrers of a missing object
 
@@ -37,7 +35,7 @@ class Paths:
 
     def _to(self, oid: int) -> list[Hop]:
         """Return the way from the root to a reachable object."""
-        chain = self._through_containers(self._graph.chain(oid))
+        chain = self._graph.chain(oid)
         if len(chain) <= 2 * ENDS:
             return [self._first(ROOT, ()), *self._hops(chain)]
         return [self._first(ROOT, ()), *self._hops(chain[:ENDS]),
@@ -71,57 +69,32 @@ class Paths:
     def _hops(self, chain: list[int]) -> list[Hop]:
         return [self.hop(referrer, oid) for referrer, oid in pairwise(chain)]
 
-    def _links(self, oid: int) -> list[Link]:
-        found = self._load(oid)
-        return [link for link in found.links if link.kind == 'strong'] if found else []
-
     def _links_by_target(self, oid: int) -> dict[int, list[Link]]:
         found: dict[int, list[Link]] = {}
-        for link in self._links(oid):
-            found.setdefault(link.oid, []).append(link)
+        loaded = self._load(oid)
+        for link in loaded.links if loaded else ():
+            if link.kind == 'strong':
+                found.setdefault(link.oid, []).append(link)
         return found
 
-    # -- containers -------------------------------------------------------------------------------
-    def _through_containers(self, chain: list[int]) -> list[int]:
-        for place in reversed(range(max(1, len(chain) - ENDS), len(chain))):
-            tail = chain[place:]
-            while (route := self._route_from_container(tail[0])) and set(route).isdisjoint(tail):
-                tail = route + tail
-            if tail[0] != chain[place]:
-                head = self._graph.chain(tail[0])[:-1]
-                if set(head).isdisjoint(tail):
-                    return head + tail
-        return chain
 
-    def _route_from_container(self, oid: int) -> list[int]:
-        """Return this object's container, and the nodes of its BTree that lead to the object."""
-        container = next((it.oid for it in self._links(oid) if it.steps == PARENT), None)
-        found = self._load(oid)
-        if container is None or found is None or not self._graph.is_reached(container):
-            return []
-        if oid in self._targets(container):
-            return [container]
-        for link in self._links(container):
-            if found.own_name and link.class_name.endswith('.OOBTree') and (
-                    nodes := self._look_up(link.oid, found.own_name, oid)):
-                return [container, *nodes]
-        return []
-
-    def _look_up(self, tree: int, key: str, oid: int) -> list[int]:
-        """Return the nodes of a BTree that lead to this key, if the last one refers to `oid`."""
-        nodes = [tree]
-        while True:
-            links = self._links(nodes[-1])
-            if any(link.oid == oid for link in links):
-                return nodes
-            children = [link for link in links if link.steps == ()]
-            if not children or self.class_of(nodes[-1]).endswith('Bucket'):
-                return []
-            later = [it for it in children if it.lowest_key is not None and it.lowest_key <= key]
-            child = (later[-1] if later else children[0]).oid
-            if child in nodes:
-                return []
-            nodes.append(child)
+def registries(snapshot: Snapshot) -> dict[int, int]:
+    """Return the component registries of the sites near the root, each with its site.  Through
+    their intids, the way to a page is shorter than through its folders."""
+    found: dict[int, int] = {}
+    near = {ROOT: 0}                    # with the number of steps
+    queue = [ROOT]
+    for oid in islice(queue, NEAR_OBJECTS):
+        loaded = snapshot.load(oid)
+        for link in loaded.links if loaded else ():
+            if link.kind != 'strong' or not link.steps:
+                continue
+            if link.steps in REGISTRIES:
+                found.setdefault(link.oid, oid)
+            elif near[oid] < NEAR_STEPS and link.oid not in near and not _is_private(link.steps):
+                near[link.oid] = near[oid] + 1
+                queue.append(link.oid)
+    return found
 
 
 def _is_private(steps: Steps) -> bool:

@@ -27,7 +27,6 @@ class Link(NamedTuple):
     class_name: str                 # as the reference states it; may be empty
     database: str                   # empty for the same one
     steps: Steps | None = None
-    lowest_key: str | None = None   # of a BTree's child, if that key is a string
 
 
 class Contents(NamedTuple):
@@ -235,10 +234,7 @@ def _tree_node(class_name: str, state: tuple[Any, ...]) -> list[tuple[Target, Li
             return _leaf(items, _is_set(class_name, items)) + _inner(following)
         case (tuple(items), Target() as first) if len(items) % 2 and all(
                 isinstance(child, Target) for child in items[::2]):
-            separators = items[1::2]
-            children = [(child, child.link._replace(steps=(), lowest_key=_text(key)))
-                        for key, child in zip((None, *separators), items[::2])]
-            return children + _inner([first]) + _leaf(separators, True)
+            return _inner([*items[::2], first]) + _leaf(items[1::2], True)
     return None
 
 

@@ -45,8 +45,8 @@ class Search(NamedTuple):
         if self.text is not None and self.text.casefold() not in transaction.description.casefold():
             return False
         user = transaction.user.casefold()
-        name = user.partition(' ')[2] if user.startswith('/') else user
-        return self.user is None or self.user.strip().casefold() in (user.strip(), name.strip())
+        names = user.strip(), user.split(' ', 1)[-1].strip()
+        return self.user is None or self.user.strip().casefold() in names
 
 
 class Log:

@@ -4,6 +4,7 @@ from contextlib import closing, contextmanager
 from functools import partial
 from heapq import nsmallest
 from itertools import islice
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from ..cluster.formatting import count
@@ -88,7 +89,7 @@ def _add_object(found: Data, snapshot: 'Snapshot', oid: int, limit: int) -> None
     links = current.links if current else []
     revisions = list(islice(snapshot.revisions(oid, snapshot.tid), limit + 1))
     found.update(oid=id_text(oid), exists=current is not None, bytes=current and current.bytes,
-                 problem=current and current.problem or None,
+                 id=current and current.own_name, problem=current and current.problem or None,
                  blob=current and _blob(snapshot, current),
                  revisions=[], more_revisions=len(revisions) > limit, references=[],
                  reference_count=None if current and current.problem else len(links))
@@ -127,7 +128,7 @@ def _blob(snapshot: 'Snapshot', current: 'Object') -> Data | None:
 @contextmanager
 def _graph(snapshot: 'Snapshot', line: 'Line') -> Iterator[tuple['Graph', 'Paths']]:
     from ..inspection.graph import Graph
-    from ..inspection.paths import Paths
+    from ..inspection.paths import Paths, registries
     total, _ = snapshot.cluster.measure()
 
     def watch(step: str, done: int) -> None:
@@ -135,7 +136,7 @@ def _graph(snapshot: 'Snapshot', line: 'Line') -> Iterator[tuple['Graph', 'Paths
             line.show('%s: %d%%, %d objects' % (step, min(99, 100 * done / max(total, 1)), done))
     try:
         with closing(Graph(snapshot, watch)) as graph:
-            graph.build()
+            graph.build(registries(snapshot))
             if graph.objects and not graph.reachable:
                 raise Nothing('the root object is missing, so no object is reachable')
             yield graph, Paths(snapshot, graph)
@@ -170,7 +171,7 @@ def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None
     shown = dangling[:limit]
     graph.trace([referrer for referrer, _ in shown])
     found.update(objects=graph.objects, reachable=graph.reachable, dangling_count=len(dangling),
-                 dangling=[])
+                 missing_count=len({oid for _, oid in dangling}), dangling=[])
     for done, (referrer, oid) in enumerate(shown):
         if line.is_due():
             line.show('naming paths: %d of %d' % (done, len(shown)))
@@ -179,6 +180,7 @@ def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None
             'oid': id_text(oid), 'class': last.class_name or None, 'path': text_of([*hops, last]),
             'referrer': {'oid': id_text(referrer), 'class': hops[-1].class_name or None,
                          'path': text_of(hops)}})
+    found['dangling'].sort(key=itemgetter('oid'))
     _add_unreadable(found, graph.unreadable(only_reachable=True))
     if graph.is_from_index:
         found['notes'].append(INDEXED)
@@ -224,6 +226,8 @@ def _object_lines(found: Data) -> list[str]:
 def _facts(found: Data) -> Iterator[tuple[str, str]]:
     yield 'oid', short_oid(found['oid'])
     yield 'class', found['class'] or '(unknown)'
+    if found['id']:
+        yield 'id', found['id']
     if found['exists']:
         yield 'bytes', size(found['bytes'])
     elif found['revisions']:
@@ -257,9 +261,12 @@ def _title(title: str, rows: list[Data], total: int) -> str:
 
 def _dangling_lines(found: Data) -> list[str]:
     rows, total = found['dangling'], found['dangling_count']
-    verdict = '%s to missing objects among %s, of %d in all' % (
-        count(total, 'reference') if total else 'No references',
-        count(found['reachable'], 'reachable object'), found['objects'])
+    verdict = 'No references to missing objects'
+    if total:
+        verdict = '%s to %s' % (count(total, 'reference'),
+                                count(found['missing_count'], 'missing object'))
+    verdict += ' among %s, of %d in all' % (count(found['reachable'], 'reachable object'),
+                                            found['objects'])
     columns: list[Column] = [
         ('<missing', OID[1]), CLASS,
         ('<referrer', lambda row: short_oid(row['referrer']['oid'])),

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 PAGE = 20                       # transactions
 USER, DESCRIPTION = 40, 200     # characters in a line of the list
 FILTERS = 'since', 'until', 'user', 'grep', 'oid'
-TRANSACTION = '%-19s  %-18s  %7s  %8s  %-20s  %s'
+TRANSACTION = '%-19s  %-18s  %7s  %8s  %-24s  %s'
 RECORD = '%-12s  %8s  %s'
 PACKED = ('The history was packed up to %s: earlier transactions are incomplete, or are no longer'
           ' listed.')
@@ -137,7 +137,10 @@ def _one(call: Call, snapshot: 'Snapshot', log: 'Log', line: 'Line') -> Data:
         found['records'] = list(records)
     elif not _print(line, _record_lines(found, records)):
         return {'notes': []}
-    return {**found, 'notes': _packed(snapshot, tid)}
+    notes = _packed(snapshot, tid)
+    if call.options.limit and call.options.limit < (transaction.objects or 0):
+        notes.insert(0, 'These are %d of %d objects.' % (call.options.limit, found['objects']))
+    return {**found, 'notes': notes}
 
 
 def _record(written: 'Written') -> Data:

@@ -22,7 +22,7 @@ class Page(Persistent):
 
 
 class Folder(Page):
-    """Like Plone's: its items know their names and their parent."""
+    """Like Plone's, but its items also store their parent, as in other applications."""
 
     def __init__(self) -> None:
         self._tree = OOBTree()
@@ -59,11 +59,11 @@ class Site:
         return '0x%016x' % u64(self.db.lastTransaction())
 
     def fill(self) -> Any:
-        """Return the page site/a/b/item077, to which an index is the shorter way."""
+        """Return the page site/a/b/item077, to which the registry is the shorter way."""
         site = self.root['site'] = Folder()
         folder = site.add('a', Folder()).add('b', Folder())
         pages = [folder.add('item%03d' % number, Page(body=Page())) for number in range(100)]
-        self.root['intids'] = IOBTree({1: pages[77]})
+        site._components = IOBTree({1: pages[77]})
         self.commit()
         return pages[77]
 

@@ -35,7 +35,7 @@ def test_an_object(site: Site) -> None:
     edited = site.commit('ed', '/edit')
     found = site.ask('inspect', repr(page._p_oid), '--path')
     fields_are_documented('inspect', found, site.ask('inspect', '--dangling'))
-    assert (found['class'], found['path'], found['notes']) == (PAGE, PATH, [])
+    assert (found['class'], found['id'], found['path']) == (PAGE, 'item077', PATH)
     assert found['bytes'] == len(site.db.storage.load(page._p_oid)[0])
     assert [(row['tid'] == edited, row['user']) for row in found['revisions']] == [
         (True, 'ed'), (False, '')]
@@ -43,7 +43,7 @@ def test_an_object(site: Site) -> None:
         ('body', PAGE, False), ('__parent__', FOLDER, False), ('file', 'ZODB.blob.Blob', False),
         ('weak', FOLDER, True)]
     assert sorted([(row['name'], row['path']) for row in found['referrers']]) == [
-        ('1', 'intids'), ('item077', 'site/a/b/_tree')]
+        ('1', 'site/_components'), ('item077', 'site/a/b/_tree')]
     blob = site.ask('inspect', oid_of(page.file), '--path')
     assert (blob['blob'], blob['path']) == ({'bytes': 70_000, 'store': 'cluster'}, PATH + '/file')
     assert blob['revisions'][0]['bytes'] == blob['bytes'] > 70_000
@@ -54,14 +54,14 @@ def test_an_object(site: Site) -> None:
         assert site.ctl('inspect', *wrong).returncode == 2
 
 
-def test_a_parent_that_no_longer_contains_it_is_not_on_the_path(site: Site) -> None:
+def test_a_deleted_folder_that_the_registry_still_knows(site: Site) -> None:
     page = site.fill()
     folder = page.__parent__
     del folder.__parent__._tree['b']
     site.commit()
-    assert site.ask('inspect', oid_of(page), '--path')['path'] == 'intids/1'
-    assert site.ask('inspect', oid_of(folder), '--path')['path'] == 'intids/1/__parent__'
-    del site.root['intids']
+    assert site.ask('inspect', oid_of(page), '--path')['path'] == 'site/_components/1'
+    assert site.ask('inspect', oid_of(folder), '--path')['path'] == 'site/_components/1/__parent__'
+    del site.root['site']._components
     site.commit()
     found = site.ask('inspect', oid_of(page), '--path')
     assert found['path'] is None and {row['path'] for row in found['referrers']} == {None}
@@ -72,7 +72,7 @@ def test_a_missing_folder_has_its_own_path_and_not_that_of_an_item(site: Site) -
     year = top.add('2026', Folder())
     folder = year.add('12', Folder())
     pages = [folder.add('page%d' % number, Page()) for number in range(60)]
-    site.root['intids'] = IOBTree(dict(enumerate([folder, *pages])))
+    top._components = IOBTree(dict(enumerate([folder, *pages])))
     site.commit()
     for number in range(40):            # the folder moves into a bucket with a later oid
         year.add('0%d' % number, Page())
@@ -112,7 +112,7 @@ def test_missing_objects_are_those_that_fsrefs_finds(site: Site, tmp_path: Any) 
     body, lost = site.lose(sibling.body), site.lose(page)
     found = site.ask('inspect', '--dangling', status=1)
     assert sorted([(row['path'], row['oid'], row['class']) for row in found['dangling']]) == [
-        ('intids/1', lost, PAGE), ('site/a/b/item003/body', body, PAGE), (PATH, lost, PAGE)]
+        ('site/_components/1', lost, PAGE), ('site/a/b/item003/body', body, PAGE), (PATH, lost, PAGE)]
     assert found['reachable'] == found['objects'] - 2       # the garbage, and the page's body
     limited = site.ask('inspect', '--dangling', '--limit', 1, status=1)
     assert (len(limited['dangling']), limited['dangling_count']) == (1, 3)
@@ -122,7 +122,8 @@ def test_missing_objects_are_those_that_fsrefs_finds(site: Site, tmp_path: Any) 
     assert 'body (MISSING)' in site.ctl('inspect', oid_of(sibling)).stdout
 
     path = tmp_path / 'Data.fs'
-    run_command('neomigrate', '-s', site.cluster.masters, '-c', 'test', '-d', path)
+    assert not run_command('neomigrate', '-s', site.cluster.masters, '-c', 'test', '-d', path,
+                           '-b', tmp_path / 'blobs').returncode
     printed = subprocess.check_output([sys.executable, '-m', 'ZODB.scripts.fsrefs', path],
                                       text=True)
     pairs = {(int(part.split()[1], 16), int(oid, 16)) for part in printed.split('\n\n')
@@ -156,7 +157,7 @@ def test_random_graphs_with_and_without_the_index(site: Site, caplog: Any, seed:
                 depths[target] = depths[oid] + 1
                 queue.append(target)
         with closing(Graph(Snapshot(writer.storage.internals, False), lambda *_: None)) as found:
-            found.build()
+            found.build({})
             assert sorted(found.dangling()) == sorted(
                 {(oid, it) for oid in depths for it in graph[oid] if it not in graph})
             assert found.reachable == len(depths)
@@ -191,7 +192,7 @@ def test_what_cannot_be_read_is_never_called_fine(site: Site, is_corrupt: bool) 
     assert [row['oid'] for row in found['dangling']] == [lost]
     found = site.ask('inspect', oid_of(page), '--path')
     assert ('corrupt' if is_corrupt else 'encrypted') in found['problem']
-    assert found['exists'] and found['reference_count'] is None and found['path'] == 'intids/1'
+    assert found['exists'] and found['reference_count'] is None and found['path'] == PATH
     assert 'path     none was found' in site.ctl('inspect', oid_of(page.body), '--path').stdout
 
 
@@ -209,7 +210,7 @@ def test_a_snapshot_ignores_later_commits_and_notices_a_pack(site: Site) -> None
     snapshot = Snapshot(site.cluster.client().internals, False)
     site.lose(page.body)
     with closing(Graph(snapshot, lambda *_: None)) as graph:
-        graph.build()
+        graph.build({})
         assert graph.dangling() == [] and snapshot.load(u64(page.body._p_oid))
     snapshot.check()
     site.db.pack(time.time() + 1)

@@ -106,15 +106,15 @@ def test_names(connection: Any, holder: Any, steps: str) -> None:
 
 
 @pytest.mark.parametrize('tree', [OOBTree, OwnTree])
-def test_the_nodes_of_a_btree_have_no_name_but_their_lowest_key(connection: Any, tree: Any) -> None:
+def test_the_nodes_of_a_btree_have_no_name(connection: Any, tree: Any) -> None:
     stored = tree({'%03d' % number: Item() for number in range(100)})
-    first, *others = links(connection, stored)
-    assert {link.steps for link in (first, *others)} == {()} and first.lowest_key is None
-    for link in others:
-        bucket = contents_of(load_current(connection.db().storage, p64(link.oid))[0])
-        assert bucket.links[0].steps == (link.lowest_key,)
-        assert bucket.links[0].oid == u64(stored[link.lowest_key]._p_oid)
-        assert (bucket.links[-1].steps == ()) == (link is not others[-1])       # the next bucket
+    buckets = links(connection, stored)
+    assert len(buckets) > 1 and {link.steps for link in buckets} == {()}
+    found = [link for bucket in buckets for link in contents_of(
+        load_current(connection.db().storage, p64(bucket.oid))[0]).links]
+    assert [link.oid for link in found if link.steps == ()] == [link.oid for link in buckets[1:]]
+    assert {link.steps: link.oid for link in found if link.steps} == {
+        (key,): u64(item._p_oid) for key, item in stored.items()}
 
 
 def test_weak_and_cross_database_references(connection: Any) -> None:
