@@ -112,7 +112,8 @@ def test_missing_objects_are_those_that_fsrefs_finds(site: Site, tmp_path: Any) 
     body, lost = site.lose(sibling.body), site.lose(page)
     found = site.ask('inspect', '--dangling', status=1)
     assert sorted([(row['path'], row['oid'], row['class']) for row in found['dangling']]) == [
-        ('site/_components/1', lost, PAGE), ('site/a/b/item003/body', body, PAGE), (PATH, lost, PAGE)]
+        ('site/_components/1', lost, PAGE), ('site/a/b/item003/body', body, PAGE),
+        (PATH, lost, PAGE)]
     assert found['reachable'] == found['objects'] - 2       # the garbage, and the page's body
     limited = site.ask('inspect', '--dangling', '--limit', 1, status=1)
     assert (len(limited['dangling']), limited['dangling_count']) == (1, 3)
