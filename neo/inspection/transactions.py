@@ -41,12 +41,12 @@ class Search(NamedTuple):
     text: str | None
 
     def matches(self, transaction: Transaction) -> bool:
-        """Zope writes the user's name after the path of its user folder, and a space."""
+        """Zope writes the user's name after the path of its user folder.  Both may contain spaces,
+        so this rather lists a namesake than misses the user."""
         if self.text is not None and self.text.casefold() not in transaction.description.casefold():
             return False
-        user = transaction.user.casefold()
-        names = user.strip(), user.split(' ', 1)[-1].strip()
-        return self.user is None or self.user.strip().casefold() in names
+        user = ' ' + transaction.user.strip().casefold()
+        return self.user is None or user.endswith(' ' + self.user.strip().casefold())
 
 
 class Log:

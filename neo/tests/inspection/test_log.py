@@ -25,17 +25,17 @@ def tids(site: Site, *options: object) -> list[str]:
 
 def test_filters(site: Site) -> None:
     page = site.root['page'] = Page()
-    created = site.commit('Plone ed', '/Plone/++api++/News')
+    created = site.commit('My Site ed', '/Plone/++api++/News')
     others = []
     for number in range(70):
         site.root['counter'] = number
-        others.append(site.commit('/Plone Mr Ed', '/Plone/count'))
+        others.append(site.commit('Plone fred', '/Plone/count'))
     page.text = 'new'
     edited = site.commit('ED', '/Plone/page/edit')
     assert tids(site) == [edited, *others[:-20:-1]]
     assert tids(site, '--limit', 1000)[:-1] == [edited, *others[::-1], created]
     assert tids(site, '--user', 'ed') == tids(site, '--oid', oid_of(page)) == [edited, created]
-    assert tids(site, '--user', 'Plone ed') == tids(site, '--grep', '++API++/news') == [created]
+    assert tids(site, '--user', 'My Site ed') == tids(site, '--grep', '++API++/news') == [created]
     assert tids(site, '--since', others[3], '--until', others[5]) == others[5:2:-1]
     assert tids(site, '--oid', 0, '--since', others[3], '--until', others[5]) == others[5:2:-1]
     assert tids(site, '--oid', oid_of(page), '--grep', 'news') == [created]
