@@ -102,6 +102,8 @@ class Run:
                      'inspect': (['inspect', oid], 'PersistentMapping'),
                      'path': (['inspect', oid, '--path'], 'path     links/'),
                      'dangling': (['inspect', '--dangling'], 'among %d reachable' % reachable)}
+        if when == PACKED:              # only the scans use the index that a pack leaves
+            del questions['log'], questions['inspect']
         for name, (arguments, answer) in questions.items():
             self._step(site, '', name + when, partial(site.ask, *arguments),
                        partial(site.expect_output, answer))
