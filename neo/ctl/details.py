@@ -87,8 +87,10 @@ DETAILS = {
     'set keep-history': """Before it shortens that time or resumes a suspended policy, it shows what
         could no longer be undone, and how backups and standbys are affected.""",
     'pack': """With mounted databases, first set `pack-gc` to `false`. The command waits for all
-        running storages. If `keep-history` has kept less than `--days`, unreferenced objects stay.
-        Refused while a pack to a different time runs.""",
+        running storages. If `--days` reaches further back than the history that `keep-history` has
+        left, the pack keeps all unreferenced objects, because it cannot tell when they were
+        unlinked. To remove them, give no more days than `keep-history`. Refused while a pack to a
+        different time runs.""",
     'set pack-gc': """It applies to the packs of all clients. After `false`, a running pack restores
         the objects that it has removed.""",
     'shrink': """Each storage logs when it has finished.""",

@@ -70,7 +70,7 @@ def machines(lab: Lab) -> None:
             site.expect('db2', SUMMARY, r'state +RUNNING')
         site.traffic.verify()
         site.create(['db1'])
-        site.follow('operations', 'Replace a lost machine')
+        site.follow('emergencies', 'A machine is lost')
         lab.substitute('rebuild-after is shortened, instead of waiting for 15 minutes')
         site.on('db2', 'neoctl set rebuild-after 30s')
         site.expect_ok()
