@@ -56,6 +56,17 @@ TAKES = {
                          'no_blobs', 'lost_blobs', 'lost_store', *LOCATION),
     '--object': (*CLUSTER, 'restore', 'object', 'dry_run', 'at', 'branch', 'compress',
                  'lost_blobs', 'lost_store', *LOCATION)}
+# The headings of --help.  All other options come first, as general ones.
+GROUPS = {
+    'make a backup': ('follow', 'interval', 'full', 'background_share', 'reference_blobs',
+                      'include_blobs', 'make_default'),
+    'expire old points in time': ('keep', 'expire', 'trust_clock'),
+    'list or check a backup': ('list', 'check'),
+    'restore': ('restore', 'at', 'branch', 'no_history', 'no_blobs', 'compress', 'refresh',
+                'standby', 'object', 'to_filestorage', 'blob_dir'),
+    'lost or moved data': ('lost_blobs', 'lost_store', *LOCATION),
+    'open the backup': ('endpoint', 'encryption_key'),
+    'connect to the cluster': ('file', 'section', 'hostname', *CLUSTER)}
 EXPIRED = 'with --keep, old points in time'
 DESTROYS = {'a backup': EXPIRED, '--expire': EXPIRED, EXPIRE_WITH_CLUSTER: EXPIRED,
             '--list': HARMLESS, '--check': HARMLESS, COMPARE: HARMLESS, DECISION: HARMLESS,
@@ -172,7 +183,18 @@ def parser() -> Parser:
         ' if the backup is in another one (default: --endpoint)')
     add('--encryption-key', metavar='FILE', help='key that encrypts the backup (default: none)')
     add_client_options(result, 'neobackup; a read-only one is enough for backups', '-s')
+    group_options(result)
     return result
+
+
+def group_options(reader: Parser) -> None:
+    """Move options under the headings of GROUPS, including those that shared functions add.  The
+    actions of a group are only displayed: parsing uses those of the parser."""
+    general = reader._optionals._group_actions
+    actions = {action.dest: action for action in general}
+    for title, names in GROUPS.items():
+        reader.add_argument_group(title)._group_actions.extend(actions.pop(name) for name in names)
+    general[:] = actions.values()
 
 
 def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:

@@ -135,8 +135,9 @@ def copy_notice(source: Policies | None, destination: Policies | None, name: str
     if not bucket or destination is None or destination.blobs.current is not None:
         return None
     return ('the source keeps its blobs in %s, but %s has no bucket, so its storages need room for'
-            ' all of them. To avoid that, stop this command and run `neoctl set blob-store URL`'
-            ' first' % (url_of(bucket), name))
+            ' all of them. If this is a restore drill, let it continue. Otherwise, to keep them in'
+            ' a bucket, stop this command and run `neoctl set blob-store URL` first'
+            % (url_of(bucket), name))
 
 
 def overlap(one: Bucket, other: Bucket) -> bool:

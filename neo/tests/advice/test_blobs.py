@@ -167,6 +167,7 @@ def test_a_restore_into_a_cluster_without_a_bucket(site: Operator, heir: Operato
     site.back_up()
     restoring, bucket = ('--restore', site.folder, *address(heir.cluster)), new_prefix()
     said = succeeds(*restoring, '--at', hex(first))
+    assert 'If this is a restore drill, let it continue' in said
     ClusterFacts(heir.storage).mark_restore(True)      # as if it had been stopped there
     heir.ctl(*advised(said, 'stop this command and run `neoctl set blob-store URL`',
                       URL=url_of(bucket)), '--endpoint', bucket.endpoint, '--above', '0')
