@@ -22,6 +22,7 @@ from ..protocol.packets import (Drill, Finalize, KillNode, ReleaseHold, SetBypas
                                 SetClusterState, SetDeletion, SetMaintenance, SetPackGc,
                                 SetPackMetadata, SetReplicas, Shrink, Takeover, UnmarkStaging)
 from ..protocol.types import NO_BUCKETS, ClusterState, NodeKind
+from ..setup import replace_zeo
 from ..setup.grammar import CLUSTER, DATA, OUT
 
 NODE = argument('node', type=node, metavar='NODE')
@@ -122,6 +123,8 @@ TABLE = {
                        help='write the bundle for one more machine'),
               argument('--remove', exclusive=True, metavar='HOST', help='forget a machine whose'
                        ' nodes were dropped, and revoke its certificate'),
+              argument('--rename', exclusive=True, metavar='HOST', help='give a cluster on'
+                       ' `localhost` a name by which other machines reach it'),
               flag('--renew', exclusive=True,
                    help='write all bundles again, with new certificates'),
               argument('--recover', exclusive=True, choices=('lost', 'stolen'), help='replace a'
@@ -165,6 +168,7 @@ TABLE = {
                        " application (default: the owner of Zope's var directory)"),
               destroys='alerts and site files that the bundle lacks; with --old-copy, all later'
               ' changes', shows='only run the checks, and show what would be done'),
+        replace_zeo.COMMAND,
         Entry('finalize',
               'end an upgrade: enable the newest formats, and refuse the releases that lack them',
               destroys='the ability to downgrade to a release without those formats',
@@ -349,8 +353,8 @@ TABLE = {
               shows='only show how many transactions would be removed', make=commands.truncate,
               survey=lazy('truncation:survey'), preview=lazy('truncation:preview'),
               action=lazy('truncation:truncate')),
-        Entry('set staging', 'the mark of a staging copy. `false` removes it, so that --refresh'
-              ' can no longer erase this cluster',
+        Entry('set staging', 'remove the mark of a staging copy, so that --refresh can no longer'
+              ' erase this cluster. Only a refresh sets the mark',
               argument('staging', choices=['false'], metavar='false'),
               make=lambda options: message(UnmarkStaging())),
         Entry('resume', 'end the suspensions that a restore, a truncation or a takeover began',

@@ -14,6 +14,7 @@ from pathlib import Path
 from stat import S_IMODE, S_IROTH
 from typing import Any
 
+from ..cluster.addresses import is_loopback
 from ..configuration.conf_syntax import UsageError
 from ..disk import fsync_path, make_directories, open_as_owner
 from ..procedures.confirmation import guard
@@ -21,6 +22,8 @@ from .bundles.ancestry import IF_LOST, UNDONE, is_ahead
 from .bundles.bundle import Bundle
 
 PROPOSED = '/proposed'          # beside the record: a bundle's versions of files that were edited
+FOR_STAGING = ('For staging on this machine, copy a backup into a FileStorage: `neobackup --restore'
+               ' BACKUP --to-filestorage DIR/Data.fs --blob-dir DIR/blobs`')
 
 
 @contextmanager
@@ -116,17 +119,25 @@ def identity(bundle: Bundle) -> dict[str, Any]:
     return {'cluster': bundle.layout.name, 'id': bundle.layout.id, 'host': bundle.host}
 
 
+def is_renamed(found: dict[str, Any], bundle: Bundle) -> bool:
+    """Return whether the bundle gives a real name to a machine that was `localhost`."""
+    former = found.get('host')
+    return bool(former and is_loopback(former) and former != bundle.host
+                and bundle.layout.founders == [bundle.host])
+
+
 def check_identity(found: dict[str, Any], bundle: Bundle, subject: str) -> None:
     """Refuse a bundle for another cluster or machine than the one that `subject` belongs to."""
     if found.get('cluster') != bundle.layout.name:
-        raise UsageError('%s belongs to the cluster %s, but the bundle is for %s: use the directory'
-                         ' of that cluster. %s'
-                         % (subject, found.get('cluster'), bundle.layout.name, IF_LOST))
+        raise UsageError('%s belongs to the cluster %s, but the bundle is for %s, and a machine'
+                         ' runs only one. %s. To change %s, use its own directory'
+                         % (subject, found.get('cluster'), bundle.layout.name, FOR_STAGING,
+                            found.get('cluster')))
     if found.get('id') != bundle.layout.id:
         raise UsageError('%s belongs to another cluster named %s, with another CA: use a bundle'
-                         ' from the `neoctl init` that created it. %s'
-                         % (subject, bundle.layout.name, IF_LOST))
-    if found.get('host') != bundle.host:
+                         ' from the `neoctl init` that created it. %s. %s'
+                         % (subject, bundle.layout.name, IF_LOST, FOR_STAGING))
+    if found.get('host') != bundle.host and not is_renamed(found, bundle):
         raise UsageError('%s belongs to %s, but the bundle is for %s' % (
             subject, found.get('host'), bundle.host))
 

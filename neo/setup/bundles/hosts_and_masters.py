@@ -3,8 +3,8 @@ from pathlib import Path
 
 from ...cluster.addresses import is_loopback
 from ...configuration.conf_syntax import UsageError
-from .layout import MASTERS, Layout, addresses_of, file_name
-from .writing import deploy_command
+from .layout import CA, MASTERS, Layout, addresses_of, file_name
+from .writing import deploy_command, directory_option
 
 
 def add_host(layout: Layout, host: str) -> None:
@@ -30,9 +30,26 @@ def _known_addresses(host: str) -> set[str]:
         return set()
 
 
+def rename(layout: Layout, host: str, out: Path) -> None:
+    """Give the only machine a real name.  A wrong one can be corrected in the same way."""
+    was_local = any(is_loopback(path.stem) for path in (out / CA).glob('*.crt'))
+    if len(layout.hosts) > 1 or not (was_local or is_loopback(layout.hosts[0])):
+        raise UsageError('--rename is only for a cluster on localhost. To move this one, add the'
+                         ' new machine, and remove the old one')
+    if is_loopback(host):
+        raise UsageError('other machines cannot reach %s: give a real name' % host)
+    addresses_of(host)
+    layout.hosts, layout.masters, layout.founders = [host], [host], [host]
+    layout.backup_host = layout.backup_host and host
+
+
 def add(layout: Layout, host: str, master: bool, out: Path) -> list[str]:
     """Add a machine or a master, and return the hosts that need a certificate."""
     is_new = host not in layout.hosts
+    if is_new and is_loopback(layout.hosts[0]) and not is_loopback(host):
+        raise UsageError('other machines cannot reach %s: first give this machine its real name,'
+                         ' with `neoctl init --rename HOST%s`'
+                         % (layout.hosts[0], directory_option(out)))
     if is_new:
         add_host(layout, host)
     elif not master or host in layout.masters:

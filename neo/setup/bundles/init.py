@@ -12,7 +12,7 @@ from datetime import datetime, timezone
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from ...cluster.addresses import is_loopback
+from ...cluster.addresses import is_address, is_loopback
 from ...cluster.nodes import roles
 from ...cluster.table.blob_settings import SCHEME, parse_endpoint, parse_url
 from ...configuration.options import MASTER_PORT, UsageError
@@ -44,7 +44,8 @@ def run(options: Namespace) -> list[str]:
                          ' it')
     if options.endpoint is not None:
         options.endpoint = _endpoint(options)
-    changes = options.renew or {options.add, options.remove, options.other_site} != {None}
+    changes = options.renew or {options.add, options.remove, options.rename,
+                                options.other_site} != {None}
     if not changes and (options.hosts or options.backup is None):
         return create(options, out)
     if options.hosts or options.data or options.port:
@@ -217,6 +218,9 @@ def advice(layout: Layout, out: Path) -> list[str]:
                  ' HOST%s`' % directory_option(out),
               2: 'Both machines hold all data, but automatic failover needs a third one.'}.get(
         len(layout.hosts), 'All data is stored twice, and any one machine can fail.')]
+    if is_loopback(layout.hosts[0]):
+        lines = ['One machine holds the only copy of the data. Before you add another, give this'
+                 ' one its real name: `neoctl init --rename HOST%s`' % directory_option(out)]
     if layout.backup is None:
         lines.append('There is no backup. To add a nightly one: `neoctl init --backup DIR%s`'
                      % directory_option(out))
@@ -231,6 +235,16 @@ def _backup_advice(options: Namespace, layout: Layout, out: Path) -> list[str]:
 
 
 # -- changes ------------------------------------------------------------------------------------
+def _after_rename(layout: Layout, out: Path) -> list[str]:
+    host, = layout.hosts
+    # Nodes with a name also listen on localhost.
+    applications = ('Applications on this machine are cut off until you install %s again, and'
+                    ' restart them.' % bundle_path(out, None))
+    return ['Wrote %s, for %s: %s.' % (bundle_path(out, host), host, _jobs(layout, host)),
+            advice(layout, out)[-1], *[applications] * is_address(host),
+            'Next, run: ' + deploy_command(out)]
+
+
 def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     layout, out = own
     if options.name not in (None, layout.name):
@@ -240,7 +254,7 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     if layout.backs_up_to_bucket:
         backup_secrets.read_key(own)
     host, holders, had_backup = None, [], layout.backup
-    order = []
+    order, hosts_before = [], list(layout.hosts)
     if options.add is not None:
         host = host_name(options.add)
         holders = hosts_and_masters.add(layout, host, options.master, out)
@@ -249,6 +263,9 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
         if not options.master:
             order = removal_order(layout, host, out)
         hosts_and_masters.remove(layout, host, options.master)
+    elif options.rename is not None:
+        hosts_and_masters.rename(layout, host_name(options.rename), out)
+        holders = layout.hosts
     elif options.renew:
         holders = [*layout.hosts, *HOLDERS]
     if options.backup is not None:
@@ -276,6 +293,10 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     if other:
         write(*other, other.out.resolve(), now, own)
     write(layout, out, out.resolve(), now, other)
+    if options.rename is not None:
+        for former in set(hosts_before) - {*layout.hosts}:
+            bundle_path(out, former).unlink(missing_ok=True)
+        return _after_rename(layout, out)
     if host and options.add and layout.backup == had_backup:
         return ['Wrote %s, for %s: %s.' % (bundle_path(out, host), host, _jobs(layout, host)),
                 'Next, run: ' + deploy_command(out)]

@@ -58,16 +58,19 @@ def explain(host: str, errors: str) -> str:
 
 
 class Connection:
-    """Starts the agent, which locks the machine until `close`.  `program` is install.pyz."""
+    """Starts the agent, which locks the machine until `close`.  `program` is install.pyz.  The
+    machine that `is_here` needs no SSH."""
 
-    def __init__(self, host: str, program: bytes) -> None:
+    def __init__(self, host: str, program: bytes, is_here: bool = False) -> None:
         self.host = host
         self._errors = tempfile.TemporaryFile()
         options = OPTIONS if is_terminal() else (*OPTIONS, 'BatchMode=yes')
+        remote = ['ssh', '-T', *['-o' + option for option in options], '--', host,
+                  'sh -c ' + shlex.quote(SCRIPT)]
         try:
+            # Ctrl-C must not reach a local agent, which finishes its step.
             self._process = subprocess.Popen(
-                ['ssh', '-T', *['-o' + option for option in options], '--', host,
-                 'sh -c ' + shlex.quote(SCRIPT)],
+                ['sh', '-c', SCRIPT] if is_here else remote, start_new_session=is_here,
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors)
         except FileNotFoundError:
             self._errors.close()

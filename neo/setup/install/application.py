@@ -122,7 +122,10 @@ def _plan_package(bundle: Bundle, python: str, changes: Changes) -> bool:
         return found is not None and found.has(release, extras)
 
     def install() -> None:
-        environments.install(python, release, extras, **owner)
+        if environments.has_eggs(python, **owner):
+            environments.install_beside_eggs(python, release, extras, **owner)
+        else:
+            environments.install(python, release, extras, **owner)
         if not has_neo():       # pip keeps another build of the same version
             environments.install(python, release, (), '--force-reinstall', '--no-deps', **owner)
         if not has_neo():

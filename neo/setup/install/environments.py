@@ -18,6 +18,9 @@ DOWNLOAD_TIMEOUT = 1800.0       # seconds for pip or apt
 EXTRAS = {'tls': 'cryptography', 'mysql': 'mysqlclient', 'pymysql': 'pymysql', 's3': 'boto3',
           'prometheus': 'prometheus-client', 'zstd': 'zstandard', 'encryption': 'cryptography'}
 TOOLS = DISTRIBUTION, 'pip', 'setuptools', 'wheel'
+BESIDE_ZODB = 'msgpack>=1.0.6', 'xxhash>=3.4.1', 'zstandard>=0.22'      # as in pyproject.toml
+HAS_EGGS = ('import sys, zc.buildout; from importlib.util import find_spec;'
+            ' sys.exit(bool(find_spec("ZODB")))')
 # Runs in the other environment, which may have any release.
 INSPECT = '''
 import json, neo
@@ -112,6 +115,22 @@ def install(python: str, release: Release, extras: Iterable[str], *arguments: st
     if done.returncode:
         raise UsageError('cannot install NEO %s and its dependencies (%s): correct that, and repeat'
                          ' this command' % (release.version, first_error(done.stdout)))
+
+
+def has_eggs(python: str, **user: Any) -> bool:
+    """Return whether this interpreter runs a buildout that keeps ZODB among its own eggs."""
+    return not call(python, '-I', '-c', HAS_EGGS, **user).returncode
+
+
+def install_beside_eggs(python: str, release: Release, extras: Iterable[str], **user: Any) -> None:
+    """Install the wheel, but no package of ZODB's: buildout would find that instead of the version
+    that the site pins."""
+    install(python, release, (), '--no-deps', **user)
+    done = call(*installer_for(python, **user), *BESIDE_ZODB, *[EXTRAS[extra] for extra in extras],
+                timeout=DOWNLOAD_TIMEOUT, **user)
+    if done.returncode:
+        raise UsageError("cannot install NEO's dependencies (%s): correct that, and repeat this"
+                         ' command' % first_error(done.stdout))
 
 
 def first_error(output: str) -> str:

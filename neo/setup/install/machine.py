@@ -247,7 +247,7 @@ class Machine:
                 '--no-create-home', '--shell', '/usr/sbin/nologin', USER))
         # Monitoring joins the group, which therefore has no access to the data.
         changes.disk(layout.data_directory, USER, 0o700)
-        if not os.path.exists(self._marker):
+        if read_json(self._marker).get('host') != self._host:
             changes.add('write ' + self._marker, partial(
                 write_file, self._marker, json.dumps(identity(self._bundle)).encode(), 0o644))
         if isinstance(self._manager, Supervisor):
@@ -368,7 +368,8 @@ class Machine:
         """Return the masters and storages that these services are to the cluster."""
         kinds = {NodeKind.MASTER if name == MASTER else NodeKind.STORAGE
                  for name in services if name not in (ADMIN, *JOBS)}
-        return [node for node in restarts.nodes_of(description, self._host, self._options.values())
+        host = self._peers.former_name(description) or self._host
+        return [node for node in restarts.nodes_of(description, host, self._options.values())
                 if node.kind in kinds]
 
     @property

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from ...cluster.addresses import parse_list, readable
+from ...cluster.addresses import is_loopback, parse_list, readable
 from ...cluster.formatting import duration
 from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
 from ...protocol.limits import CLOCK_TOLERANCE
@@ -71,7 +71,10 @@ class Peers:
     def __init__(self, bundle: Bundle, paths: dict[str, str], directory: str) -> None:
         self._layout, self._host = bundle.layout, bundle.host
         self.refusals: dict[Address, str] = {}
-        self.removed = [host for host, _ in installed_admins() if host not in self._layout.hosts]
+        others = [admin for admin in installed_admins() if admin[0] not in self._layout.hosts]
+        self.removed = [host for host, _ in others if not is_loopback(host)]
+        # Until its nodes have restarted, a machine that gets a real name answers only there.
+        self._before_rename = [admin for admin in others if is_loopback(admin[0])]
         self.files: dict[str, Any] = {key: os.path.join(directory, key) for key in paths}
         for key, path in paths.items():
             Path(self.files[key]).write_bytes(bundle.files[path])
@@ -108,7 +111,13 @@ class Peers:
     def admins(self) -> list[Address]:
         """Return all admin nodes, beginning with that of this machine."""
         hosts = sorted(self._layout.hosts, key=lambda host: host != self._host)
-        return [self._layout.address(host, ADMIN) for host in hosts]
+        return [*self._before_rename, *[self._layout.address(host, ADMIN) for host in hosts]]
+
+    @staticmethod
+    def former_name(found: DescribeCluster.Answer) -> str | None:
+        """Return the loopback name under which the master runs, if it does."""
+        return next((node.address.host for node in found.nodes if node.kind == NodeKind.MASTER
+                     and node.address and is_loopback(node.address.host)), None)
 
     def describe(self, admin: Address | None = None) -> DescribeCluster.Answer | None:
         """Ask this admin node, or else all of them.  No restart may rely on a removed machine."""

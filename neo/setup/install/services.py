@@ -88,6 +88,10 @@ class Systemd:
             if self.state(service) != STOPPED:
                 raise UsageError('systemd does not stop ' + self._unit(service))
 
+    def back_up(self) -> None:
+        """Start the nightly backup now, without waiting for it."""
+        must('systemctl', 'restart', '--no-block', 'neobackup.service')
+
     def retire(self, service: str) -> None:
         must('systemctl', 'disable', '--now', self._unit(service))
 
@@ -175,6 +179,10 @@ class Supervisor:
                         if self.state(service) in (RUNNING, FAILING)]:
             must('supervisorctl', 'stop', self._program(service))
         self._states = None
+
+    def back_up(self) -> None:
+        self.stop([BACKUP])
+        self.start([BACKUP])
 
     def retire(self, service: str) -> None:
         """Stop a program that the configuration file no longer has."""

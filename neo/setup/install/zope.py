@@ -23,6 +23,20 @@ PACKAGES = {'clientstorage': 'ZEO', 'relstorage': 'relstorage', 'pgjsonb': 'zodb
             'neostorage': 'neo.client'}
 
 
+def path_in(key: str, part: str, whole: str) -> str | None:
+    """Return the absolute path that a key has in this part of a file, if that is certain."""
+    found = re.search(r'^[ \t]*%s[ \t]+(.*\S)' % key, part, re.M | re.I)
+    defined: dict[str, str] = {}
+    for name, value in DEFINE.findall(whole):
+        with suppress(ConfigurationError):              # the path may not need this one
+            defined[name.lower()] = substitute(value, defined)
+    try:
+        path: str = substitute(found[1], defined) if found else ''
+    except ConfigurationError:
+        return None
+    return path if os.path.isabs(path) else None
+
+
 class ZopeConf:
     """A zope.conf that is to `%include` a file in place of its main storage."""
 
@@ -84,12 +98,15 @@ class ZopeConf:
                    if re.match(r'[-+]\s*[\w<%]', line)]
         return '\n'.join(changed).encode(errors='replace').decode()
 
+    def other_databases(self) -> list[str]:
+        return [found.name for found in self._databases if found.name != 'temporary']
+
     def notes(self) -> list[str]:
         """Return what the switch cannot carry over."""
         notes = ['the database %s stays outside the cluster and its backups: see "Several databases'
-                 ' in one transaction" in docs/applications.md' % found.name
-                 for found in self._databases if found.name != 'temporary']
-        if self._storage.kind in ('zeoclient', 'clientstorage'):
+                 ' in one transaction" in docs/applications.md' % name
+                 for name in self.other_databases()]
+        if self.uses_zeo():
             notes.append("the ZEO server's configuration was not read: if it has `pack-gc false`,"
                          ' `read-only true` or a wrapper such as <zlibstorage>, Zope now needs it')
         if self._storage.kind in ('relstorage', 'pgjsonb'):
@@ -97,17 +114,10 @@ class ZopeConf:
         return notes
 
     def _path(self, key: str, text: str) -> str | None:
-        """Return the absolute path that a key has in this part of the file, if that is certain."""
-        found = re.search(r'^[ \t]*%s[ \t]+(.*\S)' % key, text, re.M | re.I)
-        defined: dict[str, str] = {}
-        for name, value in DEFINE.findall(self._text):
-            with suppress(ConfigurationError):          # the path may not need this one
-                defined[name.lower()] = substitute(value, defined)
-        try:
-            path: str = substitute(found[1], defined) if found else ''
-        except ConfigurationError:
-            return None
-        return path if os.path.isabs(path) else None
+        return path_in(key, text, self._text)
+
+    def uses_zeo(self) -> bool:
+        return self._storage.kind in ('zeoclient', 'clientstorage')
 
     def user(self) -> str:
         """Return the owner of the directory that Zope writes to."""

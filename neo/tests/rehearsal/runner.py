@@ -13,6 +13,7 @@ from .lab import UNCOMMITTED, Lab, open_lab
 
 # Each part is `module:function`, and gets a lab of its own.
 PARTS = {
+    'zeo': 'zeo:rehearse',
     'install': 'story:install',
     'machines': 'story:machines',
     'upgrade': 'story:upgrade',

@@ -22,10 +22,11 @@ from ...scripts.setup import nightly
 from ...setup.bundles.bundle import Bundle, read_bundle
 from ...setup.bundles.config_files import NEO_CONF, PROGRAMS, SECTIONS, SYSTEMD, template
 from ...setup.bundles.layout import file_name
-from ...setup.changes import Changes
+from ...setup.changes import Changes, check_identity, identity
 from ...setup.install import checks
 from ...setup.install.peers import compare_clock
 from ...setup.install.zope import ZopeConf
+from ..advice import advised
 from ..needs import need_program, need_root
 from ..pages import text
 
@@ -359,3 +360,30 @@ def test_each_scheduled_check_compares_with_the_cluster(init: Init) -> None:
                      files['/etc/supervisor/conf.d/neobackup-check.conf'].decode()):
         assert re.search(r'(neo  |/)neobackup --check /srv/backup/main -f /etc/neo/neo.conf',
                          schedule)
+
+
+def test_localhost_gets_a_real_name_and_grows(init: Init) -> None:
+    out = '--out', str(OUT.absolute())
+    said = init('localhost', '--backup', '/srv/backup', *out)
+    refusal = init('--add', HOSTS[1], *out, status=1)
+    assert '--add' not in said
+    assert 'give a real name' in init('--rename', '127.0.0.1', status=1)
+    installed = identity(bundle('localhost'))
+    assert 'cut off' in init(*advised(said, 'name: `neoctl init --rename HOST%s`',
+                                      HOST=HOSTS[2])[1:])
+    # The first name was wrong.
+    init(*advised(refusal, 'with `neoctl init --rename HOST%s`', HOST=HOSTS[0])[1:])
+    assert sorted(path.stem for path in OUT.glob('*.tar')) == [HOSTS[0], 'application']
+    assert configured(HOSTS[0], 'master').masters == [(HOSTS[0], 10000)]
+    assert bundle(HOSTS[0]).layout.backup_host == HOSTS[0]
+    init('--add', HOSTS[1])
+    check_identity(installed, bundle(HOSTS[0]), 'this machine')
+    for found in installed, identity(bundle(HOSTS[0])):
+        with pytest.raises(UsageError, match='but the bundle is for ' + HOSTS[1]):
+            check_identity(found, bundle(HOSTS[1]), 'this machine')
+    assert 'only for a cluster on localhost' in init('--rename', HOSTS[3], status=1)
+
+
+def test_a_machine_with_a_real_name_keeps_it(init: Init) -> None:
+    init(HOSTS[0])
+    assert 'only for a cluster on localhost' in init('--rename', HOSTS[1], status=1)

@@ -1,0 +1,137 @@
+"""`neoctl replace-zeo`: the commands that move a buildout site to a cluster on its own machine.
+
+Each of them can be repeated, and so can the whole.  The buildout and ZEO's files are only read.
+"""
+import os
+import shlex
+import subprocess
+import sys
+from argparse import Namespace
+from pathlib import Path
+
+from ..configuration.conf_syntax import UsageError
+from ..ctl.arguments import argument
+from ..platforms import IS_LINUX, NEEDS_LINUX
+from ..procedures.call import Call
+from ..procedures.runner import Entry
+from .grammar import CLUSTER, OUT
+
+HOST = 'localhost'
+KEEP_HISTORY, COLLECT_EVERY = '7d', '1d'
+FINISHED = """
+The cluster has all data of {source}. Do not start ZEO again.
+{out} has the cluster's keys: keep it secret, and keep a copy.
+Next, add this to {parts} in buildout.cfg, run buildout, and start Zope:
+
+storage-wrapper =
+    %%import neo.setup
+    <NEOInstance>
+        %%include {included}
+        %s
+    </NEOInstance>"""
+NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
+                ' Zope and ZEO, and repeat this command, which then copies only the rest')
+MOUNTED = ('note: the database %s stays outside the cluster and its backups. It may refer to'
+           ' objects in the cluster, so packs keep unreferenced objects')
+
+
+def run(call: Call) -> None:
+    from .changes import os_error_text
+    if not IS_LINUX:
+        raise UsageError(NEEDS_LINUX % 'replace-zeo')
+    if os.geteuid():
+        raise UsageError('this command changes services, and writes to /etc: run it as root')
+    try:
+        _replace(call.options)
+    except KeyboardInterrupt:
+        raise KeyboardInterrupt('interrupted: repeat the command to complete it')
+    except OSError as error:
+        raise UsageError(os_error_text(error))
+
+
+COMMAND = Entry(
+    'replace-zeo', 'move a buildout site from ZEO to a new cluster on this machine, with a nightly'
+    ' backup and automatic packs',
+    argument('buildout', metavar='BUILDOUT', type=Path, help="the site's directory"),
+    argument('--backup', metavar='DIR', required=True,
+             help='back up every night into this directory'),
+    argument('--user', metavar='NAME',
+             help="the user that runs Zope (default: the owner of the instances' var directories)"),
+    argument('--python', metavar='FILE',
+             help="Zope's interpreter (default: that of the instances' scripts)"),
+    argument('--dir', dest='directory', metavar='DIR', type=Path, default=OUT,
+             help='directory for the bundles and the certificate authority (default: ./%s)' % OUT),
+    details="""Run it as root. It runs `init`, `install` and `neomigrate`, and shows each command.
+        It changes neither the buildout nor ZEO's files. While ZEO is running, it copies what is
+        there, and exits with 1: repeat it once ZEO is stopped.
+
+        For another name, port or data directory, or a backup in a bucket, first run `init` for
+        `localhost` yourself.""",
+    needs='nothing', action=run)
+
+
+def _replace(options: Namespace) -> None:
+    from . import buildout
+    from .bundles import sites
+    from .bundles.writing import bundle_path
+    from .install.services import service_manager
+    out = options.directory
+    is_new = not (out / sites.LAYOUT).exists()
+    name, host = (CLUSTER, HOST) if is_new else _existing(out)
+    included = '/etc/neo/clients/%s/storage.conf' % name
+    server = buildout.zeo_server(options.buildout)
+    zopes = buildout.instances(options.buildout, included, options.user, options.python)
+    manager = service_manager()
+    has_backup = not is_new and sites.read_site(out).layout.backup == options.backup.rstrip('/')
+    if '://' in options.backup and not has_backup:
+        raise UsageError('--backup: give a directory. A bucket needs a key and credentials first:'
+                         ' see "Back up off-site" in docs/backups.md')
+
+    if is_new:
+        _step('neoctl', 'init', host, '--backup', options.backup, '--dir', out, is_quiet=True)
+    elif not has_backup:
+        _step('neoctl', 'init', '--backup', options.backup, '--dir', out, is_quiet=True)
+    _step('neoctl', 'install', bundle_path(out, host), is_quiet=True)
+    _step('neoctl', 'install', bundle_path(out, None), '--user', zopes.user,
+          '--python', zopes.python, is_quiet=True)
+    cluster = '-f', out / 'neoctl.conf'
+    with buildout.keeping_stopped(server) as is_stopped:
+        blobs = ('--blob-dir', server.blob_dir) if server.blob_dir else ()
+        _step('neomigrate', '--quick', '-s', server.data_fs, *blobs, *cluster)
+    if not is_stopped:
+        raise UsageError(NOT_FINISHED)
+
+    print('Starting the first backup', flush=True)
+    manager.back_up()
+    for database in zopes.mounted:
+        print(MOUNTED % database, flush=True)
+    collects = server.collects and not zopes.mounted
+    garbage = ('collect-every', COLLECT_EVERY) if collects else ('pack-gc', 'false')
+    for setting in ('keep-history', KEEP_HISTORY), garbage:
+        _step('neoctl', *cluster, 'set', *setting, '-y', is_quiet=True)
+    print(FINISHED.format(source=server.data_fs, out=out, included=included,
+                          parts=' and '.join(['[%s]' % part for part in zopes.names])))
+
+
+def _existing(out: Path) -> tuple[str, str]:
+    """Return the name of the cluster that was prepared in this directory, and its only host."""
+    from .bundles.sites import read_site
+    layout = read_site(out).layout
+    if len(layout.hosts) > 1:
+        raise UsageError('%s has a cluster of several machines: follow docs/migration.md, or give'
+                         ' another directory with --dir' % out)
+    return layout.name, layout.hosts[0]
+
+
+def _step(program: str, *arguments: object, is_quiet: bool = False) -> None:
+    """Run one of NEO's programs.  Of a quiet one, only notes are shown: its next steps are ours."""
+    words = list(map(str, arguments))
+    print('+ ' + shlex.join([program, *words]), flush=True)
+    done = subprocess.run([sys.executable, '-I', '-m', 'neo.scripts.' + program, *words], text=True,
+                          stdout=subprocess.PIPE if is_quiet else None)
+    for line in (done.stdout or '').splitlines():
+        if done.returncode or line.startswith(('note: ', 'warning: ')):
+            print(line, flush=True)
+    if done.returncode:
+        raise UsageError('the move is not finished, so do not switch Zope yet. Correct the problem'
+                         ' above, and repeat this command')

@@ -1,0 +1,136 @@
+"""A buildout site on ZEO moves to NEO on its own machine, grows to three machines, and returns."""
+import re
+import shlex
+
+from ..advice import advised
+from . import plone
+from .lab import Lab
+from .mishaps import expect
+from .steps import HOSTS, Site
+from .traffic import Traffic
+
+MOVE, RETURN = ('replace-zeo', 'Move the site'), ('replace-zeo', 'Return to ZEO')
+CONFIGURATION = '/srv/plone/buildout.cfg'
+SUMMARY = 'neoctl print summary'
+RECIPES = '''
+/opt/zope/bin/pip install --quiet --no-cache-dir zc.buildout plone.recipe.zope2instance \\
+    plone.recipe.zeoserver
+'''
+BUILDOUT = '''\
+[buildout]
+parts = zeo instance
+offline = true
+
+[zeo]
+recipe = plone.recipe.zeoserver
+zeo-address = 127.0.0.1:8100
+
+[instance]
+recipe = plone.recipe.zope2instance
+eggs = Plone
+user = admin:%s
+http-address = 0.0.0.0:%d
+threads = 1
+zeo-client = on
+zeo-address = ${zeo:zeo-address}
+shared-blob = on
+''' % (plone.PASSWORD, plone.PORT)
+PROGRAMS = '''\
+[program:zeo]
+command = /srv/plone/parts/zeo/bin/runzeo
+user = plone
+
+[program:instance]
+command = /srv/plone/bin/instance console
+user = plone
+redirect_stderr = true
+stdout_logfile = /var/log/supervisor/zope.log
+'''
+# The site of the other parts becomes that of the buildout.
+SITE = '''
+rm /etc/supervisor/conf.d/zope.conf
+adduser --quiet --system --group --home /srv/plone plone
+cat > %s <<'END'\n%sEND
+cat > /etc/supervisor/conf.d/plone.conf <<'END'\n%sEND
+mkdir -p /srv/plone/bin /srv/plone/var/filestorage
+ln -s /opt/zope/bin/buildout /srv/plone/bin/
+mv /srv/zope/var/Data.fs /srv/plone/var/filestorage/
+mv /srv/zope/var/blobstorage /srv/zope/var/cache /srv/plone/var/
+chown -R plone: /srv/plone
+runuser -u plone -- /srv/plone/bin/buildout -c %s
+''' % (CONFIGURATION, BUILDOUT, PROGRAMS, CONFIGURATION)
+
+
+def rehearse(lab: Lab) -> None:
+    layers = plone.layers(lab)
+    layers.insert(0, lab.layer('recipes', RECIPES, layers))
+    layers.insert(0, lab.layer('buildout', SITE, layers))
+    lab.substitute("the buildout takes its packages from a virtual environment")
+    machine = lab.machine('db1', layers)
+    machine.run('kill $(cat /run/sshd.pid)')
+    with Traffic(lab, machine.name) as traffic:
+        site = Site(lab, machine, traffic)
+        _move(site)
+        _stage(site)
+        _grow(site)
+        _return(site)
+
+
+def _move(site: Site) -> None:
+    lab, machine = site.lab, site.zope
+    first, second = lab.manual.block(*MOVE), lab.manual.block(*MOVE, 1)
+    expect(len(first + second) <= 6, 'the move takes more than six commands')
+    *prepare, stop, move = first
+    site.type(prepare)
+    output = site.on('db1', '! ' + move)
+    expect('Do not switch yet' in output, output)
+    site.traffic.check()
+    wrapper, = re.findall(r'(?ms)^storage-wrapper.*?(?=^```)', lab.manual.section(*MOVE))
+    with site.traffic.outage():
+        output = site.on('db1', stop, move)
+        expect('The cluster has all data' in output and wrapper in output, output)
+        machine.write(CONFIGURATION, BUILDOUT + wrapper)
+        site.type(second)
+    site.traffic.verify()
+    site.expect('db1', SUMMARY, r'(?s)clients +1.*keep-history 7 days, collect-every 1 day')
+    site.expect('db1', 'neobackup --list /srv/backup/main', 'from 0x')
+    site.expect_ok(['db1'])
+    expect('already uses the cluster' in site.on('db1', '! ' + move), 'it copies again')
+
+
+def _stage(site: Site) -> None:
+    site.on('db1', 'neoctl init localhost --cluster staging --dir staging --port 20000',
+            'mkdir -p /srv/staging/var/filestorage /srv/copy')
+    words = advised(site.on('db1', '! neoctl install staging/localhost.tar'),
+                    'neobackup --restore BACKUP --to-filestorage DIR/Data.fs --blob-dir DIR/blobs`',
+                    BACKUP='/srv/backup/main', DIR='/srv/copy')
+    site.on('db1', shlex.join(['neobackup', *words]), 'test -s /srv/copy/Data.fs')
+    site.follow('staging', 'Set up staging', 1)
+
+
+def _grow(site: Site) -> None:
+    """No request may fail, and neither Zope nor the backup may notice the new name."""
+    zope = site.on('db1', 'supervisorctl pid instance')
+    database = site.on('db1', 'stat -c %i /var/lib/neo/main/storage.sqlite')
+    site.create(HOSTS[1:])
+    expect('--rename' in site.on('db1', '! neoctl init --add db2'), 'the refusal leads nowhere')
+    site.follow('install', 'Give localhost a real name',
+                replace={'neoctl deploy': 'neoctl deploy -y'})
+    expect('this machine is up to date' in site.on('db1', 'neoctl deploy -n'), 'more is left')
+    site.on('db1', 'neoctl init --add db2', 'neoctl init --add db3', 'neoctl deploy')
+    site.expect('db1', SUMMARY, r'may_lose +any 1 storage, any 1 machine')
+    site.back_up('db1')
+    site.expect_ok()
+    site.traffic.verify()
+    expect(site.on('db1', 'supervisorctl pid instance') == zope, 'Zope has restarted')
+    expect(site.on('db1', 'stat -c %i /var/lib/neo/main/storage.sqlite') == database,
+           'the database was replaced')
+
+
+def _return(site: Site) -> None:
+    with site.traffic.outage():
+        site.type(site.lab.manual.block(*RETURN))
+        site.zope.write(CONFIGURATION, BUILDOUT)
+        site.type(site.lab.manual.block(*RETURN, 1))
+    site.traffic.verify()
+    site.on('db1', '! pgrep -a -u neo')
