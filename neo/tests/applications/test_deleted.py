@@ -1,18 +1,17 @@
-"""docs/operations.md: what is pasted at the prompt of Zope brings back what was deleted."""
+"""docs/investigate.md: what is pasted at the prompt of Zope brings back what was deleted."""
 import re
-from datetime import datetime, timezone
 
 import transaction
 import ZODB
 from OFS.Application import Application
 from OFS.Folder import Folder
 
-from ..daemons import Cluster, after_last_commit
+from ..daemons import Cluster
 from ..pages import text
 
 
 def test_a_folder_comes_back() -> None:
-    script, = [block for block in re.findall(r'^```python\n(.*?)^```', text('operations.md'),
+    script, = [block for block in re.findall(r'^```python\n(.*?)^```', text('investigate.md'),
                                              re.S | re.M) if 'Application' in block]
     with Cluster() as cluster:
         db = ZODB.DB(cluster.client())
@@ -21,10 +20,9 @@ def test_a_folder_comes_back() -> None:
         app['Plone']._setObject('news', Folder('news'))
         app['Plone']['news'].title = 'of today'
         transaction.commit()
-        before = datetime.fromtimestamp(after_last_commit(db), timezone.utc).replace(tzinfo=None)
         app['Plone']._delObject('news')
         transaction.commit()
         script = re.sub(r'^setSite\(site\).*', '', script, flags=re.M)      # it is no Plone
-        exec(re.sub(r'datetime\.datetime\(.*?\)', repr(before), script), {'app': app})
+        exec(re.sub('0x[0-9a-f]{16}', '0x' + db.lastTransaction().hex(), script), {'app': app})
         assert app['Plone']['news'].title == 'of today'
         db.close()

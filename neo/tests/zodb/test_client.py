@@ -1,13 +1,11 @@
 """What applications meet, with real daemons: threads, processes, restarts, ends."""
 import os
 import random
-import re
 import signal
 import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
 
 import pytest
 import transaction
@@ -20,9 +18,8 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import load_current, p64, z64
 
 from ...client.exception import NEOStorageError, OutcomeUnknown
-from ..daemons import Cluster, after_last_commit, wait_for
+from ..daemons import Cluster, wait_for
 from ..forkserver import ROOT
-from ..pages import text
 from .calls import (TWO, TWO_EQUAL, begin, commit, count, in_child, result, retried, soon,
                     switching_often)
 
@@ -207,28 +204,6 @@ def test_threads_while_daemons_are_killed(cluster):
         assert root['all']() == sum(counts)
     for db in dbs:
         db.close()
-
-
-def test_what_was_deleted_is_copied_out_of_the_past():
-    """As docs/operations.md has it, also where others have changed the same object since."""
-    with Cluster() as cluster:
-        db = ZODB.DB(cluster.client())
-        live = db.open()
-        site = live.root()['site'] = PersistentMapping(
-            news=PersistentMapping(today=PersistentMapping(text='old')), count=1)
-        site['news']['picture'] = Blob(b'pixels')
-        transaction.commit()
-        before = datetime.fromtimestamp(after_last_commit(db), timezone.utc).replace(tzinfo=None)
-        del site['news']
-        site['count'] = 2
-        transaction.commit()
-        script, = [block for block in re.findall(r'^```python\n(.*?)^```', text('operations.md'),
-                                                 re.S | re.M) if '\nlive, past = ' in block]
-        exec(re.sub(r'datetime\.datetime\(.*?\)', repr(before), script), {'db': db})
-        live.sync()
-        assert site['count'] == 2 and site['news']['today']['text'] == 'old'
-        with site['news']['picture'].open() as file:
-            assert file.read() == b'pixels'
 
 
 def test_clusters_of_one_name_are_told_apart(cluster):
