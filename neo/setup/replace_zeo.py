@@ -7,6 +7,7 @@ import shlex
 import subprocess
 import sys
 from argparse import Namespace
+from functools import partial
 from pathlib import Path
 
 from ..configuration.conf_syntax import UsageError
@@ -17,11 +18,11 @@ from ..procedures.runner import Entry
 from .grammar import CLUSTER, OUT
 
 HOST = 'localhost'
-KEEP_HISTORY, COLLECT_EVERY = '7d', '1d'
 FINISHED = """
 The cluster has all data of {source}. Do not start ZEO again.
 {out} has the cluster's keys: keep it secret, and keep a copy.
-Next, add this to {parts} in buildout.cfg, run buildout, and start Zope:
+Next, add this to {parts} in buildout.cfg, run buildout, and start Zope.
+If a part already has a storage-wrapper, put its value in the place of %s.
 
 storage-wrapper =
     %%import neo.setup
@@ -30,9 +31,10 @@ storage-wrapper =
         %s
     </NEOInstance>"""
 NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
-                ' Zope and ZEO, and repeat this command, which then copies only the rest')
-MOUNTED = ('note: the database %s stays outside the cluster and its backups. It may refer to'
-           ' objects in the cluster, so packs keep unreferenced objects')
+                ' Zope and ZEO, and repeat this command, which then copies only the rest. Do not'
+                ' pack ZEO before that')
+MOUNTED = ('note: Zope may mount other databases. They stay outside the cluster and its backups,'
+           ' and may refer to its objects, so packs keep unreferenced objects')
 
 
 def run(call: Call) -> None:
@@ -80,34 +82,33 @@ def _replace(options: Namespace) -> None:
     name, host = (CLUSTER, HOST) if is_new else _existing(out)
     included = '/etc/neo/clients/%s/storage.conf' % name
     server = buildout.zeo_server(options.buildout)
-    zopes = buildout.instances(options.buildout, included, options.user, options.python)
+    zopes = buildout.instances(options.buildout, server, included, options.user, options.python)
     manager = service_manager()
-    has_backup = not is_new and sites.read_site(out).layout.backup == options.backup.rstrip('/')
-    if '://' in options.backup and not has_backup:
+    backup = None if is_new else sites.read_site(out).layout.backup
+    if backup not in (None, options.backup.rstrip('/')):
+        raise UsageError('%s has a cluster that backs up into %s: give that with --backup'
+                         % (out, backup))
+    if backup is None and '://' in options.backup:
         raise UsageError('--backup: give a directory. A bucket needs a key and credentials first:'
                          ' see "Back up off-site" in docs/backups.md')
 
-    if is_new:
-        _step('neoctl', 'init', host, '--backup', options.backup, '--dir', out, is_quiet=True)
-    elif not has_backup:
-        _step('neoctl', 'init', '--backup', options.backup, '--dir', out, is_quiet=True)
+    if backup is None:
+        hosts = [host] if is_new else []
+        _step('neoctl', 'init', *hosts, '--backup', options.backup, '--dir', out, is_quiet=True)
     _step('neoctl', 'install', bundle_path(out, host), is_quiet=True)
     _step('neoctl', 'install', bundle_path(out, None), '--user', zopes.user,
           '--python', zopes.python, is_quiet=True)
     cluster = '-f', out / 'neoctl.conf'
-    with buildout.keeping_stopped(server) as is_stopped:
-        blobs = ('--blob-dir', server.blob_dir) if server.blob_dir else ()
-        _step('neomigrate', '--quick', '-s', server.data_fs, *blobs, *cluster)
-    if not is_stopped:
+    blobs = ('--blob-dir', server.blob_dir) if server.blob_dir else ()
+    copy = partial(_step, 'neomigrate', '--quick', '-s', server.data_fs, *blobs, *cluster)
+    if not buildout.is_stopped_during(server, copy):
         raise UsageError(NOT_FINISHED)
 
     print('Starting the first backup', flush=True)
     manager.back_up()
-    for database in zopes.mounted:
-        print(MOUNTED % database, flush=True)
-    collects = server.collects and not zopes.mounted
-    garbage = ('collect-every', COLLECT_EVERY) if collects else ('pack-gc', 'false')
-    for setting in ('keep-history', KEEP_HISTORY), garbage:
+    if zopes.may_mount:
+        print(MOUNTED, flush=True)
+    for setting in buildout.policies(server, zopes).items():
         _step('neoctl', *cluster, 'set', *setting, '-y', is_quiet=True)
     print(FINISHED.format(source=server.data_fs, out=out, included=included,
                           parts=' and '.join(['[%s]' % part for part in zopes.names])))

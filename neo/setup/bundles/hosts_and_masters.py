@@ -3,7 +3,7 @@ from pathlib import Path
 
 from ...cluster.addresses import is_loopback
 from ...configuration.conf_syntax import UsageError
-from .layout import CA, MASTERS, Layout, addresses_of, file_name
+from .layout import MASTERS, Layout, addresses_of, file_name
 from .writing import deploy_command, directory_option
 
 
@@ -30,10 +30,10 @@ def _known_addresses(host: str) -> set[str]:
         return set()
 
 
-def rename(layout: Layout, host: str, out: Path) -> None:
-    """Give the only machine a real name.  A wrong one can be corrected in the same way."""
-    was_local = any(is_loopback(path.stem) for path in (out / CA).glob('*.crt'))
-    if len(layout.hosts) > 1 or not (was_local or is_loopback(layout.hosts[0])):
+def rename(layout: Layout, host: str, installed: str | None) -> None:
+    """Give the only machine a real name.  A wrong one can be corrected for as long as the machine
+    is still `installed` under its loopback name."""
+    if len(layout.hosts) > 1 or not any(map(is_loopback, filter(None, [installed, *layout.hosts]))):
         raise UsageError('--rename is only for a cluster on localhost. To move this one, add the'
                          ' new machine, and remove the old one')
     if is_loopback(host):

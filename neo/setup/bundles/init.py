@@ -21,6 +21,7 @@ from ...disk import fsync_path, make_directories
 from ...procedures import certificates
 from ..changes import locked
 from ..grammar import CLUSTER, DATA
+from ..own_machine import installed_as, own_record
 from . import backup_secrets, changeover, config_files, hosts_and_masters, sites, writing
 from .ancestry import IF_LOST
 from .layout import (ADMIN, APPLICATION, CA, HIDDEN, HOLDERS, MASTER, MONITOR, OPERATOR, READ_ONLY,
@@ -264,7 +265,8 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
             order = removal_order(layout, host, out)
         hosts_and_masters.remove(layout, host, options.master)
     elif options.rename is not None:
-        hosts_and_masters.rename(layout, host_name(options.rename), out)
+        hosts_and_masters.rename(layout, host_name(options.rename),
+                                 installed_as(layout, own_record()))
         holders = layout.hosts
     elif options.renew:
         holders = [*layout.hosts, *HOLDERS]

@@ -18,6 +18,7 @@ from ..bundles.layout import ADMIN, Layout, Site
 from ..bundles.settings import CONF, Sections
 from ..changes import locked, write_file
 from ..install.bucket_backup import COMMAND
+from ..own_machine import own_record
 from .ssh import Connection, Unreachable
 
 PER_MACHINE = 'name', 'bind', 'advertise'
@@ -105,7 +106,8 @@ def _survey(hosts: list[str]) -> tuple[list[Installed], list[str]]:
 
 
 def _fetch(host: str) -> Installed:
-    with closing(Connection(host, writing.installer())) as connection:
+    is_here = host == own_record().get('host')
+    with closing(Connection(host, writing.installer(), is_here)) as connection:
         record, encoded = connection.ask('installed')
     files = {Path(name).name: b64decode(text) for name, text in encoded.items()}
     needed = {CONF, 'monitor.conf', 'ca.crt', 'node.crt', 'node.key'}

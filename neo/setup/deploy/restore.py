@@ -14,6 +14,7 @@ from ..grammar import OUT
 from ..install import bucket_backup
 from ..install.configuration import options_of
 from ..install.machine import RECORD
+from ..own_machine import own_host, own_record
 from .ssh import Connection
 
 
@@ -36,7 +37,8 @@ def _over_ssh(out: Path, options: Namespace) -> None:
     layout = sites.read_site(out).layout
     if not layout.backs_up_to_bucket or layout.backup_host is None:
         raise UsageError(bucket_backup.NO_BUCKET % out)
-    with closing(Connection(layout.backup_host, writing.installer())) as machine:
+    is_here = layout.backup_host == own_host(layout, own_record())
+    with closing(Connection(layout.backup_host, writing.installer(), is_here)) as machine:
         facts = machine.ask('facts')
         if facts['id'] != layout.id or facts['serial'] < layout.serial:
             raise UsageError('%s does not have its current bundle: first run `%s`'

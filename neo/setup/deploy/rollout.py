@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from ...cluster.addresses import is_loopback
 from ...cluster.formatting import printable
 from ...configuration.conf_syntax import UsageError
 from ...procedures.confirmation import Declined, Unasked, guard
@@ -19,10 +18,11 @@ from ..bundles.config_files import CURRENT
 from ..bundles.layout import Site
 from ..bundles.release import Release, own_release
 from ..bundles.settings import read_settings
-from ..changes import locked, read_json
+from ..changes import locked
 from ..install import bucket_backup, restarts
-from ..install.machine import RECORD, STOP_TIMEOUT, Mode
+from ..install.machine import STOP_TIMEOUT, Mode
 from ..install.upgrade_and_downgrade import is_after_2_2
+from ..own_machine import own_host, own_record
 from . import target, withdrawal
 from .ssh import Connection, Unreachable
 
@@ -48,16 +48,6 @@ def deploy(options: Namespace) -> None:
         Rollout(site, named or site.layout.hosts, options, stack).run()
 
 
-def _own_host(site: Site) -> str | None:
-    """Return which host of the cluster this machine is, if root has installed one here."""
-    try:
-        record = read_json(RECORD)
-    except PermissionError:
-        return None
-    host: str | None = record['host'] if record.get('id') == site.layout.id else None
-    return site.layout.founders[0] if host and is_loopback(host) and site.layout.founders else host
-
-
 def _say(text: str) -> None:
     print(printable(text), flush=True)
 
@@ -68,11 +58,11 @@ class Rollout:
     def __init__(self, site: Site, hosts: list[str], options: Namespace, stack: ExitStack) -> None:
         self._site, self._options = site, options
         self._connections: list[Connection] = []
-        program = writing.installer()
+        program, here = writing.installer(), own_host(site.layout, own_record())
         # Always in the same order, so that one of two simultaneous runs gets all locks.
         for host in site.layout.hosts:
             try:
-                self._connections.append(Connection(host, program, host == _own_host(site)))
+                self._connections.append(Connection(host, program, host == here))
             except Unreachable:
                 if host in hosts:
                     raise

@@ -21,8 +21,10 @@ from ..bundles.bundle import Bundle
 from ..bundles.config_files import CURRENT, ETC, NEO_CONF, OTHER, PROGRAMS, SECTIONS, tls_paths
 from ..bundles.layout import ADMIN, MASTER, STORAGE
 from ..bundles.release import order
-from ..changes import Changes, check_identity, identity, is_owner, read_json, write_file
+from ..changes import (Changes, check_identity, identity, is_owner, is_renamed, read_json,
+                       write_file)
 from ..grammar import OUT
+from ..own_machine import RECORD
 from . import bucket_backup, checks, half_loaded, release_switch, restarts, revocations
 from .checks import USER
 from .configuration import Configuration, options_of
@@ -33,7 +35,7 @@ from .services import JOBS, RUNNING, UNKNOWN, Supervisor, call, must, service_ma
 from .setting_changes import NodeSettings
 from .upgrade_and_downgrade import check_downgrade, check_upgrade, is_after_2_2
 
-RECORD, NEOCTL_CONF = ETC + '/installed.json', ETC + '/neoctl.conf'
+NEOCTL_CONF = ETC + '/neoctl.conf'
 MARKER = 'cluster.json'         # in the data directory, which may outlive /etc
 LOGS = '/var/log/neo'
 LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
@@ -247,9 +249,11 @@ class Machine:
                 '--no-create-home', '--shell', '/usr/sbin/nologin', USER))
         # Monitoring joins the group, which therefore has no access to the data.
         changes.disk(layout.data_directory, USER, 0o700)
-        if read_json(self._marker).get('host') != self._host:
-            changes.add('write ' + self._marker, partial(
-                write_file, self._marker, json.dumps(identity(self._bundle)).encode(), 0o644))
+        marker = json.dumps(identity(self._bundle)).encode()
+        if not os.path.exists(self._marker):
+            changes.add('write ' + self._marker, partial(write_file, self._marker, marker, 0o644))
+        elif is_renamed(read_json(self._marker), self._bundle):
+            changes.write(self._marker, marker, 0o644)      # which a rollback undoes
         if isinstance(self._manager, Supervisor):
             changes.directory(LOGS, USER, 0o750)
         if self._has_backup and not layout.backs_up_to_bucket:

@@ -17,6 +17,7 @@ from .sections import Section, parse
 
 SECRET = re.compile(r'(dsn|passw|secret|access-key)(\S*\s).*', re.I)
 DEFINE = re.compile(r'^[ \t]*%define[ \t]+(\w+)[ \t]+(.*\S)', re.M)
+INCLUDE = re.compile(r'^[ \t]*%include\b', re.M)
 SUFFIX = '.before-neo'
 # The packages that define the section types which ZODB does not.
 PACKAGES = {'clientstorage': 'ZEO', 'relstorage': 'relstorage', 'pgjsonb': 'zodb_pgjsonb',
@@ -115,6 +116,13 @@ class ZopeConf:
 
     def _path(self, key: str, text: str) -> str | None:
         return path_in(key, text, self._text)
+
+    def storage_keys(self) -> list[tuple[str, str]]:
+        return self._storage.keys
+
+    def includes_files(self) -> bool:
+        """Return whether the file includes others, which may define more databases."""
+        return bool(INCLUDE.search(self._text))
 
     def uses_zeo(self) -> bool:
         return self._storage.kind in ('zeoclient', 'clientstorage')

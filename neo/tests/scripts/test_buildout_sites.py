@@ -5,6 +5,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+import ZODB
 from ZODB.FileStorage import FileStorage
 
 from ...configuration.conf_syntax import UsageError
@@ -35,7 +36,7 @@ def instances(root: Path, storage: str, more: str = '',
     write(root / 'parts/client1/etc/zope.conf',
           '<zodb_db main>\n%smount-point /\n</zodb_db>\n%s' % (storage, more))
     write(root / 'bin/client1', script)
-    return buildout.instances(root, INCLUDED, 'plone', None)
+    return buildout.instances(root, server(root, FILE % ''), INCLUDED, 'plone', None)
 
 
 @pytest.mark.parametrize('storage, has_blobs, collects', [
@@ -44,12 +45,14 @@ def instances(root: Path, storage: str, more: str = '',
     ('<serverzlibstorage 1>\n%s</serverzlibstorage>\n' % (FILE % 'pack-gc off\n'), False, False)])
 def test_the_server(tmp_path: Path, storage: str, has_blobs: bool, collects: bool) -> None:
     blobs = str(tmp_path / 'blobs') if has_blobs else None
-    assert server(tmp_path, storage) == (str(tmp_path / 'Data.fs'), blobs, collects)
+    assert server(tmp_path, storage) == (str(tmp_path / 'Data.fs'), blobs, collects, '8100', '1')
 
 
 @pytest.mark.parametrize('storage, why', [
     (FILE % '' * 2, 'it has 2 storages'), (FILE % 'blob-dir $(BLOBS)\n', 'environment'),
     ('<zlibstorage 1>\n%s</zlibstorage>\n' % (FILE % ''), '<zlibstorage>'),
+    (FILE % '' + '%include more.conf\n', 'more storages'),
+    (FILE % '' + '<zeo>\nread-only true\n</zeo>\n', 'read-only'),
     (FILE.replace('Data', 'Other') % '', 'does not exist')])
 def test_servers_that_need_a_person(tmp_path: Path, storage: str, why: str) -> None:
     with pytest.raises(UsageError, match=why):
@@ -57,25 +60,50 @@ def test_servers_that_need_a_person(tmp_path: Path, storage: str, why: str) -> N
 
 
 def test_the_instances(tmp_path: Path) -> None:
-    assert instances(tmp_path, CLIENT, MOUNT % 'temporary' + MOUNT % 'archive') == (
-        ['client1'], 'plone', '/opt/zope/bin/python3', ['archive'])
+    own_file = '<filestorage>\npath %s/Data.fs\n</filestorage>\n' % tmp_path
+    for storage in CLIENT, CLIENT.replace('127.0.0.1:', ''), own_file:
+        assert instances(tmp_path, storage) == (
+            ['client1'], 'plone', '/opt/zope/bin/python3', False)
     with pytest.raises(UsageError, match='give that with --python'):
         instances(tmp_path, CLIENT, script='#!/bin/sh\n')
-    with pytest.raises(UsageError, match='no Zope instance that is a client'):
-        instances(tmp_path, FILE % '')
-    with pytest.raises(UsageError, match='already uses the cluster'):
-        instances(tmp_path, '<NEOInstance>\n%%include %s\n%s</NEOInstance>\n' % (INCLUDED, CLIENT))
 
 
-def test_a_running_server_is_noticed_and_a_stopped_one_cannot_start(tmp_path: Path) -> None:
+@pytest.mark.parametrize('storage, why', [
+    (FILE % '', 'no Zope instance that is a client'), ('', 'Follow docs/migration.md'),
+    (CLIENT.replace('8100', '8200'), 'not a client'),
+    (CLIENT.replace('127.0.0.1', '192.0.2.9'), 'not a client'),
+    (CLIENT.replace('shared-blob-dir on', 'storage 2'), 'not a client'),
+    ('<NEOInstance>\n%%include %s\n%s</NEOInstance>\n' % (INCLUDED, CLIENT), 'already uses')])
+def test_instances_that_need_a_person(tmp_path: Path, storage: str, why: str) -> None:
+    with pytest.raises(UsageError, match=why):
+        instances(tmp_path, storage)
+
+
+@pytest.mark.parametrize('keys, more, collects', [
+    ('', MOUNT % 'temporary', True), ('', MOUNT % 'archive', False),
+    ('', '%include mounts.conf\n', False), ('pack-gc false\n', '', False)])
+def test_garbage_is_collected_only_where_that_is_safe(tmp_path: Path, keys: str, more: str,
+                                                      collects: bool) -> None:
+    zopes = instances(tmp_path, CLIENT, more)
+    policies = buildout.policies(server(tmp_path, FILE % keys), zopes)
+    assert ('collect-every' in policies, policies.get('pack-gc')) == (
+        (True, None) if collects else (False, 'false'))
+
+
+def test_a_copy_is_the_last_one_only_if_the_server_stays_stopped(tmp_path: Path) -> None:
     found = server(tmp_path, FILE % '')
-    with closing(FileStorage(found.data_fs, create=True)):
-        with buildout.keeping_stopped(found) as is_stopped:
-            assert not is_stopped
-    with buildout.keeping_stopped(found) as is_stopped, pytest.raises(Exception, match='lock'):
-        assert is_stopped
-        FileStorage(found.data_fs)
-    FileStorage(found.data_fs).close()
+
+    def start() -> None:
+        ZODB.DB(found.data_fs).close()
+
+    def try_to_start() -> None:
+        with pytest.raises(Exception, match='lock'):
+            start()
+    assert not buildout.is_stopped_during(found, start)         # there was no lock file yet
+    with closing(FileStorage(found.data_fs)):
+        assert not buildout.is_stopped_during(found, lambda: None)
+    assert buildout.is_stopped_during(found, try_to_start)
+    start()
 
 
 def test_a_buildout_with_eggs_gets_every_dependency_that_zope_lacks() -> None:

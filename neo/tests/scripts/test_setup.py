@@ -21,11 +21,13 @@ from ...scripts import neoctl
 from ...scripts.setup import nightly
 from ...setup.bundles.bundle import Bundle, read_bundle
 from ...setup.bundles.config_files import NEO_CONF, PROGRAMS, SECTIONS, SYSTEMD, template
+from ...setup.bundles.hosts_and_masters import rename
 from ...setup.bundles.layout import file_name
 from ...setup.changes import Changes, check_identity, identity
 from ...setup.install import checks
 from ...setup.install.peers import compare_clock
 from ...setup.install.zope import ZopeConf
+from ...setup.own_machine import own_host
 from ..advice import advised
 from ..needs import need_program, need_root
 from ..pages import text
@@ -369,10 +371,17 @@ def test_localhost_gets_a_real_name_and_grows(init: Init) -> None:
     assert '--add' not in said
     assert 'give a real name' in init('--rename', '127.0.0.1', status=1)
     installed = identity(bundle('localhost'))
-    assert 'cut off' in init(*advised(said, 'name: `neoctl init --rename HOST%s`',
-                                      HOST=HOSTS[2])[1:])
-    # The first name was wrong.
-    init(*advised(refusal, 'with `neoctl init --rename HOST%s`', HOST=HOSTS[0])[1:])
+    command = advised(said, 'name: `neoctl init --rename HOST%s`', HOST=HOSTS[0])
+    assert command == advised(refusal, 'with `neoctl init --rename HOST%s`', HOST=HOSTS[0])
+    assert 'cut off' in init(*command[1:])
+    layout = bundle(HOSTS[0]).layout
+    assert own_host(layout, installed) == HOSTS[0]
+    assert own_host(layout, {**installed, 'id': 'another'}) is None
+    with pytest.raises(UsageError, match='belongs to db2'):
+        check_identity({**installed, 'host': 'db2'}, bundle(HOSTS[0]), 'this machine')
+    rename(layout, HOSTS[2], 'localhost')       # a name can be corrected until it is deployed
+    with pytest.raises(UsageError, match='only for a cluster on localhost'):
+        rename(layout, HOSTS[0], HOSTS[2])
     assert sorted(path.stem for path in OUT.glob('*.tar')) == [HOSTS[0], 'application']
     assert configured(HOSTS[0], 'master').masters == [(HOSTS[0], 10000)]
     assert bundle(HOSTS[0]).layout.backup_host == HOSTS[0]
