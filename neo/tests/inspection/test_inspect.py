@@ -228,6 +228,33 @@ def test_a_snapshot_notices_a_truncation(site: Site) -> None:
         snapshot.check()
 
 
+@pytest.mark.release
+def test_a_scan_survives_the_loss_of_a_storage_and_the_primary(site: Site) -> None:
+    pages = site.root['pages'] = [Page() for _ in range(15_000)]
+    site.commit()
+    site.lose(pages[-1])
+    victims = [site.cluster.master, site.cluster.storages[0]]
+
+    def disturb(step: str, done: int) -> None:
+        if victims:
+            site.cluster.restart(victims.pop())
+    snapshot = Snapshot(site.cluster.client().internals, False)
+    with closing(Graph(snapshot, disturb)) as graph:
+        graph.build({})
+        assert (graph.objects, graph.dangling()) == (15_000, [(0, u64(pages[-1]._p_oid))])
+    snapshot.check()
+    assert not victims
+
+
+@pytest.mark.release
+def test_on_mariadb() -> None:
+    with Cluster(admin=True, mysql=[1]) as cluster, closing(Site(cluster)) as site:
+        lost = site.lose(site.fill())
+        assert site.ask('inspect', lost, '--path')['path'] == PATH
+        assert site.ask('inspect', '--dangling', status=1)['missing_count'] == 1
+        assert [row['user'] for row in site.ask('log', '--oid', lost)['transactions']] == ['gc', '']
+
+
 def test_an_empty_database() -> None:
     with Cluster(admin=True) as cluster:
         cluster.wait_running()

@@ -394,6 +394,7 @@ def test_undo_history_and_pack(cluster: Cluster, store: FaultyStore) -> None:
         usage = storage.usage()
         usage.count_current(lambda *_: None)
         assert usage.classes['ZODB.blob.Blob'].current > len(before)
+        assert ', in s3://' in source.ctl('inspect', blob._p_oid.hex())[0]
 
 
 @pytest.mark.release
