@@ -12,7 +12,7 @@ from BTrees.IOBTree import IOBTree
 from persistent.wref import WeakRef
 from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
-from ZODB.utils import u64
+from ZODB.utils import p64, u64
 
 from ...client.exception import NEOStorageError
 from ...inspection.graph import Graph
@@ -146,11 +146,11 @@ def test_random_graphs_with_and_without_the_index(site: Site, caplog: Any, seed:
     writer, chance = test_reference_index.Site(site.cluster, caplog), Random(seed)
     oids = [0, *chance.sample(range(1, 3 * INDEX_SPAN), 300), *range(1024, 1300)]
     graph: dict[int, list[int]] = {}
-    for turn in range(2):
+    for _ in range(2):
         changes = {oid: chance.sample(oids, chance.choice([1, 1, 2, 4]))
                    for oid in chance.sample(oids, 400)}
         changes[0] = chance.sample(oids, 10)
-        writer.write(changes, site.db.storage.lastTransaction()[:3] + bytes([250 + turn]) * 5)
+        writer.write(changes, p64(u64(site.db.lastTransaction()) + 1))
         graph.update(changes)
         depths, queue = {0: 0}, [0]
         for oid in queue:
