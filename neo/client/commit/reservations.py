@@ -52,7 +52,7 @@ class Reservation(Operation):
         writes = _by_storage(client, self.loss.writes)
         checks = _by_storage(client, self.loss.checks)
         peers = list(writes | checks)
-        if not peers or not all(peer.knows(Reserve) for peer in peers):
+        if not peers or _has_older_storage(client):
             self.release(client)
             return
         self._number = client.reservations.add(self)
@@ -168,6 +168,13 @@ class Reservations:
 def existing_oids(records: Mapping[int, Record]) -> list[int]:
     """Leave out new objects: nobody else writes them, and a retry creates other ones."""
     return [oid for oid, record in records.items() if record.base]
+
+
+def _has_older_storage(client: Reserver) -> bool:
+    """Return whether the retry's vote may have to go without a ticket, and so could not take over
+    the locks.  It also goes to the storages of new objects, and to copies that are catching up."""
+    peers = map(client.links.reach, client.table.storages())
+    return any(peer is not None and not peer.knows(Reserve) for peer in peers)
 
 
 def _by_storage(client: Reserver, oids: Iterable[int]) -> dict[Peer, list[int]]:

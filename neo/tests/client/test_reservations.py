@@ -6,7 +6,7 @@ from ...client.commit.tickets import FIRST
 from ...protocol.packets import (Abort, GaveWay, GiveWay, Invalidate, ReservationEnded, Reserve,
                                  Reserved, StartLease, Vote)
 from ...protocol.versions import NEO_2_5
-from .conversation import METADATA, begun, finishes, only_hears, record
+from .conversation import METADATA, begun, finishes, one_is_filled, only_hears, record
 
 LOSS = Loss(writes=frozenset({1}), checks=frozenset({2}), seconds=1.0)
 CAP = 3
@@ -55,6 +55,19 @@ def test_no_ticket_and_no_reservation_beside_a_storage_of_2_5():
     c.do('store', txn, record(1, 5))
     c.do('vote', txn, METADATA)
     all_hear(storages, Vote, ticket=None, is_retry=False)
+
+
+def test_no_reservation_while_a_storage_of_2_5_is_catching_up():
+    c, storages = one_is_filled()
+    c.client.peers[storages[1].connection].version = NEO_2_5
+    assert c.do('attempt', Reservation(LOSS, CAP)).result is False
+    assert are_quiet(storages)
+
+
+def test_a_storage_that_is_down_does_not_prevent_a_reservation():
+    c, storages = one_is_filled()
+    storages[1].breaks()
+    hold(c, storages[:1])
 
 
 def test_it_yields_until_all_storages_have_granted_it():
