@@ -24,6 +24,7 @@ from ..cluster.balancing.balance import settled
 from ..protocol.limits import (CONNECT_TIMEOUT, PING_INTERVAL, RECONNECT_DELAY_MAX, RETIREMENT,
                                SHUTDOWN_GRACE, STOP_GRACE)
 from ..protocol.versions import OLDEST
+from ..storage.engine.interface import BrokenData
 from ..storage.replication.cleanup import WAIT
 from . import oracles, pruning
 from .application import load
@@ -409,7 +410,10 @@ class Run(Scenario):
                 if node is not None and node.state.leftovers}
 
     def _judge(self):
-        self.past = self.sim.past()
+        try:
+            self.past = self.sim.past()
+        except BrokenData as error:
+            self._check(['a readable copy is corrupt in the end: %s' % error])
         self._check(oracles.judge(self.sim.history, self.past, self.workers.workloads))
         if self.collecting is not None:
             self._check(self.collecting.complaints(self.past))
