@@ -245,7 +245,8 @@ class StorageSide(Side):
         dropped = []
         if facts.next_oid:
             dropped.append('the record of allocated oids: it may reuse those below %#x that no'
-                           ' stored object has' % facts.next_oid)
+                           ' stored object has, which is harmless unless another database refers'
+                           ' to them' % facts.next_oid)
         if not facts.collects:
             dropped.append('the setting `pack-gc false`: add it to the configuration of this'
                            ' storage before the next pack')

@@ -1,7 +1,7 @@
 """What neoctl prints for people, from the description of a cluster;
 neo/cluster/monitoring/summary.py has the same for programs."""
 from ..cluster.formatting import count, duration, printable, rows_text, size_text
-from ..cluster.monitoring.health import RESTORING, is_restoring
+from ..cluster.monitoring.health import RESTORING, is_restoring, should_add_all
 from ..cluster.monitoring.summary import (Nothing, has_room, ids, nodes, pack, primary, pt,
                                           state_of, summary, table_of)
 from ..cluster.table.partition_table import PartitionTable
@@ -149,9 +149,13 @@ def summary_lines(description):
     enough = found['replicas'] is None or has_room(found)
     found['storages'] = '%d, of which %d running' % (
         found['storages'], found.pop('storages_running'))
-    pending = found.pop('storages_pending')
+    pending = found['storages_pending']
     if pending and description.table is not None:       # else none is added one by one
-        found['storages'] += ', %d not added (neoctl add all, then neoctl tweak)' % pending
+        if should_add_all(found):
+            found['storages'] += ', %d not added (neoctl add all, then neoctl tweak)' % pending
+        else:
+            found['storages'] += ', %d pending' % pending
+    del found['storages_pending']
     found['state'] += ': ' + found['reason'] if found['reason'] else ''
     del found['reason']
     lose = found['may_lose']

@@ -278,7 +278,8 @@ TABLE = {
               destroys='old revisions, if the time is shortened', make=commands.set_policy,
               survey=lazy('keep_history:survey'), preview=lazy('keep_history:preview')),
         Entry('set collect-every',
-              'how often the cluster removes objects that have been unreferenced for a day',
+              'how often the cluster removes objects that neither the present state nor the kept'
+              ' history refers to',
               policies.value('collect-every'),
               destroys='unreferenced objects, if it is turned on', make=commands.set_policy,
               survey=described(losses.collect_every)),

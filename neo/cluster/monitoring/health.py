@@ -262,7 +262,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     result += ['Repair the machine of %s, which then returns by itself. To keep all copies up to'
                ' date at the cost of speed, run `neoctl set bypass-slow false`.' % id
                for id in bypassed(description)]
-    if found['storages_pending'] > _replacements(found):
+    if should_add_all(found):
         result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
     elif found['lacking']:
         result.append('%s to create the missing copies.' % (
@@ -324,6 +324,12 @@ def _restarts(description: DescribeCluster.Answer, down: Collection[str],
 def _replacements(found: Data) -> int:
     """Return how many pending storages will take the place of absent ones without a command."""
     return len(found['policies'][REBUILD_AFTER]['figures'].get(REPLACES, ()))
+
+
+def should_add_all(found: Data) -> bool:
+    """Return whether to advise adding the pending storages.  One that waits to take the place of an
+    absent storage may have a database that adding it would erase."""
+    return bool(found['storages_pending']) and not _replacements(found)
 
 
 def is_serving(description: DescribeCluster.Answer) -> bool:

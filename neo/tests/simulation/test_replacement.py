@@ -4,6 +4,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.monitoring import health, summary
+from neo.ctl.show import summary_lines
 from neo.protocol.packets import (DescribeCluster, DropStorage, ForceStart, SetMaintenance,
                                   SetPolicy, Truncate)
 
@@ -20,7 +21,9 @@ def test_an_empty_disk_takes_the_place_again_and_again(storages: int) -> None:
         site.swap('S2')
         assert '%s, which has the same name and machine, will take its place at' % new in (
             site.report()['status'])
-        assert not any('neoctl add' in it for it in health.advice(site.ask(DescribeCluster())))
+        description = site.ask(DescribeCluster())
+        said = '\n'.join([*health.advice(description), *summary_lines(description)])
+        assert ', 1 pending' in said and 'neoctl add' not in said
         site.assert_is_as_before(S2=new)
         assert summary.summary(site.ask(DescribeCluster()))['storages'] == storages
 
