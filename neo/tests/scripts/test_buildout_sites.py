@@ -1,7 +1,7 @@
 """What `neoctl replace-zeo` reads in a buildout, and what it refuses.  The rehearsal runs it."""
 import re
 import tomllib
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -90,6 +90,14 @@ def test_garbage_is_collected_only_where_that_is_safe(tmp_path: Path, keys: str,
         (True, None) if collects else (False, 'false'))
 
 
+def test_one_instance_with_a_mount_prevents_garbage_collection(tmp_path: Path) -> None:
+    write(tmp_path / 'parts/client2/etc/zope.conf',
+          '<zodb_db main>\n%smount-point /\n</zodb_db>\n%s' % (CLIENT, MOUNT % 'archive'))
+    zopes = instances(tmp_path, CLIENT)
+    assert zopes.names == ['client1', 'client2']
+    assert buildout.policies(server(tmp_path, FILE % ''), zopes).get('pack-gc') == 'false'
+
+
 def test_a_copy_is_the_last_one_only_if_the_server_stays_stopped(tmp_path: Path) -> None:
     found = server(tmp_path, FILE % '')
 
@@ -104,6 +112,15 @@ def test_a_copy_is_the_last_one_only_if_the_server_stays_stopped(tmp_path: Path)
         assert not buildout.is_stopped_during(found, lambda: None)
     assert buildout.is_stopped_during(found, try_to_start)
     start()
+
+
+def test_a_server_that_starts_during_the_copy_counts_before_it_commits(tmp_path: Path) -> None:
+    found = server(tmp_path, FILE % '')
+    ZODB.DB(found.data_fs).close()
+    Path(found.data_fs + '.lock').unlink()
+    with ExitStack() as running:
+        assert not buildout.is_stopped_during(
+            found, lambda: running.enter_context(closing(FileStorage(found.data_fs))))
 
 
 def test_a_buildout_with_eggs_gets_every_dependency_that_zope_lacks() -> None:

@@ -386,6 +386,8 @@ def test_localhost_gets_a_real_name_and_grows(init: Init) -> None:
     assert configured(HOSTS[0], 'master').masters == [(HOSTS[0], 10000)]
     assert bundle(HOSTS[0]).layout.backup_host == HOSTS[0]
     init('--add', HOSTS[1])
+    with pytest.raises(UsageError, match='only for a cluster on localhost'):
+        rename(bundle(HOSTS[0]).layout, HOSTS[2], 'localhost')      # it would forget the new one
     check_identity(installed, bundle(HOSTS[0]), 'this machine')
     for found in installed, identity(bundle(HOSTS[0])):
         with pytest.raises(UsageError, match='but the bundle is for ' + HOSTS[1]):
