@@ -298,7 +298,7 @@ def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
     if options.rename is not None:
         for former in set(hosts_before) - {*layout.hosts}:
             bundle_path(out, former).unlink(missing_ok=True)
-        return _after_rename(layout, out)
+        return [*_backup_advice(options, layout, out), *_after_rename(layout, out)]
     if host and options.add and layout.backup == had_backup:
         return ['Wrote %s, for %s: %s.' % (bundle_path(out, host), host, _jobs(layout, host)),
                 'Next, run: ' + deploy_command(out)]

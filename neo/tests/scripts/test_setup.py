@@ -398,3 +398,8 @@ def test_localhost_gets_a_real_name_and_grows(init: Init) -> None:
 def test_a_machine_with_a_real_name_keeps_it(init: Init) -> None:
     init(HOSTS[0])
     assert 'only for a cluster on localhost' in init('--rename', HOSTS[1], status=1)
+
+
+def test_a_rename_names_the_key_of_a_new_backup(init: Init) -> None:
+    init('localhost')
+    assert 'backup.key' in init('--rename', HOSTS[0], '--backup', 's3://bucket/neo')
