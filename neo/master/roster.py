@@ -29,9 +29,12 @@ class Place(NamedTuple):
     def host(self) -> str:
         return self.address.host if self.address else ''
 
+    @property
+    def port(self) -> int:
+        return self.address.port if self.address else 0
+
     def record(self, id: str) -> Record:
-        port = self.address.port if self.address else 0
-        return (id, self.name, self.host, self.label, self.source), (port,)
+        return (id, self.name, self.host, self.label, self.source), (self.port,)
 
 
 def _is_local(host: str) -> bool:
@@ -89,7 +92,7 @@ class Roster:
     def _predecessor(self, new: Place, ids: list[str]) -> str | None:
         """Return which of these admin nodes has come back as `new`: one on the same machine with
         its name or address, or else one with its name that had a machine to itself, as a container
-        has."""
+        has.  If localhost has been given a real name, only the port is left to go by."""
         others = {name for id, place in self._places.items() if not _is_admin(id)
                   for name in (place.label, place.host)}
         machine = self._machine(new)
@@ -98,8 +101,13 @@ class Roster:
             old = self._places[id]
             if self._machine(old) == machine:
                 return 3 * (old.name == new.name) + 2 * (old.address == new.address)
+            if self._is_renamed(old, machine) and old.port == new.port:
+                return 1
             return old.name == new.name and self._machine(old) not in others
         return max(filter(likeness, ids), key=likeness, default=None)
+
+    def _is_renamed(self, admin: Place, machine: str) -> bool:
+        return _is_local(self._machine(admin)) and not _is_local(machine)
 
     def forget(self, id: str) -> None:
         del self._places[id]

@@ -103,6 +103,16 @@ def test_the_machine_of_the_primary_and_of_the_first_sender_dies(site: Site) -> 
     assert subject.startswith('WARNING: db1 is down (')
 
 
+@pytest.mark.parametrize('former, is_listed', [('localhost', False), ('db5', True)])
+def test_only_localhost_is_replaced_under_another_name(site: Site, former: str,
+                                                       is_listed: bool) -> None:
+    site.add_admin('A4', former + '-admin', former)
+    site.sim.kill('A4')
+    site.sim.run_for(1)
+    site.add_admin('A5', 'db4-admin', 'db4')
+    assert (former in site.listed()) == is_listed
+
+
 def test_a_storage_that_keeps_crashing_is_one_mail(site: Site) -> None:
     site.sim.run_for(1)                 # it is up at each check
     for _ in range(8):
