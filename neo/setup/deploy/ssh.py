@@ -63,6 +63,7 @@ class Connection:
 
     def __init__(self, host: str, program: bytes, is_here: bool = False) -> None:
         self.host = host
+        self._is_here = is_here
         self._errors = tempfile.TemporaryFile()
         options = OPTIONS if is_terminal() else (*OPTIONS, 'BatchMode=yes')
         remote = ['ssh', '-T', *['-o' + option for option in options], '--', host,
@@ -134,6 +135,8 @@ class Connection:
         try:
             self._process.wait(5)
         except subprocess.TimeoutExpired:
-            self._process.kill()
-            self._process.wait()
+            # Only ssh is killed.  The agent finishes its step, or it could leave the nodes stopped.
+            if not self._is_here:
+                self._process.kill()
+                self._process.wait()
         self._errors.close()
