@@ -2,6 +2,7 @@
 
 Each of them can be repeated, and so can the whole.  The buildout and ZEO's files are only read.
 """
+import json
 import os
 import shlex
 import subprocess
@@ -20,6 +21,7 @@ from .grammar import CLUSTER, OUT
 HOST = 'localhost'
 FINISHED = """
 The cluster has all data of {source}. Do not start ZEO again.
+The first backup is still running. Do not rely on it until `neoctl print summary` shows it.
 {out} has the cluster's keys: keep it secret, and keep a copy.
 Next, add this to {parts} in buildout.cfg, run buildout, and start Zope.
 If a part already has a storage-wrapper, put its value in the place of %s.
@@ -61,6 +63,10 @@ COMMAND = Entry(
              help="the user that runs Zope (default: the owner of the instances' var directories)"),
     argument('--python', metavar='FILE',
              help="Zope's interpreter (default: that of the instances' scripts)"),
+    argument('--lost-blobs', action='store_true',
+             help='copy objects whose blob file is missing (default: copy nothing)'),
+    argument('--future', action='store_true', help='copy transactions that are more than a year'
+             ' ahead of the clock, or have oids above 2^40 (default: copy nothing)'),
     argument('--dir', dest='directory', metavar='DIR', type=Path, default=OUT,
              help='directory for the bundles and the certificate authority (default: ./%s)' % OUT),
     details="""Run it as root. It runs `init`, `install` and `neomigrate`, and shows each command.
@@ -86,8 +92,9 @@ def _replace(options: Namespace) -> None:
     manager = service_manager()
     backup = None if is_new else sites.read_site(out).layout.backup
     if backup not in (None, options.backup.rstrip('/')):
-        raise UsageError('%s has a cluster that backs up into %s: give that with --backup'
-                         % (out, backup))
+        raise UsageError('%s has a cluster that backs up into %s: give that with --backup, or'
+                         ' first change it with `neoctl init --backup DIR --dir %s`'
+                         % (out, backup, shlex.quote(str(out))))
     if backup is None and '://' in options.backup:
         raise UsageError('--backup: give a directory. A bucket needs a key and credentials first:'
                          ' see "Back up off-site" in docs/backups.md')
@@ -99,8 +106,14 @@ def _replace(options: Namespace) -> None:
     _step('neoctl', 'install', bundle_path(out, None), '--user', zopes.user,
           '--python', zopes.python, is_quiet=True)
     cluster = '-f', out / 'neoctl.conf'
-    blobs = ('--blob-dir', server.blob_dir) if server.blob_dir else ()
-    copy = partial(_step, 'neomigrate', '--quick', '-s', server.data_fs, *blobs, *cluster)
+    source = ['-s', server.data_fs]
+    if server.blob_dir:
+        source += ['--blob-dir', server.blob_dir]
+    if options.lost_blobs:
+        source.append('--lost-blobs')
+    if options.future:
+        source.append('--future')
+    copy = partial(_step, 'neomigrate', '--quick', *source, *cluster)
     if not buildout.is_stopped_during(server, copy):
         raise UsageError(NOT_FINISHED)
 
@@ -108,10 +121,18 @@ def _replace(options: Namespace) -> None:
     manager.back_up()
     if zopes.may_mount:
         print(MOUNTED, flush=True)
-    for setting in buildout.policies(server, zopes).items():
-        _step('neoctl', *cluster, 'set', *setting, '-y', is_quiet=True)
+    _set_policies(cluster, buildout.policies(server, zopes))
     print(FINISHED.format(source=server.data_fs, out=out, included=included,
                           parts=' and '.join(['[%s]' % part for part in zopes.names])))
+
+
+def _set_policies(cluster: tuple[str, Path], settings: dict[str, str]) -> None:
+    """Leave the periods that the operator has chosen: a shorter one would remove history."""
+    summary = json.loads(_step('neoctl', *cluster, '--json', 'print', 'summary', is_quiet=True))
+    chosen = {name for name, policy in summary['policies'].items() if policy['seconds'] is not None}
+    for name, value in settings.items():
+        if name not in chosen:
+            _step('neoctl', *cluster, 'set', name, value, '-y', is_quiet=True)
 
 
 def _existing(out: Path) -> tuple[str, str]:
@@ -124,15 +145,18 @@ def _existing(out: Path) -> tuple[str, str]:
     return layout.name, layout.hosts[0]
 
 
-def _step(program: str, *arguments: object, is_quiet: bool = False) -> None:
-    """Run one of NEO's programs.  Of a quiet one, only notes are shown: its next steps are ours."""
+def _step(program: str, *arguments: object, is_quiet: bool = False) -> str:
+    """Run one of NEO's programs.  The output of a quiet one is returned, and only its notes are
+    shown: its next steps are ours."""
     words = list(map(str, arguments))
     print('+ ' + shlex.join([program, *words]), flush=True)
     done = subprocess.run([sys.executable, '-I', '-m', 'neo.scripts.' + program, *words], text=True,
                           stdout=subprocess.PIPE if is_quiet else None)
-    for line in (done.stdout or '').splitlines():
+    output = done.stdout or ''
+    for line in output.splitlines():
         if done.returncode or line.startswith(('note: ', 'warning: ')):
             print(line, flush=True)
     if done.returncode:
         raise UsageError('the move is not finished, so do not switch Zope yet. Correct the problem'
                          ' above, and repeat this command')
+    return output

@@ -59,6 +59,26 @@ mv /srv/zope/var/blobstorage /srv/zope/var/cache /srv/plone/var/
 chown -R plone: /srv/plone
 runuser -u plone -- /srv/plone/bin/buildout -c %s
 ''' % (CONFIGURATION, BUILDOUT, PROGRAMS, CONFIGURATION)
+LOSE_A_BLOB = '''
+runuser -u plone -- /opt/zope/bin/python -I - <<END
+import os, transaction, ZODB, ZODB.blob
+db = ZODB.DB('/srv/plone/var/filestorage/Data.fs', blob_dir='/srv/plone/var/blobstorage')
+blob = db.open().root.lost = ZODB.blob.Blob(b'lost')
+transaction.commit()
+os.remove(blob.committed())
+db.close()
+END
+'''
+# The frozen agent stands for one in a long step.  The last `kill` fails unless it has survived.
+INTERRUPT_DEPLOY = '''
+env --default-signal neoctl deploy -n &
+until agent=$(pgrep -P $! -f 'deploy[.]agent'); do kill -0 $!; done
+kill -STOP $agent
+until grep -q pipe_ /proc/$!/wchan; do kill -0 $!; done
+kill -INT $!
+wait $! || true
+kill -CONT $agent
+'''
 
 
 def rehearse(lab: Lab) -> None:
@@ -76,26 +96,52 @@ def rehearse(lab: Lab) -> None:
         _return(site)
 
 
+def storage_wrapper(lab: Lab) -> str:
+    """Return the lines that the page adds to buildout.cfg."""
+    wrapper, = re.findall(r'(?ms)^storage-wrapper.*?(?=^```)', lab.manual.section(*MOVE))
+    return wrapper
+
+
 def _move(site: Site) -> None:
     lab, machine = site.lab, site.zope
     first, second = lab.manual.block(*MOVE), lab.manual.block(*MOVE, 1)
     expect(len(first + second) <= 6, 'the move takes more than six commands')
     *prepare, stop, move = first
     site.type(prepare)
+    _correct_the_backup_directory(site, move)
     output = site.on('db1', '! ' + move)
     expect('Do not switch yet' in output, output)
     site.traffic.check()
-    wrapper, = re.findall(r'(?ms)^storage-wrapper.*?(?=^```)', lab.manual.section(*MOVE))
+    wrapper = storage_wrapper(lab)
     with site.traffic.outage():
         output = site.on('db1', stop, move)
         expect('The cluster has all data' in output and wrapper in output, output)
+        site.expect('db1', SUMMARY, 'keep-history 7 days')
+        _repeat_without_a_blob(site, move)
         machine.write(CONFIGURATION, BUILDOUT + wrapper)
         site.type(second)
     site.traffic.verify()
-    site.expect('db1', SUMMARY, r'(?s)clients +1.*keep-history 7 days, collect-every 1 day')
+    site.expect('db1', SUMMARY, r'(?s)clients +1.*keep-history 30 days, collect-every 1 day')
+    words = advised(output, 'rely on it until `neoctl print summary` shows it')
+    site.expect('db1', shlex.join(['neoctl', *words]), '(?m)^backup .* as of ')
     site.expect('db1', 'neobackup --list /srv/backup/main', 'from 0x')
     site.expect_ok(['db1'])
     expect('already uses the cluster' in site.on('db1', '! ' + move), 'it copies again')
+
+
+def _correct_the_backup_directory(site: Site, move: str) -> None:
+    site.on('db1', 'mkdir -m 700 /srv/closed', '! ' + move.replace('/srv/backup', '/srv/closed'))
+    words = advised(site.on('db1', '! ' + move), 'it with `neoctl init --backup DIR --dir %s`',
+                    DIR='/srv/backup')
+    site.on('db1', shlex.join(['neoctl', *words]))
+
+
+def _repeat_without_a_blob(site: Site, move: str) -> None:
+    """ZEO's files get one more transaction, whose blob is lost.  The chosen history must stay."""
+    site.on('db1', site.lab.manual.quoted('replace-zeo', 'What runs now', 'neoctl set keep'))
+    site.zope.run(LOSE_A_BLOB)
+    expect('use --lost-blobs' in site.on('db1', '! ' + move), 'the refusal leads nowhere')
+    site.on('db1', move + ' --lost-blobs')
 
 
 def _stage(site: Site) -> None:
@@ -117,6 +163,7 @@ def _grow(site: Site) -> None:
     site.follow('install', 'Give localhost a real name',
                 replace={'neoctl deploy': 'neoctl deploy -y'})
     expect('this machine is up to date' in site.on('db1', 'neoctl deploy -n'), 'more is left')
+    expect('DOWN' not in site.on('db1', 'neoctl print node'), 'a node of localhost is left')
     site.on('db1', 'neoctl init --add db2', 'neoctl init --add db3', 'neoctl deploy')
     site.expect('db1', SUMMARY, r'may_lose +any 1 storage, any 1 machine')
     site.back_up('db1')
@@ -125,6 +172,7 @@ def _grow(site: Site) -> None:
     expect(site.on('db1', 'supervisorctl pid instance') == zope, 'Zope has restarted')
     expect(site.on('db1', 'stat -c %i /var/lib/neo/main/storage.sqlite') == database,
            'the database was replaced')
+    site.zope.run(INTERRUPT_DEPLOY)
 
 
 def _return(site: Site) -> None:
