@@ -757,7 +757,14 @@ AIMED = {
     'kept although a readable participant lacks it', 'a term is given twice',
     'a table is in force by its new voters alone', 'a table that was only sent is ignored',
     'half of the voters elect', 'settled before others are out of date',
-    'a deposed primary commits', 'a late store of a gone client is taken'}
+    'a deposed primary commits', 'a late store of a gone client is taken',
+    'a table on its way is ignored'}
+
+# Those whose effect the next change of the primary removes, so that only the last faults count.
+BRIEF = {'a late store of a gone client is taken'}
+
+# Those that show only when a storage itself answers a load at an old snapshot.
+OLD_SNAPSHOTS = {'a load ignores its horizon'}
 
 # Those that show only after a truncation.
 TRUNCATED = {'read-ahead is kept across a truncation', 'a reader ignores hidden ranges'}
@@ -768,31 +775,32 @@ PRUNED = {'a transaction with a record is pruned'}
 # Seeds that have found those for which it takes many: they are tried first.  When the code changes,
 # it may take longer again: test_plants.py then names the new seed in a warning.
 LIKELY = {
+    'a saved cache is used as it is': 6,
     'filled from the highest tid': 2,
     'no base is compared': 2,
     'a partition is withdrawn after the commit': 11,
     'a reader names no ends at an old snapshot': 9, 'a load ignores its horizon': 4,
     'a transaction with a record is pruned': 1,
-    'a reader is asked above the last tid': 23, 'read-ahead is kept across a truncation': 5,
+    'a reader is asked above the last tid': 23, 'read-ahead is kept across a truncation': 13,
     'read-ahead is kept beyond the known changes': 7, 'only a message withdraws a partition': 11,
     'a reader ignores changes during its query': 21, 'a reader ignores hidden ranges': 31,
-    'what is filled after a pack is not packed': 1, 'an undo loses later changes': 11,
-    'a serial check is not locked': 11, 'locks of gone clients stay': 14,
+    'what is filled after a pack is not packed': 15, 'an undo loses later changes': 11,
+    'a serial check is not locked': 19, 'locks of gone clients stay': 14,
     'oids are not reserved': 2, 'a committed transaction is denied': 8,
     'recovery drops what is locked': 2, 'a client ignores invalidations': 2,
-    'kept although a readable participant lacks it': 12,
-    'dropped because an outdated cell lacks it': 20, 'dropped on one storage only': 9,
+    'kept although a readable participant lacks it': 6,
+    'dropped because an outdated cell lacks it': 20, 'dropped on one storage only': 6,
     'a restored disk is taken as it is': 21, 'unlock forgets told rows': 10,
-    'votes of before a crash count': 9, 'a conflict names a wrong serial': 3,
+    'votes of before a crash count': 6, 'a conflict names a wrong serial': 3,
     'a client gives way to nobody': 7, 'a read does not wait for a lock': 4,
     'what was spilled is lost': 6, 'tids are told in any order': 4, 'an oid is given twice': 6,
     'an answer that was overtaken is current': 7,
     'who waits for what comes with others is forgotten': 4, 'a term is given twice': 6,
-    'a table on its way is ignored': 48, 'copied past what is locked': 4,
+    'a table on its way is ignored': 4, 'copied past what is locked': 4,
     'a table is not written under the new term': 14,
-    'a table is in force by its new voters alone': 23, 'a table that was only sent is ignored': 23,
+    'a table is in force by its new voters alone': 7, 'a table that was only sent is ignored': 23,
     'half of the voters elect': 14, 'settled before others are out of date': 6,
-    'a deposed primary commits': 8, 'a late store of a gone client is taken': 3,
-    'a cache is kept as current over a reconnection': 68,
+    'a deposed primary commits': 8, 'a late store of a gone client is taken': 18,
+    'a cache is kept as current over a reconnection': 9,
     'what was committed without a connection is not told': 6,
-    'what is told during a reconnection is lost': 11}
+    'what is told during a reconnection is lost': 21}

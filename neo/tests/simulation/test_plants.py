@@ -8,7 +8,17 @@ import pytest
 from neo.simulation.run import Run
 
 from . import plants
-from .plants import AIMED, LIKELY, PLANTS, PRUNED, TRUNCATED
+from .plants import AIMED, BRIEF, LIKELY, OLD_SNAPSHOTS, PLANTS, PRUNED, TRUNCATED
+
+
+def run_with(bug: str, seed: int) -> Run:
+    """Return a run under the conditions in which this bug shows most often."""
+    if bug in OLD_SNAPSHOTS:
+        run = Run(seed, nodes=PLANTS[bug], aimed=False, clients=4)
+        run.sim.use_readers([], changes=1)
+        return run
+    return Run(seed, nodes=PLANTS[bug], aimed=bug in AIMED, prunes=bug in PRUNED,
+               truncates=bug in TRUNCATED, seconds=5 if bug in BRIEF else None)
 
 
 @pytest.mark.release
@@ -16,8 +26,7 @@ from .plants import AIMED, LIKELY, PLANTS, PRUNED, TRUNCATED
 def test_a_planted_bug_is_found(bug):
     likely = LIKELY.get(bug, 1)
     for seed in dict.fromkeys([likely, *range(1, 201)]):
-        violations = Run(seed, nodes=PLANTS[bug], aimed=bug in AIMED, prunes=bug in PRUNED,
-                         truncates=bug in TRUNCATED)().violations
+        violations = run_with(bug, seed)().violations
         if violations:
             # An oracle has found it, and not the interpreter.
             assert not re.search(r'\b(Type|Attribute|Name)Error: ', '\n'.join(violations))
