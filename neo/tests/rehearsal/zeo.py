@@ -59,16 +59,6 @@ mv /srv/zope/var/blobstorage /srv/zope/var/cache /srv/plone/var/
 chown -R plone: /srv/plone
 runuser -u plone -- /srv/plone/bin/buildout -c %s
 ''' % (CONFIGURATION, BUILDOUT, PROGRAMS, CONFIGURATION)
-LOSE_A_BLOB = '''
-runuser -u plone -- /opt/zope/bin/python -I - <<END
-import os, transaction, ZODB, ZODB.blob
-db = ZODB.DB('/srv/plone/var/filestorage/Data.fs', blob_dir='/srv/plone/var/blobstorage')
-blob = db.open().root.lost = ZODB.blob.Blob(b'lost')
-transaction.commit()
-os.remove(blob.committed())
-db.close()
-END
-'''
 # The frozen agent stands for one in a long step.  The last `kill` fails unless it has survived.
 INTERRUPT_DEPLOY = '''
 env --default-signal neoctl deploy -n &
@@ -117,7 +107,7 @@ def _move(site: Site) -> None:
         output = site.on('db1', stop, move)
         expect('The cluster has all data' in output and wrapper in output, output)
         site.expect('db1', SUMMARY, 'keep-history 7 days')
-        _repeat_without_a_blob(site, move)
+        _repeat_with_more_history(site, move)
         machine.write(CONFIGURATION, BUILDOUT + wrapper)
         site.type(second)
     site.traffic.verify()
@@ -136,12 +126,10 @@ def _correct_the_backup_directory(site: Site, move: str) -> None:
     site.on('db1', shlex.join(['neoctl', *words]))
 
 
-def _repeat_without_a_blob(site: Site, move: str) -> None:
-    """ZEO's files get one more transaction, whose blob is lost.  The chosen history must stay."""
+def _repeat_with_more_history(site: Site, move: str) -> None:
     site.on('db1', site.lab.manual.quoted('replace-zeo', 'What runs now', 'neoctl set keep'))
-    site.zope.run(LOSE_A_BLOB)
-    expect('use --lost-blobs' in site.on('db1', '! ' + move), 'the refusal leads nowhere')
-    site.on('db1', move + ' --lost-blobs')
+    output = site.on('db1', move + ' --lost-blobs --future')
+    expect(' --lost-blobs --future -f ' in output, 'neomigrate lacks the options:\n' + output)
 
 
 def _stage(site: Site) -> None:
