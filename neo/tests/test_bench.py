@@ -121,7 +121,8 @@ def test_the_aged_database_is_valid(modules, tmp_path):
 def test_growth():
     steps = re.findall(r'^\| (\w+) \| Time \(s\) \| \d+ \| \d+ \| [\d.]+ × \|$',
                        bench('--growth', '2000', '4000'), re.M)
-    assert steps == ['import', 'backup', 'rebuild', 'check', 'restore', 'pack']
+    assert steps == ['import', 'log', 'inspect', 'path', 'dangling', 'backup', 'rebuild', 'check',
+                     'restore', 'pack']
 
 
 @only_in_test_long
