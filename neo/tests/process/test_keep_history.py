@@ -59,12 +59,6 @@ def test_a_history_free_site() -> None:
             return int(db.storage._access.call(
                 lambda core: core.holds.oldest(core, wanted, limit).tid))
         wait_for(lambda: beyond_limit(u64(held) + 1, .05) > u64(held), 'the limit')
-        if not (child := os.fork()):    # the age of an inherited snapshot must not start again
-            try:
-                os._exit(beyond_limit(0, .05) == u64(held))
-            finally:
-                os._exit(2)
-        assert not os.waitpid(child, 0)[1]
 
         said, status = cluster.ctl('--json', 'set', 'keep-history', '-n', '0')
         assert json.loads(said)['transactions'] == 6 and not status
@@ -74,6 +68,14 @@ def test_a_history_free_site() -> None:
         said, status = cluster.ctl('set', 'keep-history', '0')
         assert not status and 'could no longer be undone' in said
         wait_for(lambda: cluster.describe().table.last_pack.tid == u64(held), 'a pack', interval=.1)
+
+        # Only after the pack: a child that joins and then dies holds packs back for a while.
+        if not (child := os.fork()):    # the age of an inherited snapshot must not start again
+            try:
+                os._exit(beyond_limit(0, .05) == u64(held))
+            finally:
+                os._exit(2)
+        assert not os.waitpid(child, 0)[1]
 
         slow.cacheMinimize()
         assert slow.root()['page']['value'] == 3
