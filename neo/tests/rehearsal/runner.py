@@ -27,6 +27,7 @@ PARTS = {
     'containers': 'containers:rehearse',
     'pods': 'pods:rehearse',
     'systemd': 'systemd:rehearse',
+    'zeo-systemd': 'zeo_systemd:rehearse',
 }
 ALL = [part for part in PARTS if part != 'short']       # most other parts begin with it
 LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/{zope,neobackup}*.log'
@@ -95,7 +96,7 @@ def report(results: dict[str, Result]) -> None:
     substitutions = [line for result in results.values() for line in result.substitutions]
     print('==== substitutions', *dict.fromkeys(substitutions), '==== results', sep='\n')
     for part, result in results.items():
-        print('%-10s %s in %d s' % (part, 'FAILED' if result.error else 'passed', result.seconds))
+        print('%-11s %s in %d s' % (part, 'FAILED' if result.error else 'passed', result.seconds))
         if result.error:
             print(*str(result.error).splitlines()[-5:], sep='\n')
 

@@ -2,6 +2,8 @@
 import os
 import subprocess
 import time
+from collections.abc import Sequence
+from pathlib import Path
 
 from .cache import Failure
 from .lab import Lab, wait_until
@@ -29,7 +31,7 @@ systemctl enable lab-network.service
 systemctl mask %s
 mkdir -p /var/log/journal /run/disk /dev/net
 mount --bind / /run/disk
-cp -r /mnt/wheels /mnt/debs /run/disk/mnt/
+cp -r /mnt/wheels /mnt/debs /mnt/repository /run/disk/mnt/
 mke2fs -q -t ext4 -O ^has_journal -N 100000 -d /run/disk /run/disk.img 4G
 mknod /dev/net/tun c 10 200
 ip address flush dev eth0
@@ -48,10 +50,10 @@ BOOT = ('TMPDIR=/dev/shm exec taskset -c %d linux.uml mem=1G uml_dir=/run'
 class Guest:
     """`operator` reaches it by SSH. Its kernel is a process of a machine, and ends with the lab."""
 
-    def __init__(self, lab: Lab, name: str, operator: Machine) -> None:
+    def __init__(self, lab: Lab, name: str, operator: Machine, layers: Sequence[Path] = ()) -> None:
         lab.substitute('systemd runs in User-mode Linux, with python3-venv already installed')
         self._lab, self.name, self._operator = lab, name, operator
-        self._host = lab.machine(name, [lab.with_packages(PACKAGES)])
+        self._host = lab.machine(name, [*layers, lab.with_packages(PACKAGES)])
         self._host.write('/etc/systemd/system/lab-network.service',
                          NETWORK_UNIT % lab.address(name))
         self._host.write('/etc/hostname', name + '\n')
