@@ -9,6 +9,7 @@ from neo.admin.node import Admin
 from neo.cluster.monitoring import health
 from neo.cluster.monitoring.machines import machines
 from neo.master.node import Master
+from neo.master.roster import OVERLAP
 from neo.protocol.limits import MAX_ABSENT_ADMINS
 from neo.protocol.packets import DescribeCluster, ForgetAdmin, SetMaintenance
 from neo.protocol.types import NodeState
@@ -111,6 +112,16 @@ def test_only_localhost_is_replaced_under_another_name(site: Site, former: str,
     site.sim.run_for(1)
     site.add_admin('A5', 'db4-admin', 'db4')
     assert (former in site.listed()) == is_listed
+
+
+def test_a_moved_admin_node_is_not_taken_for_that_of_localhost(site: Site) -> None:
+    site.add_admin('A4', 'localhost-admin', 'localhost')
+    site.add_admin('A5', 'moving', 'db5')
+    site.sim.run_for(2 * OVERLAP)       # or else it would count as the first one's successor
+    site.sim.kill('A4', 'A5')
+    site.sim.run_for(1)
+    site.add_admin('A6', 'moving', 'db6')
+    assert 'localhost' in site.listed() and 'db5' not in site.listed()
 
 
 def test_a_storage_that_keeps_crashing_is_one_mail(site: Site) -> None:
