@@ -17,6 +17,7 @@ from ...setup.deploy.agent import Agent
 from ..daemons import wait_for
 from ..network import RESOLVER, ROOT, Host
 
+TIMEOUT = 120.0                 # seconds: an installation starts many interpreters
 FILES = {
     **RESOLVER,
     '/etc/passwd': 'root:x:0:0::/:/bin/sh\nneo:x:0:0::/:/bin/sh\n',     # it can read any checkout
@@ -57,12 +58,12 @@ class Machine:
 
     def neoctl(self, *arguments: object, status: int = 0) -> str:
         process = self.start('neo.scripts.neoctl', *arguments)
-        assert process.wait() == status, process.log()
+        assert process.wait(TIMEOUT) == status, process.log()
         return str(process.log())
 
     def ask(self, request: str, *arguments: Any) -> Any:
         process = self.start(__name__, request, json.dumps(arguments))
-        assert process.wait() == 0, process.log()
+        assert process.wait(TIMEOUT) == 0, process.log()
         return json.loads(process.log().splitlines()[-1])
 
     def read(self, name: str) -> str:
