@@ -7,10 +7,12 @@ import os
 import shlex
 import subprocess
 import sys
-from argparse import Namespace
+from argparse import ArgumentTypeError, Namespace
 from functools import partial
 from pathlib import Path
 
+from ..cluster.durations import ambiguity
+from ..cluster.table.policies import KEEP_HISTORY, POLICIES
 from ..configuration.conf_syntax import UsageError
 from ..ctl.arguments import argument
 from ..platforms import IS_LINUX, NEEDS_LINUX
@@ -19,6 +21,7 @@ from ..procedures.runner import Entry
 from .grammar import CLUSTER, OUT
 
 HOST = 'localhost'
+PACKS_SET = 'packs-set'         # a file with the id of the cluster that has got the default periods
 FINISHED = """
 The cluster has all data of {source}. Do not start ZEO again.
 The first backup is still running. Do not rely on it until `neoctl print summary` shows it.
@@ -53,12 +56,25 @@ def run(call: Call) -> None:
         raise UsageError(os_error_text(error))
 
 
+def _period(text: str) -> str:
+    """Check the period before the move begins, since it is later set without a question."""
+    try:
+        POLICIES[KEEP_HISTORY].parse(text)
+    except ValueError as error:
+        raise ArgumentTypeError(str(error))
+    if warning := ambiguity(text):
+        raise ArgumentTypeError(warning)
+    return text
+
+
 COMMAND = Entry(
     'replace-zeo', 'move a buildout site from ZEO to a new cluster on this machine, with a nightly'
     ' backup and automatic packs',
     argument('buildout', metavar='BUILDOUT', type=Path, help="the site's directory"),
     argument('--backup', metavar='DIR', required=True,
              help='back up every night into this directory'),
+    argument('--keep-history', metavar='DURATION|all', type=_period,
+             help='how much history the packs keep (default: 7d, or what the cluster has set)'),
     argument('--user', metavar='NAME',
              help="the user that runs Zope (default: the owner of the instances' var directories)"),
     argument('--python', metavar='FILE',
@@ -121,18 +137,28 @@ def _replace(options: Namespace) -> None:
     manager.back_up()
     if zopes.may_mount:
         print(MOUNTED, flush=True)
-    _set_policies(cluster, buildout.policies(server, zopes))
+    _set_policies(out, buildout.policies(server, zopes), options.keep_history)
     print(FINISHED.format(source=server.data_fs, out=out, included=included,
                           parts=' and '.join(['[%s]' % part for part in zopes.names])))
 
 
-def _set_policies(cluster: tuple[str, Path], settings: dict[str, str]) -> None:
-    """Leave the periods that the operator has chosen: a shorter one would remove history."""
-    summary = json.loads(_step('neoctl', *cluster, '--json', 'print', 'summary', is_quiet=True))
-    chosen = {name for name, policy in summary['policies'].items() if policy['seconds'] is not None}
+def _set_policies(out: Path, defaults: dict[str, str], keep_history: str | None) -> None:
+    """Leave the periods that the operator has chosen: a shorter one would remove history.  Once the
+    defaults have been set, `all` and `never` are choices too."""
+    neoctl = partial(_step, 'neoctl', '-f', out / 'neoctl.conf', is_quiet=True)
+    cluster_id = json.loads(neoctl('--json', 'print', 'ids'))['cluster_id']
+    mark = out / PACKS_SET
+    if mark.exists() and mark.read_text() == cluster_id:
+        chosen = set(POLICIES)
+    else:
+        policies = json.loads(neoctl('--json', 'print', 'summary'))['policies']
+        chosen = {name for name, policy in policies.items() if policy['seconds'] is not None}
+    settings = {name: value for name, value in defaults.items() if name not in chosen}
+    if keep_history is not None:
+        settings[KEEP_HISTORY] = keep_history
     for name, value in settings.items():
-        if name not in chosen:
-            _step('neoctl', *cluster, 'set', name, value, '-y', is_quiet=True)
+        neoctl('set', name, value, '-y')
+    mark.write_text(cluster_id)
 
 
 def _existing(out: Path) -> tuple[str, str]:

@@ -127,9 +127,14 @@ def _correct_the_backup_directory(site: Site, move: str) -> None:
 
 
 def _repeat_with_more_history(site: Site, move: str) -> None:
-    site.on('db1', site.lab.manual.quoted('replace-zeo', 'What runs now', 'neoctl set keep'))
+    for period, refusal in ('long', 'is not a value'), ('6m', 'not months'):
+        output = site.on('db1', '! %s --keep-history %s' % (move, period))
+        expect(refusal in output, output)
+    site.on('db1', move + ' --keep-history all')
     output = site.on('db1', move + ' --lost-blobs --future')
     expect(' --lost-blobs --future -f ' in output, 'neomigrate lacks the options:\n' + output)
+    site.expect('db1', SUMMARY, 'keep-history all')
+    site.on('db1', site.lab.manual.quoted('replace-zeo', 'What runs now', 'neoctl set keep'))
 
 
 def _stage(site: Site) -> None:
