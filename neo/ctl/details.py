@@ -66,7 +66,10 @@ DETAILS = {
     'add': """A master's default port is 10000. After a timeout or Ctrl-C, repeat the command. A
         master that has moved with its state file keeps its id. A master is refused if it belongs to
         another cluster, is already a member under another name, advertises another address, or has
-        no master's certificate for this host.""",
+        no master's certificate for this host.
+
+        Adding a storage that was replaced erases its old database. While the cluster is short of a
+        copy, `add all` leaves such a storage out.""",
     'tweak': """Replication runs in the background, and old copies stay until the new ones are
         complete. Refused if fewer storages run than there are configured copies.""",
     'drain': """A short stop needs only `may-stop`. Replication continues after Ctrl-C. A drained

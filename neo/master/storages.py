@@ -1,8 +1,10 @@
 """Which storages belong to the cluster, and which can be given partitions."""
 from collections.abc import Container, Iterable
 
+from ..cluster.balancing.balance import lacking
 from ..cluster.ids import node_order
 from ..cluster.nodes.node import Peer, refused
+from ..protocol.types import Departure
 from .members import Members
 from .tables import Tables
 
@@ -24,6 +26,16 @@ class Storages:
         if not self.belongs(id):
             raise refused('%s is waiting to be added: it does not belong to the cluster yet' if (
                 id in self._members.storages) else 'there is no storage %s in the cluster', id)
+
+    def in_reserve(self) -> list[str]:
+        """Return the replaced storages that are back with their old database, while the cluster is
+        short of a copy.  Adding one erases that database."""
+        table, members = self._tables.newest, self._members
+        is_away = any(id not in members.storages for id in table.storages())
+        if not (is_away or table.out_of_date or lacking(table)):
+            return []
+        return [id for id in self.all()
+                if id in members.known and members.known[id].left == Departure.REPLACED]
 
     def staying(self, leaving: Container[str]) -> list[str]:
         return [id for id in self.all() if self.belongs(id) and id not in leaving]

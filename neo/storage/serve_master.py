@@ -161,6 +161,10 @@ def is_added(node, members):
     return any(member.id == node.id and member.added for member in members)
 
 
+def was_replaced(node, members):
+    return any(member.id == node.id and member.left == Departure.REPLACED for member in members)
+
+
 def put_in_force(node, written):
     """This WriteTable of the present term."""
     table, state = written.table, node.state
@@ -180,8 +184,7 @@ def put_in_force(node, written):
     node.use_table(PartitionTable.unpack(table))
     if before is not None:
         tell_changes(node, before, node.table)
-    is_replaced = any(member.id == node.id and member.left == Departure.REPLACED
-                      for member in written.members)
+    is_replaced = was_replaced(node, written.members)
     node.filling.table_in_force(node, before, node.table, is_replaced)
     node.packing.table_committed(node.table)
     node.pruner.table_committed(before, node.table)
@@ -331,8 +334,14 @@ def cluster_state_changed(node, peer, packet, request_id):
             node.readers.update()
             node.conditions.tell()      # what other copies lack is to be asked anew
             node.origins.report(node.readable)
-            node.log('serving' if belongs
-                     else 'waiting to be added to the cluster: neoctl add %s' % node.id)
+            if belongs:
+                node.log('serving')
+            elif was_replaced(node, node.state.members):
+                node.log('%s was replaced, and keeps its old database, which adding it would erase:'
+                         ' see "Replace a storage without a command" in docs/operations.md',
+                         node.id)
+            else:
+                node.log('waiting to be added to the cluster: neoctl add %s' % node.id)
             node.cleanup.begin()
             node.packing.resume()
             serve_clients.admit_waiting(node)

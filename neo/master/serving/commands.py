@@ -26,6 +26,7 @@ from ..import_progress import Imports
 from ..last_backup import Backups
 from .checks import departing_cells
 from .checks.comparison import Task
+from .copies.rebuild_status import reserve_text
 from .copies.retiring import dismiss
 from .database_size import size_of_one_copy
 from .parts import MasterWithServing
@@ -182,7 +183,11 @@ def add(master: MasterWithServing, peer: Peer, packet: AddStorages, request_id: 
     waiting = [id for id in storages.all() if not storages.belongs(id)]
     if not waiting and not packet.nodes:
         raise refused('no storage is waiting to be added')
-    ids = sorted(set(packet.nodes or waiting), key=node_order)
+    spared = [] if packet.nodes else storages.in_reserve()
+    notes = [reserve_text(id) for id in spared]
+    ids = sorted(set(packet.nodes or waiting).difference(spared), key=node_order)
+    if not ids:
+        raise refused('%s', '. '.join(notes))
     for id in ids:
         if id not in waiting:
             raise refused('%s already belongs to the cluster' if storages.belongs(id)
@@ -201,9 +206,10 @@ def add(master: MasterWithServing, peer: Peer, packet: AddStorages, request_id: 
     def tell() -> None:
         for id in ids:
             master.announcements.changed(id)
-    master.serving.commands.write(peer, request_id, master.tables.newest.next(), AddStorages.Answer(
-        '%s belong%s to the cluster now. To move partitions there: neoctl tweak' % (
-            ', '.join(ids), 's' * (len(ids) == 1))), tell)
+    added = '%s belong%s to the cluster now. To move partitions there: neoctl tweak' % (
+        ', '.join(ids), 's' * (len(ids) == 1))
+    answer = AddStorages.Answer('. '.join([*notes, added]))
+    master.serving.commands.write(peer, request_id, master.tables.newest.next(), answer, tell)
 
 
 @handles(Tweak, sender=ADMIN)

@@ -29,6 +29,7 @@ class Outlook(NamedTuple):
     newcomers: dict[str, str]           # by absent storage: the one that will take its place
     matches: dict[str, str]             # the same, including those that cannot do that now
     pending: list[str]
+    in_reserve: list[str]               # the pending storages that have an old database
     is_most_away: bool
     verified: dict[str, str]            # replaced storages that await verification: why they stay
 
@@ -107,11 +108,25 @@ def _future(outlook: Outlook, id: str, plan: rebuilds.Plan, when: str) -> str:
 def _pending(outlook: Outlook) -> list[str]:
     """Explain why the pending storages take nobody's place."""
     matching = {new: old for old, new in outlook.matches.items()}
-    return ['%s cannot take the place of %s yet: it lacks the free space, or is not known to be'
-            ' reachable' % (id, matching[id]) if id in matching else
-            '%s waits for `neoctl add %s`: only a new storage that alone has the name and machine'
-            ' of an absent one is added automatically' % (id, id)
-            for id in outlook.pending if id not in outlook.newcomers.values()]
+    texts = []
+    for id in outlook.pending:
+        if id in outlook.newcomers.values():
+            continue
+        if id in matching:
+            texts.append('%s cannot take the place of %s yet: it lacks the free space, or is not'
+                         ' known to be reachable' % (id, matching[id]))
+        elif id in outlook.in_reserve:
+            texts.append(reserve_text(id))
+        else:
+            texts.append('%s waits for `neoctl add %s`: only a new storage that alone has the name'
+                         ' and machine of an absent one is added automatically' % (id, id))
+    return texts
+
+
+def reserve_text(id: str) -> str:
+    return ('%s stays pending, because it has its database from before it was replaced, and the'
+            ' cluster is short of a copy. To erase that database and add the storage, run'
+            ' `neoctl add %s`' % (id, id))
 
 
 def _replacements(outlook: Outlook) -> list[str]:

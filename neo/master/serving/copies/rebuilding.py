@@ -187,7 +187,7 @@ class Rebuilding:
                 future = rebuilds.rebuilt(future, plans[id].cells)
         return Outlook(
             table, self._period is not None, plans, newcomers, replacing.matches(),
-            replacing.pending(), self._is_most_away(),
+            replacing.pending(), self._storages.in_reserve(), self._is_most_away(),
             {old: replacing.reason_to_keep(old) for old, new in rebuilds.replaced(table).items()
              if replacing.is_complete(table, old, new)})
 
