@@ -100,10 +100,10 @@ class Roster:
         def likeness(id: str) -> int:
             old = self._places[id]
             if self._machine(old) == machine:
-                return 4 * (old.name == new.name) + 3 * (old.address == new.address)
-            if old.name == new.name and self._machine(old) not in others:
-                return 2
-            return self._is_renamed(old, machine) and old.port == new.port
+                return 5 * (old.name == new.name) + 4 * (old.address == new.address)
+            if self._is_renamed(old, machine) and old.port == new.port:
+                return 3 if old.name == new.name else 1
+            return 2 * (old.name == new.name and self._machine(old) not in others)
         return max(filter(likeness, ids), key=likeness, default=None)
 
     def _is_renamed(self, admin: Place, machine: str) -> bool:

@@ -234,3 +234,15 @@ def test_maintenance_covers_the_machine_that_the_page_shows(site: Site) -> None:
     assert message.startswith('M2, %s are in maintenance' % site.ids['db2'].split()[0])
     site.sim.kill(*DB2)
     assert not site.subjects() and 'Start' not in str(health.advice(site.ask(DescribeCluster())))
+
+
+def test_a_renamed_localhost_is_not_taken_for_a_namesake(site: Site) -> None:
+    site.sim.world.machines['S3'].topology = 'localhost'    # not yet restarted under the new name
+    site.restart('S3')
+    site.add_admin('A4', 'admin', 'localhost')
+    site.add_admin('A5', 'admin', 'db5')
+    site.sim.run_for(2 * OVERLAP)
+    site.sim.kill('A4', 'A5')
+    site.sim.run_for(1)
+    site.add_admin('A6', 'admin', 'db4')
+    assert 'db5' in site.listed() and site.listed()['localhost'] == 'S3'
