@@ -11,6 +11,7 @@ FIGURES: dict[str, str] = {
     'storage_away_seconds': 'Time for which the storage has been away',
     'rebuild_due_seconds': 'Time until the copies of the absent storage are rebuilt',
     'replacement_due_seconds': 'Time until the empty storage takes the place of an absent one',
+    'storage_in_reserve': '1 while the old database of the replaced storage may be needed',
     'rebuild_copies': 'Copies that a rebuild is making',
     'rebuild_blocked_partitions': 'Partitions whose missing copies cannot be rebuilt',
     'maintenance_seconds': 'Time until the maintenance of the node expires',

@@ -68,8 +68,8 @@ DETAILS = {
         another cluster, is already a member under another name, advertises another address, or has
         no master's certificate for this host.
 
-        Adding a storage that was replaced erases its old database. While the cluster is short of a
-        copy, `add all` leaves such a storage out.""",
+        Adding a storage that was replaced erases its old database. While a copy is missing or
+        damaged, `add all` leaves such a storage out.""",
     'tweak': """Replication runs in the background, and old copies stay until the new ones are
         complete. Refused if fewer storages run than there are configured copies.""",
     'drain': """A short stop needs only `may-stop`. Replication continues after Ctrl-C. A drained

@@ -1,7 +1,6 @@
 """Which storages belong to the cluster, and which can be given partitions."""
 from collections.abc import Container, Iterable
 
-from ..cluster.balancing.balance import lacking
 from ..cluster.ids import node_order
 from ..cluster.nodes.node import Peer, refused
 from ..protocol.types import Departure
@@ -28,14 +27,17 @@ class Storages:
                 id in self._members.storages) else 'there is no storage %s in the cluster', id)
 
     def in_reserve(self) -> list[str]:
-        """Return the replaced storages that are back with their old database, while the cluster is
-        short of a copy.  Adding one erases that database."""
-        table, members = self._tables.newest, self._members
-        is_away = any(id not in members.storages for id in table.storages())
-        if not (is_away or table.out_of_date or lacking(table)):
-            return []
-        return [id for id in self.all()
-                if id in members.known and members.known[id].left == Departure.REPLACED]
+        """Return the replaced storages that are back with their old database, while a copy is
+        missing or damaged.  Adding one erases that database."""
+        known = self._members.known
+        ids = [id for id in self.all() if id in known and known[id].left == Departure.REPLACED]
+        return ids if ids and not self._are_copies_intact() else []
+
+    def _are_copies_intact(self) -> bool:
+        table, present = self._tables.newest, self._members.storages
+        if table.disputes or any(self.lacks(peer) for peer in present.values()):
+            return False
+        return all(sum(id in present for id in ids) > table.replicas for ids in table.readable)
 
     def staying(self, leaving: Container[str]) -> list[str]:
         return [id for id in self.all() if self.belongs(id) and id not in leaving]

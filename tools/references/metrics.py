@@ -15,7 +15,7 @@ from .tables import code, table, with_tables
 Metric = tuple[str, str, list[str], str]        # name, type, labels, help
 # The figures that the primary reports for each node.
 BY_NODE = {'storage_away_seconds', 'rebuild_due_seconds', 'replacement_due_seconds',
-           'maintenance_seconds'}
+           'storage_in_reserve', 'maintenance_seconds'}
 RESPONSES = {
     '/': 'The status page',
     '/status': 'The same [as JSON](#fields-of-status)',

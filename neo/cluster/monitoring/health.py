@@ -9,7 +9,7 @@ from ...protocol.types import (ClusterState, NodeInfo, NodeKind, NodeState, Prob
 from ..formatting import rows_text
 from ..table.incomplete import ACCEPT
 from ..table.partition_table import PartitionTable
-from ..table.policies import REBUILD_AFTER, REPLACES
+from ..table.policies import IN_RESERVE, REBUILD_AFTER, REPLACES
 from . import problems as kinds
 from .machines import machines
 from .older_problems import problems_of
@@ -329,7 +329,8 @@ def _replacements(found: Data) -> int:
 def should_add_all(found: Data) -> bool:
     """Return whether to advise adding the pending storages.  One that waits to take the place of an
     absent storage may have a database that adding it would erase."""
-    return bool(found['storages_pending']) and not _replacements(found)
+    spared = found['policies'][REBUILD_AFTER]['figures'].get(IN_RESERVE, ())
+    return found['storages_pending'] > len(spared) and not _replacements(found)
 
 
 def is_serving(description: DescribeCluster.Answer) -> bool:

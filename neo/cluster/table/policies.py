@@ -11,6 +11,7 @@ KEEP_HISTORY, COLLECT_EVERY = 'keep-history', 'collect-every'
 PLACEHOLDERS = 'this database is a copy made with --no-blobs: its blobs are empty placeholders'
 BLOB_GRACE = 'blob-grace'
 MAINTENANCE_LEFT, REPLACES = 'maintenance_seconds', 'replacement_due_seconds'   # figures
+IN_RESERVE = 'storage_in_reserve'       # a figure too
 NEW_CLUSTER = NO_POLICIES._replace(rebuild_after=15 * UNITS['m'], check_every=7 * UNITS['d'],
                                    prunes=True)
 

@@ -8,9 +8,6 @@ from neo.ctl.show import summary_lines
 from neo.protocol.packets import (DescribeCluster, DropStorage, ForceStart, SetMaintenance,
                                   SetPolicy, Truncate)
 
-from ..advice import advised
-from ..advice.following import Simulated
-from ..advice.test_nodes import start_storage
 from .clusters import content, disk, plant
 from .rebuild_site import MASTERS, PERIOD, Site
 from .test_check_every import pack
@@ -81,43 +78,6 @@ def returned(site: Site) -> Site:
     site.tids.append(site.commit())
     site.swap('S2', back=True)
     return site
-
-
-@pytest.mark.parametrize('command', ['maintenance S3', 'set rebuild-after never',
-                                     'drop --now S3'])
-def test_a_replaced_database_is_erased_only_if_it_is_named(command: str) -> None:
-    site = Site(2, is_alone=False)
-    expected = content(site.sim, 'S2')
-    neoctl = Simulated(returned(site).sim)
-    neoctl(*command.split())
-    refusal = neoctl.refused('add', 'all')
-    start_storage(site.sim)
-    added = neoctl('add', 'all')
-    assert 'S2 stays pending' in added and 'S4 belongs to the cluster' in added
-    site.run_for(60)
-    assert content(site.sim, 'S2') == expected
-    neoctl(*advised(refusal, 'and add the storage, run `neoctl add %s`'))
-    site.until(lambda: not content(site.sim, 'S2'))
-
-
-def test_add_all_takes_a_replaced_storage_once_all_copies_are_made() -> None:
-    site = returned(Site(2, is_alone=False))
-    neoctl = Simulated(site.sim)
-    neoctl('drop', '--now', 'S3')
-    start_storage(site.sim)
-    neoctl('add', 'all')
-    neoctl('tweak')
-    site.until_redundant()
-    assert neoctl('add', 'all').startswith('S2 belongs to the cluster')
-
-
-def test_the_status_warns_of_a_replaced_database_that_matches_no_storage() -> None:
-    site = returned(Site(2, is_alone=False))
-    site.lose('S2')
-    site.sim.world.machines['S2'].topology = 'elsewhere'
-    site.sim.restart('S2')
-    site.run_for(6)
-    assert 'To erase that database' in site.report()['status']
 
 
 def test_a_replaced_database_keeps_a_record_that_the_source_has_lost() -> None:

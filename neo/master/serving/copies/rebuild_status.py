@@ -7,7 +7,7 @@ from ....cluster.balancing import rebuilds
 from ....cluster.formatting import count, duration
 from ....cluster.ids import node_order, utc
 from ....cluster.table.partition_table import PartitionTable
-from ....cluster.table.policies import MAINTENANCE_LEFT, REBUILD_AFTER, REPLACES
+from ....cluster.table.policies import IN_RESERVE, MAINTENANCE_LEFT, REBUILD_AFTER, REPLACES
 from ....protocol.types import CellState, Figure, PolicyStatus, as_reason
 
 MOST_AWAY = 'nothing is rebuilt while most storages are away'
@@ -37,6 +37,7 @@ class Outlook(NamedTuple):
 def status(now: float, outlook: Outlook, absences: Mapping[str, Absence],
            maintenance: Mapping[str, float]) -> PolicyStatus | None:
     figures = [Figure(MAINTENANCE_LEFT, id, ceil(left)) for id, left in maintenance.items()]
+    figures += [Figure(IN_RESERVE, id, 1) for id in outlook.in_reserve]
     if not outlook.is_on:
         return PolicyStatus(REBUILD_AFTER, '', '', tuple(figures)) if figures else None
     table, texts, problems = outlook.table, [], []
@@ -124,9 +125,10 @@ def _pending(outlook: Outlook) -> list[str]:
 
 
 def reserve_text(id: str) -> str:
-    return ('%s stays pending, because it has its database from before it was replaced, and the'
-            ' cluster is short of a copy. To erase that database and add the storage, run'
-            ' `neoctl add %s`' % (id, id))
+    return ('%s stays pending: it has its database from before it was replaced, which may be needed'
+            ' while a copy is missing or damaged. Repair the copies first, with a new storage if'
+            ' necessary. To erase that database and add the storage, run `neoctl add %s`'
+            % (id, id))
 
 
 def _replacements(outlook: Outlook) -> list[str]:
