@@ -29,15 +29,15 @@ class Storages:
     def in_reserve(self) -> list[str]:
         """Return the replaced storages that are back with their old database, while a copy is
         missing or damaged.  Adding one erases that database."""
-        known = self._members.known
-        ids = [id for id in self.all() if id in known and known[id].left == Departure.REPLACED]
+        ids = [id for id, member in self._members.known.items()
+               if member.left == Departure.REPLACED and id in self._members.storages]
         return ids if ids and not self._are_copies_intact() else []
 
     def _are_copies_intact(self) -> bool:
         table, present = self._tables.newest, self._members.storages
         if table.disputes or any(self.lacks(peer) for peer in present.values()):
             return False
-        return all(sum(id in present for id in ids) > table.replicas for ids in table.readable)
+        return all(len(ids) > table.replicas for ids in table.readable)
 
     def staying(self, leaving: Container[str]) -> list[str]:
         return [id for id in self.all() if self.belongs(id) and id not in leaving]

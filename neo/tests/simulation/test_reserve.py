@@ -73,6 +73,13 @@ def test_it_is_spared_while_the_missing_copies_are_being_made() -> None:
     assert 'S2 stays pending' in site.neoctl.refused(AddStorages(()))
 
 
+def test_a_replaced_storage_that_stays_away_is_not_mentioned() -> None:
+    site = returned(Site(2, is_alone=False))
+    site.lose('S2')
+    start_storage(site.sim)
+    assert Simulated(site.sim)('add', 'all').startswith('S4 belongs')
+
+
 def test_a_dropped_storage_is_not_spared() -> None:
     site = Site(2, is_alone=False)
     neoctl = Simulated(site.sim)
