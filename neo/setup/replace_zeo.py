@@ -10,6 +10,7 @@ import sys
 from argparse import ArgumentTypeError, Namespace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from ..cluster.durations import ambiguity
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
@@ -20,11 +21,14 @@ from ..procedures.call import Call
 from ..procedures.runner import Entry
 from .grammar import CLUSTER, OUT
 
+if TYPE_CHECKING:
+    from .zeo_record import Record
+
 HOST = 'localhost'
-PACKS_SET = 'packs-set'         # a file with the id of the cluster that has got the default periods
 FINISHED = """
 The cluster has all data of {source}. Do not start ZEO again.
 The first backup is still running. Do not rely on it until `neoctl print summary` shows it.
+Automatic packs follow the setting keep-history, which is `{keep_history}`.
 {out} has the cluster's keys: keep it secret, and keep a copy.
 Next, add this to {parts} in buildout.cfg, run buildout, and start Zope.
 If a part already has a storage-wrapper, put its value in the place of %s.
@@ -38,6 +42,8 @@ storage-wrapper =
 NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
                 ' Zope and ZEO, and repeat this command, which then copies only the rest. Do not'
                 ' pack ZEO before that')
+COPIED = ('note: an earlier run has copied and verified the data. History that a pack has removed'
+          ' since then is not copied again')
 MOUNTED = ('note: Zope may mount other databases. They stay outside the cluster and its backups,'
            ' and may refer to its objects, so packs keep unreferenced objects')
 
@@ -74,7 +80,7 @@ COMMAND = Entry(
     argument('--backup', metavar='DIR', required=True,
              help='back up every night into this directory'),
     argument('--keep-history', metavar='DURATION|all', type=_period,
-             help='how much history the packs keep (default: 7d, or what the cluster has set)'),
+             help='how much history the packs keep (default: the period given earlier, or 7d)'),
     argument('--user', metavar='NAME',
              help="the user that runs Zope (default: the owner of the instances' var directories)"),
     argument('--python', metavar='FILE',
@@ -95,7 +101,7 @@ COMMAND = Entry(
 
 
 def _replace(options: Namespace) -> None:
-    from . import buildout
+    from . import buildout, zeo_record
     from .bundles import sites
     from .bundles.writing import bundle_path
     from .install.services import service_manager
@@ -118,10 +124,13 @@ def _replace(options: Namespace) -> None:
     if backup is None:
         hosts = [host] if is_new else []
         _step('neoctl', 'init', *hosts, '--backup', options.backup, '--dir', out, is_quiet=True)
+    record = zeo_record.read(out)
+    if options.keep_history is not None:
+        record.keep_history = options.keep_history
+        record.save(out)
     _step('neoctl', 'install', bundle_path(out, host), is_quiet=True)
     _step('neoctl', 'install', bundle_path(out, None), '--user', zopes.user,
           '--python', zopes.python, is_quiet=True)
-    cluster = '-f', out / 'neoctl.conf'
     source = ['-s', server.data_fs]
     if server.blob_dir:
         source += ['--blob-dir', server.blob_dir]
@@ -129,36 +138,54 @@ def _replace(options: Namespace) -> None:
         source.append('--lost-blobs')
     if options.future:
         source.append('--future')
-    copy = partial(_step, 'neomigrate', '--quick', *source, *cluster)
+    copy = partial(_copy, out, record, server.data_fs, source)
     if not buildout.is_stopped_during(server, copy):
         raise UsageError(NOT_FINISHED)
+    record.save(out)
 
     print('Starting the first backup', flush=True)
     manager.back_up()
     if zopes.may_mount:
         print(MOUNTED, flush=True)
-    _set_policies(out, buildout.policies(server, zopes), options.keep_history)
+    _set_policies(out, record, buildout.policies(server, zopes))
+    keep_history = _ask(out, 'summary')['policies'][KEEP_HISTORY]['value']
     print(FINISHED.format(source=server.data_fs, out=out, included=included,
+                          keep_history=keep_history,
                           parts=' and '.join(['[%s]' % part for part in zopes.names])))
 
 
-def _set_policies(out: Path, defaults: dict[str, str], keep_history: str | None) -> None:
+def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
+    """Leave a finished copy alone: after the first pack, `neomigrate` could not compare it."""
+    def state() -> list[object]:
+        file, ids = os.stat(data_fs), _ask(out, 'ids')
+        return [*source, file.st_size, file.st_mtime_ns, ids['cluster_id'], ids['last_tid']]
+    if record.copied == state():
+        print(COPIED, flush=True)
+        return
+    record.copied = None
+    record.save(out)
+    _step('neomigrate', '--quick', *source, '-f', out / 'neoctl.conf')
+    record.copied = state()             # it is saved only if ZEO has stayed stopped
+
+
+def _set_policies(out: Path, record: 'Record', defaults: dict[str, str]) -> None:
     """Leave the periods that the operator has chosen: a shorter one would remove history.  Once the
     defaults have been set, `all` and `never` are choices too."""
-    neoctl = partial(_step, 'neoctl', '-f', out / 'neoctl.conf', is_quiet=True)
-    cluster_id = json.loads(neoctl('--json', 'print', 'ids'))['cluster_id']
-    mark = out / PACKS_SET
-    if mark.exists() and mark.read_text() == cluster_id:
-        chosen = set(POLICIES)
-    else:
-        policies = json.loads(neoctl('--json', 'print', 'summary'))['policies']
-        chosen = {name for name, policy in policies.items() if policy['seconds'] is not None}
+    cluster_id = _ask(out, 'ids')['cluster_id']
+    chosen = {name for name, policy in _ask(out, 'summary')['policies'].items()
+              if policy['seconds'] is not None or record.has_periods == cluster_id}
     settings = {name: value for name, value in defaults.items() if name not in chosen}
-    if keep_history is not None:
-        settings[KEEP_HISTORY] = keep_history
+    if record.keep_history is not None:
+        settings[KEEP_HISTORY] = record.keep_history
     for name, value in settings.items():
-        neoctl('set', name, value, '-y')
-    mark.write_text(cluster_id)
+        _step('neoctl', '-f', out / 'neoctl.conf', 'set', name, value, '-y', is_quiet=True)
+    record.keep_history, record.has_periods = None, cluster_id
+    record.save(out)
+
+
+def _ask(out: Path, what: str) -> Any:
+    words = ['-f', str(out / 'neoctl.conf'), '--json', 'print', what]
+    return json.loads(_run('neoctl', words, is_quiet=True))
 
 
 def _existing(out: Path) -> tuple[str, str]:
@@ -171,11 +198,15 @@ def _existing(out: Path) -> tuple[str, str]:
     return layout.name, layout.hosts[0]
 
 
-def _step(program: str, *arguments: object, is_quiet: bool = False) -> str:
-    """Run one of NEO's programs.  The output of a quiet one is returned, and only its notes are
-    shown: its next steps are ours."""
+def _step(program: str, *arguments: object, is_quiet: bool = False) -> None:
     words = list(map(str, arguments))
     print('+ ' + shlex.join([program, *words]), flush=True)
+    _run(program, words, is_quiet)
+
+
+def _run(program: str, words: list[str], is_quiet: bool) -> str:
+    """Run one of NEO's programs.  The output of a quiet one is returned, and only its notes are
+    shown: its next steps are ours."""
     done = subprocess.run([sys.executable, '-I', '-m', 'neo.scripts.' + program, *words], text=True,
                           stdout=subprocess.PIPE if is_quiet else None)
     output = done.stdout or ''

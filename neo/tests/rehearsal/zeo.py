@@ -99,14 +99,14 @@ def _move(site: Site) -> None:
     *prepare, stop, move = first
     site.type(prepare)
     _correct_the_backup_directory(site, move)
-    output = site.on('db1', '! ' + move)
+    output = site.on('db1', '! %s --keep-history 90d' % move)
     expect('Do not switch yet' in output, output)
     site.traffic.check()
     wrapper = storage_wrapper(lab)
     with site.traffic.outage():
         output = site.on('db1', stop, move)
         expect('The cluster has all data' in output and wrapper in output, output)
-        site.expect('db1', SUMMARY, 'keep-history 7 days')
+        site.expect('db1', SUMMARY, 'keep-history 90 days')
         _repeat_with_more_history(site, move)
         machine.write(CONFIGURATION, BUILDOUT + wrapper)
         site.type(second)
@@ -130,7 +130,8 @@ def _repeat_with_more_history(site: Site, move: str) -> None:
     for period, refusal in ('long', 'is not a value'), ('6m', 'not months'):
         output = site.on('db1', '! %s --keep-history %s' % (move, period))
         expect(refusal in output, output)
-    site.on('db1', move + ' --keep-history all')
+    output = site.on('db1', move + ' --keep-history all')
+    expect('an earlier run has copied' in output and '+ neomigrate' not in output, output)
     output = site.on('db1', move + ' --lost-blobs --future')
     expect(' --lost-blobs --future -f ' in output, 'neomigrate lacks the options:\n' + output)
     site.expect('db1', SUMMARY, 'keep-history all')
