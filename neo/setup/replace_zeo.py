@@ -80,7 +80,7 @@ COMMAND = Entry(
     argument('--backup', metavar='DIR', required=True,
              help='back up every night into this directory'),
     argument('--keep-history', metavar='DURATION|all', type=_period,
-             help='how much history the packs keep (default: the period given earlier, or 7d)'),
+             help='keep at least this much history (default: the period given earlier, or 7d)'),
     argument('--user', metavar='NAME',
              help="the user that runs Zope (default: the owner of the instances' var directories)"),
     argument('--python', metavar='FILE',
@@ -155,11 +155,12 @@ def _replace(options: Namespace) -> None:
 
 
 def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
-    """Leave a finished copy alone: after the first pack, `neomigrate` could not compare it."""
+    """Leave a finished copy alone: after the first pack, `neomigrate` could not compare it.
+    A copy with `--lost-blobs` is not final, since the files may have been restored."""
     def state() -> list[object]:
         file, ids = os.stat(data_fs), _ask(out, 'ids')
         return [*source, file.st_size, file.st_mtime_ns, ids['cluster_id'], ids['last_tid']]
-    if record.copied == state():
+    if record.copied == state() and '--lost-blobs' not in source:
         print(COPIED, flush=True)
         return
     record.copied = None
@@ -172,11 +173,14 @@ def _set_policies(out: Path, record: 'Record', defaults: dict[str, str]) -> None
     """Leave the periods that the operator has chosen: a shorter one would remove history.  Once the
     defaults have been set, `all` and `never` are choices too."""
     cluster_id = _ask(out, 'ids')['cluster_id']
-    chosen = {name for name, policy in _ask(out, 'summary')['policies'].items()
+    policies = _ask(out, 'summary')['policies']
+    chosen = {name for name, policy in policies.items()
               if policy['seconds'] is not None or record.has_periods == cluster_id}
     settings = {name: value for name, value in defaults.items() if name not in chosen}
     if record.keep_history is not None:
-        settings[KEEP_HISTORY] = record.keep_history
+        seconds = POLICIES[KEEP_HISTORY].parse(record.keep_history)
+        if seconds is None or seconds >= (policies[KEEP_HISTORY]['seconds'] or 0):
+            settings[KEEP_HISTORY] = record.keep_history
     for name, value in settings.items():
         _step('neoctl', '-f', out / 'neoctl.conf', 'set', name, value, '-y', is_quiet=True)
     record.keep_history, record.has_periods = None, cluster_id

@@ -130,6 +130,7 @@ def _repeat_with_more_history(site: Site, move: str) -> None:
     for period, refusal in ('long', 'is not a value'), ('6m', 'not months'):
         output = site.on('db1', '! %s --keep-history %s' % (move, period))
         expect(refusal in output, output)
+    expect('which is `90d`' in site.on('db1', move + ' --keep-history 1d'), 'a shortened period')
     output = site.on('db1', move + ' --keep-history all')
     expect('an earlier run has copied' in output and '+ neomigrate' not in output, output)
     output = site.on('db1', move + ' --lost-blobs --future')
