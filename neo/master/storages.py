@@ -8,6 +8,12 @@ from .members import Members
 from .tables import Tables
 
 
+def is_damaged(storage: Peer) -> bool:
+    """Return whether a storage has data that is corrupt, missing or disputed."""
+    data = storage.data
+    return bool(data.lacks or data.lacks_files or data.broken or data.doubtful)
+
+
 class Storages:
 
     def __init__(self, members: Members, tables: Tables) -> None:
@@ -35,7 +41,7 @@ class Storages:
 
     def _are_copies_intact(self) -> bool:
         table, present = self._tables.newest, self._members.storages
-        if table.disputes or any(self.lacks(peer) for peer in present.values()):
+        if table.disputes or any(is_damaged(peer) for peer in present.values()):
             return False
         return all(len(ids) > table.replicas for ids in table.readable)
 

@@ -6,6 +6,7 @@ from typing import Any
 from neo.cluster.balancing.nearly_full import low_space
 from neo.cluster.monitoring import health, summary
 from neo.protocol.packets import (DescribeCluster)
+from neo.protocol.versions import OLDEST
 from neo.simulation.rebuilds import Rebuilds
 from neo.simulation.simulation import Simulation
 
@@ -19,9 +20,10 @@ class Site:
     """A cluster with some history, which the oracle of random runs watches."""
 
     def __init__(self, storages: int = 3, replicas: int = 1, labels: str = '',
-                 is_alone: bool = True, **options: Any) -> None:
+                 is_alone: bool = True, version: int = OLDEST, **options: Any) -> None:
         sim = self.sim = Simulation(storages=storages, replicas=replicas, amounts=FEW,
                                     **{'partitions': 6} | options)
+        sim.cluster_version = version
         self.swaps = Rebuilds(sim, Random(1), PERIOD, is_alone).swaps
         for name, label in zip(sim.storage_names, labels.split()):
             sim.world.machines[name].topology = label

@@ -1,15 +1,24 @@
 """When `neoctl add all` spares the old database of a replaced storage."""
+from contextlib import closing
+from pathlib import Path
+from random import Random
+
 import pytest
 
 from neo.cluster.monitoring import health
+from neo.protocol.checksum import checksum
 from neo.protocol.packets import AddStorages, Check, DescribeCluster, Tweak
-from neo.protocol.types import MAX_TID, CheckedRow
+from neo.protocol.types import MAX_TID, CheckedRow, Dispute, StoredRecord
+from neo.protocol.versions import FINALIZED
+from neo.simulation.disk import SqliteDisk
 
 from ..advice import advised
 from ..advice.following import Simulated
 from ..advice.test_nodes import start_storage
+from ..database_files import large_paths
 from .clusters import content, disk, plant
 from .rebuild_site import PERIOD, Site
+from .test_absent_files import DATA, OID, put, value
 from .test_replacement import returned
 
 
@@ -136,3 +145,34 @@ def test_it_is_spared_while_a_condemned_copy_is_away() -> None:
     site.lose('S2')
     assert site.table.letters('S4') == 'C'
     assert 'S2 stays pending' in site.neoctl.refused(AddStorages(()))
+
+
+def test_it_is_spared_while_files_of_large_values_are_missing(tmp_path: Path) -> None:
+    def new_disk(rnd: Random, name: str) -> SqliteDisk:
+        return SqliteDisk(rnd, str(tmp_path / name))
+    site = Site(3, autostart=2, is_alone=False, version=FINALIZED, partitions=1, disk=new_disk)
+    with closing(site.sim) as sim:
+        for name in 'S1', 'S2':
+            put(sim, name, StoredRecord(OID, site.tids[-1], 0, checksum(DATA), DATA, None))
+        site.lose('S2', 'S3')
+        machines = sim.world.machines
+        machines['S3'].disk = machines['S2'].disk
+        machines['S2'].disk = new_disk(Random(1), 'empty')
+        sim.restart('S2')
+        site.until(lambda: 'S2' not in site.table.storages(), 4 * PERIOD)
+        sim.restart('S3')
+        for name in 'S1', 'S2':
+            site.lose(name)
+            file, = large_paths(disk(sim, name).path)
+            file.unlink()
+            sim.restart(name)
+            site.run_for(5)
+        assert 'S2 stays pending' in site.neoctl.refused(AddStorages(()))
+        assert value(sim, 'S3') == DATA
+
+
+def test_it_is_spared_while_a_copy_awaits_its_comparison_with_the_right_one() -> None:
+    primary = with_reserve(partitions=1).sim.primary()
+    assert not primary.storages.in_reserve()
+    primary.tables.write(primary.tables.newest.with_disputes([Dispute(0, 'S1', 0, MAX_TID)]))
+    assert primary.storages.in_reserve() == ['S2']

@@ -9,7 +9,7 @@ from ....protocol.limits import PEER_TIMEOUT
 from ....protocol.packets import MeasureDelay
 from ...members import Members
 from ...notes import Notes
-from ...storages import Storages
+from ...storages import Storages, is_damaged
 from ...tables import Tables
 from .delay_probes import DelayProbes
 from .delays import HEALTHY, UNUSUAL
@@ -109,9 +109,8 @@ def _has_drifted(before: float, now: float) -> bool:
 
 def _is_intact(storage: Peer) -> bool:
     data = storage.data
-    is_damaged = data.lacks or data.lacks_files or data.broken or data.doubtful
     is_full = data.disk is not None and data.disk.full
-    return not (is_damaged or is_full or data.unreachable)
+    return not (is_damaged(storage) or is_full or data.unreachable)
 
 
 def _why_needed(table: PartitionTable, ids: Collection[str], intact: Collection[str]) -> str:
