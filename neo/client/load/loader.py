@@ -92,9 +92,11 @@ class Loader:
             if len(thread.trail) >= TRAIL:
                 _leave_trail(session, thread, False)
         revision = None
-        # If there is an entry after all, it is probably corrupt, and `_verify` has to replace it.
+        has_reader = request.choose_reader(core, session.readers.serves)
+        # The cache comes last, because a prefetch may end at any time.  Any other entry is probably
+        # corrupt, and `_verify` has to replace it.
         has_entry = oid in core.cache.newest and core.cache.peek(oid, before)
-        if not has_entry and request.choose_reader(core, session.readers.serves):
+        if has_reader and not has_entry:
             revision = _ask_readers(session, thread, request)
         revision = _verify(session, request, revision)
 

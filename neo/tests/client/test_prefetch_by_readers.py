@@ -1,11 +1,15 @@
 """Which prefetches and chunks go to readers, and read-ahead where there are none."""
 from array import array
+from operator import call
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from ...client.load.loader import Loader
 from ...client.load.request import Request
 from ...client.packing.reference_index import READ_AT_ONCE, ReaderLoad
+from ...client.session.access import Session
 from ...protocol.packets import Invalidate, Load, LoadSome, ReadSnapshot
 from ...protocol.types import CHUNKS
 from .conversation import Conversation
@@ -57,6 +61,18 @@ def test_an_old_snapshot_is_dated_by_the_reader(ends: Any) -> None:
     fetch(t, [1, 2])
     t.answers(ReadSnapshot.Answer((found(1), found(2)), b'', ends))
     assert tuple(entry.next_tid for entry in t.client.cache.newest.values()) == ends
+
+
+def test_an_answer_that_arrives_as_a_load_begins_is_not_requested_again() -> None:
+    class Overtaken(Request):
+        def choose_reader(self, client: Any, serves: Any) -> bool:
+            t.answers(answer(found(1)))
+            return super().choose_reader(client, serves)
+    t = Prefetching()
+    fetch(t, [1])
+    session = Session(t.client, SimpleNamespace(end=None, call=call, run=call), t.session.readers)
+    assert Loader(request_type=Overtaken).load(session, 1, 11).data == b'data'
+    assert (t.client.cache.hits, t.client.cache.misses) == (1, 0)
 
 
 def test_a_snapshot_that_is_not_announced_goes_to_the_storage() -> None:
