@@ -8,6 +8,7 @@ from neo.protocol.checksum import checksum
 from neo.protocol.types import MAX_ID, Pack, StoredMetadata, StoredRecord
 from neo.storage.engine.columns import split
 from neo.storage.engine.interface import UNREADABLE_TTID, BrokenData
+from neo.storage.engine.mysql.mysql import MysqlEngine
 
 from .samples import add, all_records, all_transactions, lock, metadata, pack_all, record
 
@@ -120,14 +121,22 @@ def test_what_was_dropped_comes_back(databases):
     assert content(target) == content(source) and not target.needs_cleaning
 
 
+def written(engine):
+    """MariaDB estimates sizes in the background, so its changed rows are counted instead."""
+    if isinstance(engine, MysqlEngine):
+        return list(engine._server.execute(
+            "SHOW SESSION STATUS WHERE Variable_name RLIKE '^Handler_(write|update|delete)$'"))
+    return engine.measure()
+
+
 def test_nothing_is_written_where_all_is_equal(databases):
     source, target = databases(), databases()
     for engine in source, target:
         fill(engine, 1, range(10, 40))
-    used = target.measure()
+    used = written(target)
     copy(source, target, range(PARTITIONS))
     target.commit()
-    assert target.measure() == used
+    assert written(target) == used
 
 
 def test_what_others_know_to_be_told(database):
