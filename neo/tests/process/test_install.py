@@ -62,8 +62,8 @@ class Machine:
     def __init__(self) -> None:
         self.root = Path(tempfile.mkdtemp(prefix='neo-'))
         self.changes = {
-            r'/opt/neo/': sys.prefix + '/',
             r'(?<![\w/])/(?=(etc|srv|var)/)': '%s/' % self.root,
+            r'/opt/neo/': sys.prefix + '/',         # second, since the checkout may be in /srv
             r'(?<=user = )neo': pwd.getpwuid(os.getuid()).pw_name}
 
     def placed(self, text: str) -> str:
