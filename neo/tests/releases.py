@@ -6,6 +6,7 @@ COMMITS = {
     '2.3': '3d08a858',
     '2.4': 'e80bb482',
     '2.5': 'e806d6cd',
+    '2.6': 'de42cd91',
 }
 PREVIOUS_RELEASE = list(COMMITS)[-1]
 PREVIOUS_COMMIT = COMMITS[PREVIOUS_RELEASE]
