@@ -85,6 +85,7 @@ class Peer:
     """A subclass starts its servers.  `address` is what its clients are told."""
 
     name = ''
+    address: str
     root = ROOT             # the checkout it is of
     host = storage_host = LOOPBACK
 

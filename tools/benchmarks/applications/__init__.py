@@ -1,0 +1,1 @@
+"""tools/bench --applications: is any kind of request worse off than with an earlier commit?"""

@@ -1,0 +1,154 @@
+"""The rules that say whether a row is worse than with the earlier commit.
+
+A figure beyond its bound is a finding.  The finding is *significant* if chance hardly explains it.
+Otherwise it only asks for another turn.  docs/design/benchmarks.md lists the rules.
+"""
+import math
+import statistics
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from .results import Row, Rows
+
+MIN_TURNS = 2               # before a row fails: something else may have slowed the machine once
+MAX_TURNS = 4
+SLICES = 5                  # of a turn; their rates show the noise
+STANDARD_ERRORS = 3.0
+# Of Fisher's test.  A run judges dozens of rows, several times, so 0.05 would fail most runs.
+SUSPICIOUS_P = 0.1
+SIGNIFICANT_P = 0.001
+MEDIAN_FACTOR = 1.3
+MEDIAN_MARGIN = 0.05        # seconds
+SLOWEST_MARGIN = 0.5
+TRADE_FAILURE_SHARE = 0.02
+
+
+class Bounds(NamedTuple):
+    """How much worse a row may be, as factors of the earlier figures."""
+
+    rate: float
+    slowest: float
+    judges_median: bool
+
+
+USUAL = Bounds(rate=0.85, slowest=1.5, judges_median=True)
+# Users wait for their answers, so the bound of the rate also limits their mean time.
+TRADED = Bounds(rate=0.5, slowest=3.0, judges_median=False)
+
+
+class Finding(NamedTuple):
+    text: str
+    is_significant: bool
+
+
+class Verdict(NamedTuple):
+    """`trade` is the reason and bound of the accepted trade, if the row needs one to pass."""
+
+    findings: list[Finding]
+    trade: str
+    is_worse: bool
+    needs_another_turn: bool
+
+
+def judge(measured: Rows, earlier: Rows) -> dict[str, Verdict]:
+    """Return the verdict for each kind of request of one application."""
+    verdicts = {}
+    for kind, row in measured.items():
+        trade = _trade([row], [earlier[kind]], 'these requests')
+        if not trade:
+            # One kind of request may wait so that another one no longer fails.
+            trade = _trade(measured.values(), earlier.values(), "the application's requests")
+        verdicts[kind] = _judge_row(row, earlier[kind], trade)
+    return verdicts
+
+
+def _trade(measured: Iterable[Row], earlier: Iterable[Row], subject: str) -> str:
+    """Describe the trade of speed for failures if these rows qualify for it, else return ''."""
+    if any(row.failures for row in measured):
+        return ''
+    requests = [request for row in earlier for request in row.requests]
+    failures = sum(not request.succeeded for request in requests)
+    if failures <= TRADE_FAILURE_SHARE * len(requests):
+        return ''
+    return ('%d of %d of %s failed, and now none does; the rate may fall to %g, and the slowest'
+            ' request may take %g times as long'
+            % (failures, len(requests), subject, TRADED.rate, TRADED.slowest))
+
+
+def _judge_row(measured: Row, earlier: Row, trade: str) -> Verdict:
+    if measured.violations:
+        # No noise breaks an invariant, and an earlier commit that broke it too is no excuse.
+        finding = Finding('broken invariant: ' + measured.violations[0], is_significant=True)
+        return Verdict([finding], trade='', is_worse=True, needs_another_turn=False)
+    findings = _compare(measured, earlier, USUAL)
+    if not findings:
+        trade = ''
+    if trade:
+        findings = _compare(measured, earlier, TRADED)
+    turns = len(measured.turns)
+    is_worse = turns >= MIN_TURNS and any(finding.is_significant for finding in findings)
+    needs_another_turn = bool(findings) and not is_worse and turns < MAX_TURNS
+    return Verdict(findings, trade, is_worse, needs_another_turn)
+
+
+def _compare(measured: Row, earlier: Row, bounds: Bounds) -> list[Finding]:
+    findings = [
+        _lower_rate(measured, earlier, bounds.rate),
+        _more_failures(measured, earlier),
+        _new_stalls(measured, earlier, bounds.slowest),
+    ]
+    if bounds.judges_median:
+        findings.append(_longer_median(measured, earlier))
+    return [finding for finding in findings if finding]
+
+
+def _lower_rate(measured: Row, earlier: Row, factor: float) -> Finding | None:
+    if measured.rate >= factor * earlier.rate:
+        return None
+    # Requests delay each other, so single ones are not independent samples.  Slices nearly are.
+    variance = 0.0
+    for row in measured, earlier:
+        rates = row.rates_by_slice(SLICES)
+        variance += statistics.variance(rates) / len(rates)
+    is_significant = earlier.rate - measured.rate > STANDARD_ERRORS * math.sqrt(variance)
+    text = 'the rate is %.2f of the earlier one' % (measured.rate / earlier.rate)
+    return Finding(text, is_significant)
+
+
+def _more_failures(measured: Row, earlier: Row) -> Finding | None:
+    p = fisher_test(measured.failures, len(measured.requests),
+                    earlier.failures, len(earlier.requests))
+    if p >= SUSPICIOUS_P:
+        return None
+    return Finding('more requests fail (p = %.1g)' % p, p < SIGNIFICANT_P)
+
+
+def _longer_median(measured: Row, earlier: Row) -> Finding | None:
+    limit = MEDIAN_FACTOR * earlier.median + MEDIAN_MARGIN
+    if measured.median <= limit:
+        return None
+    # If about half of the requests need a retry, the median jumps by chance.  The share of the
+    # requests above the limit does not.
+    p = fisher_test(measured.count_longer_than(limit), len(measured.requests),
+                    earlier.count_longer_than(limit), len(earlier.requests))
+    return Finding('the median is above %.2f s' % limit, p < SIGNIFICANT_P)
+
+
+def _new_stalls(measured: Row, earlier: Row, factor: float) -> Finding | None:
+    limit = factor * earlier.slowest + SLOWEST_MARGIN
+    turns = len(measured.turns)
+    stalled = sum(Row([turn]).slowest > limit for turn in measured.turns)
+    if stalled < turns / 2:
+        return None
+    text = 'requests take more than %.2f s in %d of %d turns' % (limit, stalled, turns)
+    return Finding(text, is_significant=stalled > turns / 2)
+
+
+def fisher_test(hits: int, total: int, other_hits: int, other_total: int) -> float:
+    """Return the probability that the first sample gets `hits` or more of all hits, if both
+    samples have the same share.  This is Fisher's exact test, one-sided."""
+    all_hits = hits + other_hits
+    ways = 0
+    for count in range(hits, all_hits + 1):
+        ways += math.comb(total, count) * math.comb(other_total, all_hits - count)
+    return ways / math.comb(total + other_total, all_hits)

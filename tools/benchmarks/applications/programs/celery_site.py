@@ -1,0 +1,37 @@
+"""Users who each queue a Celery task that edits one page, and wait for its result."""
+import subprocess
+import sys
+from functools import partial
+from random import Random
+from typing import Any
+
+from . import celery_tasks
+from .application import RequestFailed
+from .celery_tasks import IN_PLACE, POLL_INTERVAL, REQUEUED
+from .one_page import PAUSE, OnePage
+
+WORKERS = 4
+START_TIMEOUT = 120.0       # seconds
+
+
+class CelerySite(OnePage):
+
+    def prepare(self) -> None:
+        # The first message creates the broker's tables, which the worker must not do meanwhile.
+        connecting = [celery_tasks.connect.delay() for _ in range(2 * WORKERS)]
+        # tools/bench kills this process's group at the end of the turn.
+        subprocess.Popen(
+            [sys.executable, '-m', 'celery', '--app', celery_tasks.__name__, 'worker',
+             '--concurrency', str(WORKERS), '--without-heartbeat', '--without-gossip',
+             '--without-mingle'],
+            stdin=subprocess.DEVNULL)
+        for result in connecting:
+            result.get(timeout=START_TIMEOUT, interval=POLL_INTERVAL)
+        self.add_users(IN_PLACE, 3, partial(self._request, celery_tasks.edit_in_place), PAUSE)
+        self.add_users(REQUEUED, 3, partial(self._request, celery_tasks.edit_or_requeue), PAUSE)
+
+    def _request(self, task: Any, random: Random) -> None:
+        result = task.delay()
+        result.get(interval=POLL_INTERVAL, propagate=False)
+        if result.failed():
+            raise RequestFailed(result.result)
