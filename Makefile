@@ -9,6 +9,7 @@
 # make test-posix   ZODB's suites in an interpreter without Linux's extras, as root
 # make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
 # make release-check    all that a release must pass, as root; it takes hours, and resumes
+# make bench-applications    small applications on this checkout, the previous release and ZEO
 # make docs   the manual as a site with search: open build/docs/index.html
 # make dist   a wheel and an sdist in dist/
 # make image  the container image `neo`; ENGINE=docker builds it without Podman
@@ -36,7 +37,7 @@ export PIP_NO_CACHE_DIR = 1
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: run test test-all test-long test-python rehearsal release-check check lint types \
-    test-posix check-workflows install docs dist image clean
+    bench-applications test-posix check-workflows install docs dist image clean
 
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
@@ -64,6 +65,9 @@ rehearsal: $(VENV)/.installed-test
 
 release-check:
 	tools/release-check $(PARTS)
+
+bench-applications: $(VENV)/.installed-applications
+	$(VENV)/bin/python tools/bench --applications $(ARGS)
 
 check: $(VENV)/.installed-check
 	$(VENV)/bin/python tools/check
@@ -118,6 +122,10 @@ $(VENV)/.installed-test: pyproject.toml $(VERSIONS) tools/make-venv tools/instal
 	tools/install-s3-servers $(VENV)
 	tools/install-with-uv $(VENV) -c $(VERSIONS) --editable '.[$(EXTRA)]'
 	@touch $(VENV)/.installed $(VENV)/.installed-quick $(VENV)/.installed-check $@
+
+$(VENV)/.installed-applications: $(VENV)/.installed-test
+	tools/install-with-uv $(VENV) -c $(VERSIONS) --editable '.[applications]'
+	@touch $@
 
 clean:
 	rm -rf $(VENV) $(LINTERS) .venv-3* build dist *.egg-info .pytest_cache .ruff_cache .hypothesis

@@ -33,6 +33,7 @@ PARTS = {
                     ' -k "mysql and not (keep_their_engine or remote_server)"',
     'posix': 'make test-posix',
     'plone-downloads': 'tools/test-plone-downloads',
+    'applications': 'make bench-applications',
     'simulation': ALL_CASES % 'neo/tests/simulation',
     'processes': ALL_CASES % 'neo/tests/process',
     'other-tests': ALL_CASES % '--ignore=neo/tests/simulation --ignore=neo/tests/process',

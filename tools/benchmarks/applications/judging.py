@@ -5,7 +5,7 @@ Otherwise it only asks for another turn.  docs/design/benchmarks.md lists the ru
 """
 import math
 import statistics
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from .results import Row, Rows
@@ -120,7 +120,8 @@ def _more_failures(measured: Row, earlier: Row) -> Finding | None:
                     earlier.failures, len(earlier.requests))
     if p >= SUSPICIOUS_P:
         return None
-    return Finding('more requests fail (p = %.1g)' % p, p < SIGNIFICANT_P)
+    repeats = _in_most_turns(measured, lambda turn: turn.failure_share > earlier.failure_share)
+    return Finding('more requests fail (p = %.1g)' % p, repeats and p < SIGNIFICANT_P)
 
 
 def _longer_median(measured: Row, earlier: Row) -> Finding | None:
@@ -131,7 +132,8 @@ def _longer_median(measured: Row, earlier: Row) -> Finding | None:
     # requests above the limit does not.
     p = fisher_test(measured.count_longer_than(limit), len(measured.requests),
                     earlier.count_longer_than(limit), len(earlier.requests))
-    return Finding('the median is above %.2f s' % limit, p < SIGNIFICANT_P)
+    repeats = _in_most_turns(measured, lambda turn: turn.median > limit)
+    return Finding('the median is above %.2f s' % limit, repeats and p < SIGNIFICANT_P)
 
 
 def _new_stalls(measured: Row, earlier: Row, factor: float) -> Finding | None:
@@ -142,6 +144,12 @@ def _new_stalls(measured: Row, earlier: Row, factor: float) -> Finding | None:
         return None
     text = 'requests take more than %.2f s in %d of %d turns' % (limit, stalled, turns)
     return Finding(text, is_significant=stalled > turns / 2)
+
+
+def _in_most_turns(row: Row, holds: Callable[[Row], bool]) -> bool:
+    """Fisher's test takes requests as independent, but a busy machine slows a whole turn."""
+    count = sum(holds(Row([turn])) for turn in row.turns)
+    return count > len(row.turns) / 2
 
 
 def fisher_test(hits: int, total: int, other_hits: int, other_total: int) -> float:

@@ -51,6 +51,10 @@ class Row:
     def violations(self) -> list[str]:
         return [turn.violation for turn in self.turns if turn.violation]
 
+    @property
+    def failure_share(self) -> float:
+        return self.failures / max(1, len(self.requests))
+
     def rates_by_slice(self, slices: int) -> list[float]:
         """Divide each turn into equal slices, and return the successes per second in each."""
         rates = []

@@ -23,12 +23,12 @@ def open_storage(settings: Settings, address: str) -> Any:
 
 
 def storage_uri(settings: Settings) -> str:
-    """Return the first storage's URI for zodburi."""
+    """Return the first storage's URI.  It has no `server_sync`, which zodburi refuses for ZEO."""
     address = settings.addresses[0]
     if settings.uses_zeo:
-        return 'zeo://%s?server_sync=true' % address
+        return 'zeo://%s' % address
     _verify_tree(settings)
-    return 'neo://%s@%s?server_sync=true' % (CLUSTER, address)
+    return 'neo://%s@%s' % (CLUSTER, address)
 
 
 def mount_sessions(db: ZODB.DB) -> None:
