@@ -10,7 +10,6 @@ from typing import Any
 from ZODB._compat import PersistentPickler, PersistentUnpickler, _protocol
 from ZODB.ConflictResolution import (PersistentReferenceFactory, find_global, persistent_id,
                                      tryToResolveConflict)
-from ZODB.POSException import ConflictError
 
 # A subclass that overrides one of these may give its state another meaning.
 INHERITED = '_p_resolveConflict', '__getstate__', '__setstate__'
@@ -23,59 +22,72 @@ class Comparable(bytes):
 
 class Resolution:
     """Resolves one conflict.  It stands in for the storage in ZODB's resolver, and keeps the
-    records for the second attempt.  `encode` and `decode` are those of the storage's wrappers."""
+    records for all attempts.  `encode` and `decode` are those of the storage's wrappers."""
 
     def __init__(self, load: Callable[[bytes, bytes], bytes], encode: Callable[[bytes], bytes],
                  decode: Callable[[bytes], bytes]) -> None:
-        self.loaded: dict[bytes, bytes] = {}            # by serial
+        self._loaded: dict[bytes, bytes] = {}           # by serial
+        self._load_error: Exception | None = None
         self._load = load
         self._crs_transform_record_data = encode
         self._crs_untransform_record_data = decode
 
     def loadSerial(self, oid: bytes, serial: bytes) -> bytes:
-        self.loaded[serial] = self._load(oid, serial)
-        return self.loaded[serial]
+        if self._load_error is not None:        # it may have taken long
+            raise self._load_error
+        if serial not in self._loaded:
+            try:
+                self._loaded[serial] = self._load(oid, serial)
+            except Exception as error:
+                self._load_error = error
+                raise
+        return self._loaded[serial]
 
     def resolve(self, oid: bytes, committed_serial: bytes, old_serial: bytes, new: bytes,
                 committed_data: bytes = b'') -> bytes:
-        """Return the merged record, or raise ConflictError."""
-        try:
-            return tryToResolveConflict(self, oid, committed_serial, old_serial, new,
-                                        committed_data)
-        except ConflictError:
-            old = self.loaded.get(old_serial)
-            committed = committed_data or self.loaded.get(committed_serial)
-            if not old or not committed:    # the class has no resolver, or a load has failed
-                raise
-            decode = self._crs_untransform_record_data
-            with suppress(Exception):       # as in ZODB, any failure is a conflict
-                if merged := merge(decode(old), decode(committed), decode(new)):
+        """Return the merged record, or raise ConflictError.  ZODB's resolver comes last, because it
+        logs an error if two values cannot be compared."""
+        decode = self._crs_untransform_record_data
+        with suppress(Exception):       # ZODB's resolver reports it
+            decoded = decode(new)
+            if _btrees_base(_reader(decoded, PersistentReferenceFactory()).load()):
+                old = decode(self.loadSerial(oid, old_serial))
+                committed = decode(committed_data or self.loadSerial(oid, committed_serial))
+                if merged := _merge_either_way(old, committed, decoded):
                     return self._crs_transform_record_data(merged)
-            raise
+        return tryToResolveConflict(self, oid, committed_serial, old_serial, new, committed_data)
 
 
-def merge(old: bytes, committed: bytes, new: bytes) -> bytes | None:
+def _merge_either_way(old: bytes, committed: bytes, new: bytes) -> bytes | None:
+    with suppress(Exception):           # this is faster, and what other storages do
+        return merge(old, committed, new, by_pickle=False)
+    return merge(old, committed, new)
+
+
+def _reader(data: bytes, references: PersistentReferenceFactory) -> Any:
+    return PersistentUnpickler(find_global, references.persistent_load, BytesIO(data))
+
+
+def merge(old: bytes, committed: bytes, new: bytes, by_pickle: bool = True) -> bytes | None:
     """Return the merged record, or raise the resolver's error.  Return None unless the class
     resolves conflicts as BTrees' mappings with object values do."""
     references = PersistentReferenceFactory()
-
-    def reader(data: bytes) -> Any:
-        return PersistentUnpickler(find_global, references.persistent_load, BytesIO(data))
-
-    cls = reader(new).load()
+    cls = _reader(new, references).load()
     base = _btrees_base(cls)
     if base is None:
         return None
     is_tree = 'BTree' in base.__name__
     states = []
     for data in old, committed, new:
-        unpickler = reader(data)
+        unpickler = _reader(data, references)
         if unpickler.load() is not cls:
             return None
         state = unpickler.load()
         if state is None or (is_tree and len(state) != 1):      # emptied or split
             return None
         states.append(state)
+    if not by_pickle:
+        return _dump(cls, base()._p_resolveConflict(*states))
     comparable = [_map_values(state, is_tree, _comparable) for state in states]
     merged = base()._p_resolveConflict(*comparable)
     return _dump(cls, _map_values(merged, is_tree, lambda it: it.value))

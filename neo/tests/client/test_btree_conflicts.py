@@ -143,7 +143,9 @@ def test_a_change_of_class_is_refused() -> None:
     assert not merge(record(IOBTree, old), record(PlainSubclass, committed), record(IOBTree, new))
 
 
-def test_a_second_attempt_loads_and_logs_nothing(tmp_path: Any, caplog: Any) -> None:
+@pytest.mark.parametrize('old_value, value', [({}, {}), (1, 'one'), (REFERENCES[0], 1)])
+def test_a_second_attempt_loads_and_logs_nothing(tmp_path: Any, caplog: Any, old_value: object,
+                                                 value: object) -> None:
     loaded = []
 
     class Counting(FileStorage):
@@ -153,7 +155,7 @@ def test_a_second_attempt_loads_and_logs_nothing(tmp_path: Any, caplog: Any) -> 
 
     storage = Counting(str(tmp_path / 'Data.fs'))
     serials = [z64]
-    for items in OLD, COMMITTED:
+    for items in (1, old_value), (1, value, 2, {}):
         transaction = TransactionMetaData()
         storage.tpc_begin(transaction)
         storage.store(z64, serials[-1], record(IOBucket, (items,)), '', transaction)
@@ -161,8 +163,8 @@ def test_a_second_attempt_loads_and_logs_nothing(tmp_path: Any, caplog: Any) -> 
         serials.append(storage.tpc_finish(transaction))
     _, old, committed = serials
     resolution = Resolution(storage.loadSerial, bytes, bytes)
-    result = resolution.resolve(z64, committed, old, record(IOBucket, (NEW,)))
+    result = resolution.resolve(z64, committed, old, record(IOBucket, ((1, old_value, 3, {}),)))
     storage.close()
-    assert text(result) == text(record(IOBucket, (MERGED,)))
+    assert text(result) == text(record(IOBucket, ((1, value, 2, {}, 3, {}),)))
     assert loaded == [old, committed]
     assert not [it for it in caplog.records if it.levelname == 'ERROR']
