@@ -6,7 +6,8 @@ For a snapshot that is older than these changes, a request names a *horizon*: th
 up to which the storage reports the changes itself (docs/design/reads.md, "Old snapshots")."""
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import islice
 
 from ...protocol.limits import CHANGES
 
@@ -57,6 +58,16 @@ class Changes:
                 del self.tids[oid]
             else:
                 del changed[0]
+
+    def latest(self, start: int, stop: int, transactions: int) -> Iterator[int]:
+        """Yield the oids that were changed from tid `start` until below `stop`, the newest first.
+        Look only at so many of the last `transactions`.  This needs no lock."""
+        # No Python code runs during the copy, so no other thread can change the queue.
+        for tid, oids in list(islice(reversed(self._order), transactions)):
+            if tid < start:
+                return
+            if tid < stop:
+                yield from oids
 
     def after(self, oid: int, tid: int) -> int | None:
         """Return the first transaction above `tid` that changed this object, or None."""

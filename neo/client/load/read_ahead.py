@@ -1,20 +1,22 @@
 """Read-ahead: which objects to request together with one that is not cached.
 
-Guesses come from three sources: the trail that other loads have left on the storages, neighboring
-oids, and the references of recently loaded objects.  Each source has a balance, and pauses while
-too few of its guesses are used.  Guessing takes time even if it yields nothing, so there is also a
-balance of the whole (docs/design/reads.md).
+Guesses come from four sources: the trail that other loads have left on the storages, neighboring
+oids, the references of recently loaded objects, and the cached objects that others have changed.
+Each source has a balance, and pauses while too few of its guesses are used.  Guessing takes time
+even if it yields nothing, so there is also a balance of the whole (docs/design/reads.md).
 
 Nothing here takes a lock or affects the result of a load, so a race only spoils a guess.
 """
 from array import array
 from collections import deque
 from collections.abc import Container, Iterable, Sequence
+from itertools import islice
 
 from ...cluster.records.references import references
 from ...protocol.limits import TRAIL
 from ...protocol.types import CHUNKS
-from ..cache.cache import Entry
+from ..cache.cache import AtSnapshot, Cache, Entry
+from ..cache.changes import Changes
 
 WORTH = 10              # one used object pays for this many guesses
 FIRST, LEAST, MOST = 300, -100, 1000    # a source's initial balance, and its bounds
@@ -26,6 +28,9 @@ SCAN = 4 * BLOCK        # … or, if a miss is the very oid that follows them
 NEAR = 16               # so many recent misses show whether their neighbors are worth requesting
 REFERENCES = 30         # requested with one miss …
 SEARCHED = 50           # … from among so many recently loaded objects
+CHANGED = 2 * SCAN      # changed objects that are requested together …
+COMMITS = 50            # … from among so many of the last transactions …
+CANDIDATES = 2000       # … and so many of their oids
 REMEMBERED = 20_000     # guesses whose use is still credited to their source
 
 
@@ -64,6 +69,8 @@ class ReadAhead:
 
     def __init__(self) -> None:
         self.trails, self.neighbors, self.references = Source(), Source(), Source()
+        self.changes = Source()
+        self._refreshed = 0             # the changes below this tid have been guessed
         self._guessed: dict[int, Source] = {}
         self._balance = FIRST           # of the whole; never below zero, so that it resumes at once
         self._misses = 0
@@ -101,12 +108,34 @@ class ReadAhead:
                 self._add(guesses, self.references, self._referenced(walk, cached), cached)
             walk.news = len(walk.trail) + len(guesses)
         del guesses[oid]
+        return self._remember(guesses), last
+
+    def guess_changes(self, walk: Walk, oid: int, before: int, cache: Cache,
+                      changes: Changes) -> Sequence[int]:
+        """Return the objects of which only an outdated revision is cached, to request with this
+        one.  Each change is guessed once, since all threads share the cache."""
+        if walk.used:
+            self.settle(walk)
+        self._misses += 1
+        if self.changes.balance <= 0 and not self.changes.is_due(self._misses):
+            return ()
+        changed = islice(changes.latest(self._refreshed, before, COMMITS), CANDIDATES)
+        current = AtSnapshot(cache, before)
+        outdated = [it for it in dict.fromkeys(changed)
+                    if it in cache.newest and it != oid and it not in current]
+        self._refreshed = before
+        guesses: dict[int, Source] = {}
+        self._add(guesses, self.changes, outdated[:CHANGED], ())
+        return self._remember(guesses)
+
+    def _remember(self, guesses: dict[int, Source]) -> Sequence[int]:
+        """Charge the whole for these guesses, and return their oids."""
         self._balance = max(0, self._balance - EFFORT - len(guesses))
         if guesses:
             if len(self._guessed) > REMEMBERED:
                 self._guessed = {}
             self._guessed.update(guesses)
-        return list(guesses), last
+        return list(guesses)
 
     def settle(self, walk: Walk) -> None:
         """Credit the guesses that were used since the last miss, and extend the trail."""

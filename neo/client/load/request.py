@@ -15,6 +15,7 @@ from .connections import Answer, Packets
 from .read_ahead import Walk
 
 RUNNING = ClusterState.RUNNING
+MANY_CHANGED = 3        # misses of changed objects at one snapshot, after which more are expected
 ALONE = 8               # changed objects that a thread loads at one snapshot without guesses
 
 Serves = Callable[[Peer], bool]         # whether this storage's readers can be asked
@@ -51,6 +52,11 @@ class Request:
                 walk.snapshot = self.before
                 walk.changed = 0
             walk.changed += 1
+            if walk.changed == MANY_CHANGED:
+                self.guesses = client.read_ahead.guess_changes(
+                    walk, self.oid, self.before, client.cache, client.changes)
+                if self.guesses:
+                    self.trail_of = self.oid
             if walk.changed <= ALONE:
                 return
             cached = AtSnapshot(client.cache, self.before)

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from ...client.cache.cache import Entry
+from ...client.cache.cache import Cache, Entry
+from ...client.cache.changes import Changes
 from ...client.load import read_ahead
 from ...client.load.read_ahead import BLOCK, ReadAhead, Walk
 from ...protocol.limits import TRAIL
@@ -122,3 +123,51 @@ def test_an_oid_is_found_in_a_trail_only_at_the_start_of_one() -> None:
     walk = Walk()
     walk.expected = array('q', [5 << 8, 0, 77]).tobytes()
     assert ReadAhead().guess(walk, 5, ()) == ([], 5)
+
+
+class BusySite:
+    """A cache of all objects, some of which each commit changes."""
+
+    def __init__(self) -> None:
+        self.ahead, self.walk = ReadAhead(), Walk()
+        self.cache, self.changes = Cache(10 ** 8), Changes()
+        self.tid = 1
+
+    def commit(self, oids: range) -> None:
+        self.tid += 1
+        for oid in oids:
+            self.cache.add(oid, self.tid - 1, self.tid, 0, None, b'')
+        self.changes.add(self.tid, oids)
+
+    def guess(self, oid: int, before: int = 0) -> list[int]:
+        return list(self.ahead.guess_changes(self.walk, oid, before or self.tid + 1, self.cache,
+                                             self.changes))
+
+
+def test_each_change_of_a_cached_object_is_guessed_once() -> None:
+    site = BusySite()
+    site.commit(range(5))
+    site.changes.add(site.tid, [9])                     # it was never cached
+    site.cache.add(4, site.tid, None, 0, None, b'')     # it has been loaded again
+    site.commit(range(5, 8))
+    assert site.guess(0, before=site.tid) == [1, 2, 3]
+    assert site.guess(5) == [6, 7]
+    assert site.guess(6) == []
+
+
+def test_a_large_commit_yields_one_batch() -> None:
+    site = BusySite()
+    site.commit(range(5000))
+    assert len(site.guess(0)) == read_ahead.CHANGED
+
+
+@pytest.mark.parametrize('used, batches', [(0, range(3, 6)), (20, [150])])
+def test_useless_changes_pause(used: int, batches: range) -> None:
+    site = BusySite()
+    count = 0
+    for _ in range(150):
+        site.commit(range(101))
+        guesses = site.guess(0)
+        count += bool(guesses)
+        site.walk.used += [site.cache.newest[oid] for oid in guesses[:used]]
+    assert count in batches

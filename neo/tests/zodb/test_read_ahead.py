@@ -1,6 +1,7 @@
 """Read-ahead through real readers: the round trips that cold clients need."""
 import random
 from collections.abc import Iterator
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -11,7 +12,7 @@ from zc.zlibstorage import ZlibStorage
 from ZODB.utils import p64, u64, z64
 
 from ...client.load.loads import LoadObject
-from ...client.load.request import Request
+from ...client.load.request import MANY_CHANGED, Request
 from ..counting import calls_of
 from ..daemons import Cluster, wait_for
 from .calls import commit
@@ -152,3 +153,17 @@ def test_an_object_that_was_read_ahead_follows_later_commits(site: Any) -> None:
     assert all('changed' in old.get(oid) for oid in oids[5040:5200])
     one.close()
     other.close()
+
+
+def test_objects_that_others_have_changed_come_together(site: Any) -> None:
+    cluster, oids = site
+    changed = oids[5000::31]
+    with (closing(ZODB.DB(ZlibStorage(cluster.client(server_sync=True)))) as db,
+          closing(ZODB.DB(ZlibStorage(cluster.client()))) as editor):
+        for number in range(3):
+            with editor.transaction() as connection:
+                for oid in changed:
+                    connection.get(oid)['number'] = number
+            with db.transaction() as connection, calls_of(Request.choose_reader) as waits:
+                assert {connection.get(oid)['number'] for oid in changed} == {number}
+    assert len(waits) == MANY_CHANGED
