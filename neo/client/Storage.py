@@ -188,7 +188,7 @@ class Storage(ZodbBase):
         self._current = CurrentRecords(self._history, self._reads)
         self._packing = Packer(self._access, self._history, self._log, folder.scratch)
         self._commits = Commits(self, self._access, self._ledger, compressor, retry_after_vote)
-        if retry_reservation and not read_only:
+        if not read_only:
             retries = Retries(self._access, self._commits.find, retry_reservation)
             self._access.connections.add_hooks = retries.watch
         self._blobs = Blobs(self._access, self._commits, self._reads, folder, self._log)

@@ -25,6 +25,7 @@ def statistics(session: Session) -> dict[str, Any]:
             'missed': done.reservations_missed,
             'expired': done.reservations_expired,
         },
+        'unreserved_retries': core.reservations.missed.statistics(),
         'reservation_waits': durations(done.reservation_waits),
         'bytes_written': done.written,
         'cache': core.cache.statistics(),

@@ -330,10 +330,13 @@ LOCK_PATIENCE = 30.0            # a client that blocks others and stays silent i
 VOTE_TIMEOUT = 600              # a voted transaction may be idle for so long while it blocks others
 RETRY_RESERVATION = 10.0        # a retry waits for its reservation, and holds it, so long at most
 LOSS_MEMORY = 6.0               # a later `begin()` is no retry: Zope backs off for up to 4 s
+LOSSES_BEFORE_RESERVING = 2     # in a row: many first retries win anyway, and Pyramid allows two
 # A lease is this multiple of the lost attempt's duration, plus a margin: the retry has to load what
 # others have changed, and a short attempt says little on a busy machine.
 LEASE_FACTOR = 3
 LEASE_MARGIN = 2.0
+IDLE_MARGIN = 0.5               # in place of LEASE_MARGIN, until the retry has changed something
+WITHDRAWAL_PERIOD = 3.0         # a vote that waits for leases lets others overtake it for so long
 REVOTE_PATIENCE = 15.0          # a voted transaction that is begun again waits so long for locks
 REMIND = 5.0                    # a daemon says again what it waits for after so long …
 REMIND_MAX = 600.0              # … twice as long each time, up to this

@@ -27,7 +27,7 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal, Swept,
                     Table, TableKey, Term, Text, Ticket, Tid, Time, TombstoneSegment, Trail, Trust,
                     Ttid, Undone, Unfinished, Unreached, Upstream, Uuid, Version, Vitals, VoterId)
-from .versions import NEO_2_5, NEO_2_6
+from .versions import NEO_2_5, NEO_2_6, NEO_2_7
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -405,6 +405,8 @@ class Vote:
     # Its rank, the same on all its storages.  Without a ticket, the ttid is the `sequence`.
     ticket: New(Optional(Ticket), None, since=NEO_2_6)
     is_retry: New(Bool, False, since=NEO_2_6)   # it has a reservation, and precedes other votes
+    # It must not wait for a reservation, nor a reservation for it.
+    ends_leases: New(Bool, False, since=NEO_2_7)
 
     class Answer:
         ttid: Ttid
@@ -439,6 +441,8 @@ class GaveWay:
     transaction's vote here.  The storage keeps the records, and answers again in the next round."""
     ttid: Ttid
     round: Count                    # of the answers that count from now on: 1, then 2…
+    # Give up all locks, and ask for none until a `GaveWay` without this flag.
+    withdraws: New(Bool, False, since=NEO_2_7)
 
 
 @request(code=117, route='storage -> client')
@@ -487,6 +491,14 @@ class ReservationEnded:
     """The storage has refused or revoked the reservation."""
     number: Count
     has_expired: Bool
+
+
+@packet(code=614, route='storage -> client', since=NEO_2_7)
+class Delayed:
+    """The transaction's vote waits for a reservation, so it may withdraw meanwhile: see `GaveWay`.
+    When that reservation ends, the storage sends this again with `is_delayed` false."""
+    ttid: Ttid
+    is_delayed: Bool
 
 
 @request(code=28, route='client -> master', writes=True)

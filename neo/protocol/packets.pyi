@@ -238,6 +238,7 @@ class Vote(_Packet):
     formers: tuple[int, ...] = ...
     ticket: Ticket | None = ...
     is_retry: bool = ...
+    ends_leases: bool = ...
     class Answer(_Packet):
         ttid: int
         round: int
@@ -258,6 +259,7 @@ class GiveWay(_Packet):
 class GaveWay(_Packet):
     ttid: int
     round: int
+    withdraws: bool = ...
 
 class HasVoted(_Packet):
     ttids: tuple[int, ...]
@@ -285,6 +287,10 @@ class StartLease(_Packet):
 class ReservationEnded(_Packet):
     number: int
     has_expired: bool
+
+class Delayed(_Packet):
+    ttid: int
+    is_delayed: bool
 
 class Finish(_Packet):
     ttid: int

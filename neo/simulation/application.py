@@ -187,6 +187,7 @@ class Work:
         self.paused = 0.0               # seconds, by its own will
         self.procedure = None
         self.retry = None               # the Retry whose reservation its vote takes over
+        self.ends_leases = False        # see Vote
         self.loss = None                # what to reserve after its ConflictError
         self.seconds_to_vote = inf      # since its snapshot
         self.created = set()            # new oids
@@ -377,6 +378,7 @@ class Work:
             self.procedure.flush()      # as a larger transaction would
         self._step()
         self.seconds_to_vote = self.application.world.now - self._began
+        self.procedure.ends_leases = self.ends_leases
         earlier = NO_LOSS
         if self.retry is not None:
             self.retry.pass_to(self.procedure)
@@ -384,7 +386,8 @@ class Work:
         try:
             self.procedure.vote()
         except ConflictError:
-            self.loss = loss_of(self.procedure, self.seconds_to_vote, earlier)
+            self.loss = loss_of(self.procedure, self.seconds_to_vote, earlier,
+                                lambda oid: self.resolve is not None)
             raise GaveUp from None
         except POSKeyError:
             raise GaveUp from None

@@ -109,6 +109,7 @@ class Scenario:
         self.workers = Workers(sim, self.calm, rnd)
         if not options.get('nodes') and Random('retries %s' % seed).random() < RETRYING:
             self.workers.retries = 3
+            self.workers.overtaking = Random('overtaking %s' % seed).choice([0, 0, .1])
         if aimed:
             self.workers.threads, self.workers.think = 1, .5    # few events between two ambushes
         self.operator = Operator(sim, self.calm, rnd, self._lowest) if (

@@ -3,7 +3,7 @@ from random import Random
 
 from ..client.exception import NEOStorageError, NoObject, NoRevision
 from .application import GaveUp, Work, record_of
-from .retries import WatchedRetry
+from .retries import Overtakers, WatchedRetry
 from .workloads import WORKLOADS
 
 LONGEST = 5.0                   # seconds between two transactions of a thread
@@ -28,6 +28,8 @@ class Workers:
         self.hang_voted = False                 # … when it has written something, and voted?
         self.lasting = []                       # workloads for which each client has one more
         self.retries = 0                        # of a transaction after ConflictErrors, at most
+        self.overtaking = 0.0                   # chance that a transaction's vote ends leases
+        self._overtakers = Overtakers(sim.world)
         self.saved_caches = None                # SavedCaches, if there are any
 
     @property
@@ -112,6 +114,7 @@ class Workers:
             yield from self._synchronize(application)
         workload = rnd.choice(workloads)
         work = Work(application, workload.kind, workload.resolve, self.clumsy)
+        work.ends_leases = bool(self.overtaking) and rnd.random() < self.overtaking
         choices = rnd.getstate()
 
         def repeat(retried):
@@ -129,7 +132,7 @@ class Workers:
         for _ in range(self.retries):
             if self.stopping:
                 break
-            retry = WatchedRetry(work.application, work.loss, self.calm)
+            retry = WatchedRetry(work.application, work.loss, self.calm, self._overtakers)
             work = yield from retry.run(work, repeat)
             if work.loss is None:
                 return

@@ -210,10 +210,13 @@ def vote(node, peer, packet, request_id):
     if packet.formers:
         txn = keep(node, peer, packet, txn, SUCCESSOR)
         end_transactions(node, peer.data, [it for it in packet.formers if it != txn.ttid])
-        node.leases.yield_to(txn)
     else:
         txn = keep(node, peer, packet, txn, RETRY if packet.is_retry else VOTER, packet.ticket)
+    # A client that is too old to reserve would starve behind those that do.
+    if packet.formers or packet.ends_leases or not peer.knows(Reserve):
+        node.leases.yield_to(txn)
     node.transactions.vote(txn, request_id, packet.transactions, described)
+    node.leases.report_delay(txn)
     tell(node)
 
 
@@ -236,9 +239,8 @@ def gave_way(node, peer, packet, request_id):
     if txn is not None and txn.client is peer.data and txn.tid is None and (
             packet.round > txn.round and txn.state is not RESERVED):
         txn.heard = node.now
-        node.transactions.give_way(txn, packet.round)
-        if txn.rank[0] == SUCCESSOR:
-            node.leases.yield_to(txn)       # they may have got what it has just yielded
+        node.transactions.give_way(txn, packet.round, packet.withdraws)
+        node.leases.report_delay(txn)
         tell(node)
 
 

@@ -360,8 +360,9 @@ def drain(node, peer, packet, request_id):
 
 
 def end_draining(node):
-    """Answer, if all that was voted has come to an end."""
-    if not any(txn.state in (VOTED, RESERVED) for txn in node.transactions.by_ttid.values()):
+    """Answer, if all that was voted has come to an end.  A withdrawn vote is about to return."""
+    if not any(txn.state in (VOTED, RESERVED) or txn.is_withdrawn
+               for txn in node.transactions.by_ttid.values()):
         request_id, node.drain_request = node.drain_request, None
         node.answer(node.master, request_id, Drain.Answer())
 

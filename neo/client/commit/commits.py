@@ -129,6 +129,9 @@ class Commits:
         commit = ZodbCommit(self._access, self._storage, self._compress, clock.now, metadata,
                             imposed)
         commit.at_end = []
+        # Only ZODB's connections can reserve, and they decide for themselves.  Any other caller,
+        # such as a ZEO server, would starve behind retries.
+        commit.ends_leases = True
         try:
             commit.reference = weakref.ref(transaction, partial(self._collected, id(transaction)))
         except TypeError:               # it has slots

@@ -142,13 +142,15 @@ class Part(Context):
                 client.ask(peer, Vote(
                     self.transaction.ttid, records, checks, tuple(sorted(self.oids)),
                     tuple(self.metadata), () if promise is None else promise.ttids,
-                    self.transaction.ticket, self.transaction.is_retry), self)
+                    self.transaction.ticket, self.transaction.is_retry,
+                    self.transaction.ends_leases), self)
 
     def give_way(self, client):
         self.round += 1
         self.conflicts.clear()
         self.voted = False
-        client.send(self.peer, GaveWay(self.transaction.ttid, self.round))
+        withdraws = self.transaction.withdrawal.awaited is not None
+        client.send(self.peer, GaveWay(self.transaction.ttid, self.round, withdraws))
 
     def suspend(self, trouble, until):
         """Nothing can be sent, and what was sent may be lost; what it has voted counts."""

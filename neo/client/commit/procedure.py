@@ -47,6 +47,8 @@ class Commit:
         self.imposed = imposed          # its tid, unless the primary chooses one
         self.attempts = 0               # once it is above 0, `transaction` is the current one
         self.voted = False
+        self.ends_leases = False        # see Vote
+        self.lost_on: int | None = None         # the oid of the conflict that has ended it
         self._access = access
         self._now = now
         self._beginning: Operation | None = None        # of the latest attempt
@@ -207,6 +209,7 @@ class Commit:
         operation = transaction.route_buffer(self.core)
         if operation is not DONE or transaction.buffer:
             return operation
+        transaction.ends_leases = self.ends_leases
         return self.core.vote(transaction, self.metadata)
 
     def _resolve(self, conflict: Unresolved, resolved: set[tuple[int, int]]) -> None:
@@ -259,6 +262,7 @@ class Commit:
 
     def _give_up(self, conflict: Unresolved) -> None:
         """Count the conflict, and let the application's retry see the commit that caused it."""
+        self.lost_on = conflict.oid
         with suppress(NEOStorageError):
             self.session.call(self.core.not_resolved, self.transaction, conflict.oid)
         self._access.prepare_retry(conflict.serial)

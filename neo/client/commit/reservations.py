@@ -1,15 +1,21 @@
 """The reservations of retries, as the client's core acquires and releases them
 (docs/design/retries.md)."""
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import NamedTuple, Protocol
 
 from ...cluster.nodes.node import Peer, handles
+from ...protocol.limits import IDLE_MARGIN, LEASE_FACTOR
 from ...protocol.packets import Abort, GaveWay, ReservationEnded, Reserve, Reserved, StartLease
 from ...protocol.types import MAX_ID, ClusterState, NodeKind, Record, Ticket
+from ...protocol.versions import NEO_2_6, NEO_2_7
 from ..core.metrics_and_slow_log import Metered
 from ..core.operation import Operation
 from ..core.wait_timeout import Waiter
+from .missed_reservations import MissedReservations, Obstacle, Reason
 from .tickets import FIRST, Tickets
+
+IDLE = 'idle retry '            # timer name, followed by the number of a reservation
 
 
 class Loss(NamedTuple):
@@ -18,6 +24,9 @@ class Loss(NamedTuple):
     writes: frozenset[int]
     checks: frozenset[int]
     seconds: float
+    attempts: int = 1                           # lost in a row
+    merging: frozenset[int] = frozenset()       # written too, but not worth reserving
+    obstacle: Obstacle | None = None            # to any reservation for its retries
 
     @property
     def size(self) -> int:
@@ -38,6 +47,11 @@ class Reservation(Operation):
         super().__init__()
         self.loss = loss
         self.cap = cap
+        self.obstacle = loss.obstacle           # why this retry cannot reserve, whenever it asks
+        if cap and loss.seconds > cap:
+            self.obstacle = Obstacle(Reason.TOO_LONG)
+        self.has_other_databases = False        # which the retry may read
+        self.is_idle: Callable[[], bool] = lambda: False        # called in any thread
         self.is_held = False
         self._number = 0
         self._ticket = FIRST
@@ -46,14 +60,18 @@ class Reservation(Operation):
 
     def resume(self, client: Reserver) -> None:
         self.since = client.now
-        if client.phase != ClusterState.RUNNING or client.table.read_only:
-            self.release(client)
+        if not _accepts_commits(client):
+            self.miss(client, Obstacle(Reason.UNAVAILABLE))
+            return
+        self.obstacle = self._obstacle_on(client)
+        if self.obstacle is not None:
+            self.miss(client, self.obstacle)
             return
         writes = _by_storage(client, self.loss.writes)
         checks = _by_storage(client, self.loss.checks)
         peers = list(writes | checks)
-        if not peers or _has_older_storage(client):
-            self.release(client)
+        if not peers:
+            self.miss(client, Obstacle(Reason.UNAVAILABLE))
             return
         self._number = client.reservations.add(self)
         self._ticket = client.tickets.draw(client.now)
@@ -64,6 +82,18 @@ class Reservation(Operation):
                 self._number, self._ticket, tuple(writes.get(peer, ())),
                 tuple(checks.get(peer, ())), _milliseconds(self.loss.seconds),
                 _milliseconds(self.cap)))
+
+    def _obstacle_on(self, client: Reserver) -> Obstacle | None:
+        """Return the obstacle that remains, given the releases of the storages."""
+        oldest = _oldest_storage(client)
+        if oldest >= NEO_2_7:
+            return self.obstacle
+        # NEO 2.5 has no tickets.  NEO 2.6 lets a lease wait for a commit to several databases.
+        if oldest < NEO_2_6 or self.has_other_databases:
+            return self.obstacle or Obstacle(Reason.OLDER_STORAGE)
+        if self.obstacle is not None and self.obstacle.reason is Reason.OTHER_DATA_MANAGER:
+            return None         # NEO 2.6 would let it starve behind the leases of others
+        return self.obstacle
 
     def granted(self, client: Reserver, peer: Peer, round: int) -> None:
         if self._rounds.get(peer) == round:
@@ -85,7 +115,7 @@ class Reservation(Operation):
         if self._rounds:
             self._start_if_granted(client)
         else:
-            self.release(client)
+            self.miss(client, Obstacle(Reason.UNAVAILABLE))
 
     def _start_if_granted(self, client: Reserver) -> None:
         if self._awaited or self.is_held:
@@ -93,17 +123,27 @@ class Reservation(Operation):
         self.is_held = True
         for peer in self._rounds:
             client.send(peer, StartLease(self._number))
+        due = client.now + LEASE_FACTOR * self.loss.seconds + IDLE_MARGIN
+        client.set_timer(IDLE + str(self._number), due, partial(_release_if_idle, self._number))
         self.succeed(client, True)
 
     def ticket_for(self, records: Mapping[int, Record], checks: Iterable[int]) -> Ticket:
         """Return the ticket of the retry's commit.  If that needs only what is reserved, it must
         also precede older retries, which may be waiting for objects that they did not reserve."""
         loss = self.loss
-        if not loss.writes.issuperset(existing_oids(records)):
+        if not (loss.writes | loss.merging).issuperset(existing_oids(records)):
             return self._ticket
         if not (loss.writes | loss.checks).issuperset(checks):
             return self._ticket
         return FIRST
+
+    def miss(self, client: Reserver, obstacle: Obstacle) -> None:
+        """Let the retry continue without the reservation, and record why."""
+        if self.done:                   # it had been granted
+            client.reservations.missed.add(client, obstacle)
+        else:
+            count_missed(client, obstacle)
+        self.release(client)
 
     def release(self, client: Reserver) -> None:
         """End the reservation, or the wait for it.  This may be repeated."""
@@ -121,8 +161,6 @@ class Reservation(Operation):
     def finished(self, client: Reserver) -> None:
         if self.result:
             client.activity.reservations_granted += 1
-        else:
-            client.activity.reservations_missed += 1
         if not self._number:
             return
         seconds = client.now - self.since
@@ -136,7 +174,7 @@ class Reservation(Operation):
         return self.cap
 
     def expired(self, client: Reserver) -> None:
-        self.release(client)
+        self.miss(client, Obstacle(Reason.TIMEOUT))
 
     def waits_for(self, client: Reserver) -> str:
         storages = client.links.describe(sorted(peer.id for peer in self._awaited))
@@ -148,6 +186,7 @@ class Reservations:
 
     def __init__(self) -> None:
         self.open: dict[int, Reservation] = {}
+        self.missed = MissedReservations()
         self._last_number = 0
 
     def add(self, reservation: Reservation) -> int:
@@ -159,10 +198,27 @@ class Reservations:
         """Adapt to a new table, or to the loss of a storage or the primary."""
         for reservation in list(self.open.values()):
             # A switchover waits for the running commits, and the retry waits for the switchover.
-            if client.phase != ClusterState.RUNNING or client.table.read_only:
-                reservation.release(client)
-            else:
+            if _accepts_commits(client):
                 reservation.drop_lost_storages(client)
+            else:
+                reservation.miss(client, Obstacle(Reason.UNAVAILABLE))
+
+
+def count_missed(client: Reserver, obstacle: Obstacle) -> None:
+    """Record a retry that gets no reservation."""
+    client.activity.reservations_missed += 1
+    client.reservations.missed.add(client, obstacle)
+
+
+def _release_if_idle(number: int, client: Reserver) -> None:
+    """A thread that has still changed nothing is not retrying: it may be polling, or pausing."""
+    reservation = client.reservations.open.get(number)
+    if reservation is not None and reservation.is_idle():
+        reservation.miss(client, Obstacle(Reason.IDLE))
+
+
+def _accepts_commits(client: Reserver) -> bool:
+    return client.phase == ClusterState.RUNNING and not client.table.read_only
 
 
 def existing_oids(records: Mapping[int, Record]) -> list[int]:
@@ -170,11 +226,11 @@ def existing_oids(records: Mapping[int, Record]) -> list[int]:
     return [oid for oid, record in records.items() if record.base]
 
 
-def _has_older_storage(client: Reserver) -> bool:
-    """Return whether the retry's vote may have to go without a ticket, and so could not take over
-    the locks.  It also goes to the storages of new objects, and to copies that are catching up."""
+def _oldest_storage(client: Reserver) -> int:
+    """Return the lowest protocol version of all connected storages.  The retry's vote also goes to
+    the storages of new objects, and to copies that are catching up."""
     peers = map(client.links.reach, client.table.storages())
-    return any(peer is not None and not peer.knows(Reserve) for peer in peers)
+    return min((peer.version for peer in peers if peer is not None), default=NEO_2_7)
 
 
 def _by_storage(client: Reserver, oids: Iterable[int]) -> dict[Peer, list[int]]:
@@ -205,10 +261,14 @@ def reservation_ended(client: Reserver, peer: Peer, packet: ReservationEnded,
     reservation = client.reservations.open.get(packet.number)
     if reservation is None:
         return
-    if packet.has_expired and reservation.is_held:
+    if not packet.has_expired:
+        reservation.miss(client, Obstacle(Reason.REVOKED))
+    elif not reservation.is_held:
+        reservation.miss(client, Obstacle(Reason.TIMEOUT))
+    else:
         client.activity.reservations_expired += 1
         seconds = client.now - reservation.since
         if seconds >= client.slow.after:
             client.slow.reservation(client, reservation.loss.size, seconds,
                                     'expired before the retry voted: see retry-reservation')
-    reservation.release(client)
+        reservation.release(client)

@@ -1,53 +1,73 @@
-"""The procedure of a retry after a ConflictError: reserve, take a snapshot, commit, release
-(docs/design/retries.md).  Applications and the simulation both run this code."""
+"""The procedure of a retry after a ConflictError: whether and what to reserve, and the steps to
+reserve, take a snapshot, commit and release (docs/design/retries.md).  Applications and the
+simulation both run this code."""
+from collections.abc import Callable
 from contextlib import suppress
 
-from ...protocol.limits import RESERVED_OBJECTS
+from ...protocol.limits import LOSSES_BEFORE_RESERVING, RESERVED_OBJECTS
 from ...protocol.types import MAX_ID
 from ..exception import NEOStorageError
 from ..session.access import Access
+from .missed_reservations import Obstacle, Reason
 from .procedure import Commit
 from .reservations import Loss, Reservation, existing_oids
 
-NO_LOSS = Loss(frozenset(), frozenset(), 0.0)
+NO_LOSS = Loss(frozenset(), frozenset(), 0.0, attempts=0)
 
 
-def loss_of(commit: Commit, seconds: float, earlier: Loss = NO_LOSS) -> Loss:
+def loss_of(commit: Commit, seconds: float, earlier: Loss, merges: Callable[[int], bool],
+            obstacle: Obstacle | None = None) -> Loss:
     """Add a commit whose vote has failed, `seconds` after its snapshot, to the `earlier` losses.
-    The result is empty if it would be too large to reserve."""
+    `merges(oid)` says whether conflicts on that object are expected to be resolved."""
     transaction = commit.transaction
-    writes = earlier.writes.union(existing_oids(transaction.records))
+    attempts = earlier.attempts + 1
+    written = earlier.merging.union(existing_oids(transaction.records))
+    touched = written.union(transaction.checks, earlier.writes, earlier.checks)
+    if len(touched) > RESERVED_OBJECTS:
+        return NO_LOSS._replace(attempts=attempts, obstacle=Obstacle(Reason.TOO_LARGE))
+    merging = frozenset(oid for oid in written - earlier.writes
+                        if oid != commit.lost_on and (oid in earlier.merging or merges(oid)))
+    writes = earlier.writes | (written - merging)
     checks = earlier.checks.union(transaction.checks) - writes
-    loss = Loss(writes, checks, seconds)
-    if loss.size > RESERVED_OBJECTS:
-        return NO_LOSS
-    return loss
+    return Loss(writes, checks, seconds, attempts, merging, obstacle or earlier.obstacle)
 
 
 class Retry:
-    """The attempt that follows a loss.  It reserves for `cap` seconds at most."""
+    """The attempt that follows a loss.  It reserves for `cap` seconds at most; with 0, never."""
 
     def __init__(self, access: Access, loss: Loss, cap: float) -> None:
         self.loss = loss
-        self.reservation = Reservation(loss if loss.seconds <= cap else NO_LOSS, cap)
+        self.reservation = Reservation(loss, cap)
         self.access = access
         self._session = access.current()
 
+    @property
+    def is_due(self) -> bool:
+        """Return whether it is time to reserve.  Many first retries win without that."""
+        return bool(self.reservation.cap) and self.loss.attempts >= LOSSES_BEFORE_RESERVING
+
     def reserve(self) -> None:
-        """Wait for the reservation, and let the next snapshot include the commits before it."""
+        """If it is due, wait for the reservation, and let the next snapshot include the commits
+        before it."""
+        if not self.is_due:
+            return
         session = self._session
         with suppress(NEOStorageError):
             session.run(session.core.attempt, self.reservation)
-            self.access.prepare_retry(MAX_ID)
+            if self.reservation.result:
+                self.access.prepare_retry(MAX_ID)
 
     def pass_to(self, commit: Commit) -> None:
-        """Let the vote of this commit take over the reserved locks."""
+        """Let the vote of this commit take over the reserved locks.  If it cannot have any, it
+        would lose to every other retry for which it waits."""
         if commit.session is self._session:
             commit.transaction.reservation = self.reservation
+        if self.reservation.obstacle is not None or not self.reservation.cap:
+            commit.ends_leases = True
 
     def release(self) -> None:
         """End the reservation.  If that fails, the end of the session or of the lease does it."""
         session = self._session
-        if session is self.access.session:
+        if self.is_due and session is self.access.session:
             with suppress(NEOStorageError):
                 session.call(self.reservation.release, session.core)

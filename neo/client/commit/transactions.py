@@ -12,7 +12,7 @@ from ...cluster.nodes.node import Peer, handles
 from ...cluster.table.partition_table import read_only_text
 from ...protocol import limits
 from ...protocol.checksum import for_neo_2_2
-from ...protocol.packets import Conflict, DoesWait, Error, GiveWay, Vote
+from ...protocol.packets import Conflict, Delayed, DoesWait, Error, GiveWay, Vote
 from ...protocol.types import (Ballot, Imported, Metadata, NodeKind, ObjectSerial, Record, Spent,
                                Ticket)
 from ...protocol.versions import NEO_2_3, NEO_2_6
@@ -28,6 +28,7 @@ from .part import RECORD_OVERHEAD, Part, pointer, size_of
 from .promises import Promise, Promiser
 from .reservations import Reservation, Reserver
 from .states import ENDED, FINISHING, MAY_BECOME, OPEN, VOTED, VOTING, TransactionState
+from .withdrawal import Withdrawal
 from .write_routing import Routing
 
 Description = tuple[str, bytes, bytes, bytes]   # status, user, description, extension
@@ -91,6 +92,8 @@ class Transaction:
         self.is_ranked = False          # the next two are fixed: see Vote
         self.ticket: Ticket | None = None
         self.is_retry = False
+        self.ends_leases = False
+        self.withdrawal = Withdrawal()
         self.abandoned = False          # the application has called abort
         self.parts: dict[str, Part] = {}        # by storage
         self.without: tuple[str, ...] = ()      # storages that have failed, and are not needed
@@ -468,6 +471,7 @@ class Transaction:
         self.parts = {}
         self.operation = None
         self.importing = None
+        self.withdrawal.awaited = None
 
 
 class Waiting(Operation):
@@ -487,6 +491,7 @@ class Waiting(Operation):
 
     def look(self, client: Committer) -> None:
         outages.check_silent(client, self.transaction)
+        self.transaction.withdrawal.review(client, self.transaction)
         if self.transaction.promise is not None and self.transaction.state == VOTING:
             self._check_second_vote(client)
 
@@ -565,6 +570,17 @@ def asked_to_give_way(client: Committer, peer: Peer, packet: GiveWay, request_id
         transaction.give_way(client, part)
     elif reservation := client.reservations.open.get(packet.ttid):
         reservation.give_way(client, peer)
+
+
+@handles(Delayed, sender=NodeKind.STORAGE)
+def delayed(client: Committer, peer: Peer, packet: Delayed, request_id: int) -> None:
+    transaction, part = client.part_of(packet.ttid, peer)
+    if part is None:
+        return
+    if packet.is_delayed:
+        transaction.withdrawal.begin(client, transaction, part)
+    elif transaction.withdrawal.awaited is part:
+        transaction.withdrawal.end(client, transaction)
 
 
 @handles(DoesWait, sender=NodeKind.STORAGE)

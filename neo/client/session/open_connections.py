@@ -145,11 +145,6 @@ def connection_of(instance: Any) -> Any:
     return weak and weak()
 
 
-def is_watched(connection: Any) -> bool:
-    """Return whether this connection writes to a NEO cluster."""
-    return hasattr(connection._normal_storage, '_neo_connection')
-
-
 def _is_orphan(instance: Any) -> bool:
     weak = vars(instance).get('_neo_connection')
     return weak is not None and weak() is None

@@ -7,72 +7,86 @@ a lock.
 import _thread
 import sys
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from itertools import chain
 from types import FrameType
-from typing import Any, NamedTuple
+from typing import Any
 from weakref import ref
 
 from transaction import TransactionManager
-from ZODB.Connection import Connection
+from transaction._transaction import Status
 from ZODB.POSException import ConflictError
 
 from ...protocol.limits import LOSS_MEMORY
 from ...runtime.system import clock
+from ..commit.missed_reservations import Obstacle, Reason
 from ..commit.procedure import Commit
-from ..commit.reservations import Loss
+from ..commit.reservations import Loss, count_missed
 from ..commit.reserving import NO_LOSS, Retry, loss_of
+from ..exception import NEOStorageError
+from . import participants
 from .access import Access
-from .open_connections import connection_of, is_watched
+from .open_connections import connection_of
 
-# By thread or greenlet, for all storages of this process: each has one reservation at most.
-_holders: dict[int, 'ThreadRetry'] = {}
+NESTED_COMMIT = Obstacle(Reason.NESTED_COMMIT)
+
+# By thread or greenlet, for all storages of this process: each has one retry at most.
+_running: dict[int, 'ThreadRetry'] = {}
 
 
 def release_before_waiting(commit: Commit | None = None) -> None:
-    """Release this thread's reservation, unless `commit` takes it over.  Whoever has the locks that
-    the thread is about to wait for may be waiting for the reservation."""
-    if not _holders:
+    """Release this thread's reservation, unless `commit` takes it over.  The thread may be about to
+    wait for it, or for a transaction that waits for it."""
+    if not _running:
         return
-    retry = _holders.get(_thread.get_ident())
+    retry = _running.get(_thread.get_ident())
     if retry is None:
         return
     if commit and commit.attempts and commit.transaction.reservation is retry.reservation:
         return
+    retry.reservation.obstacle = NESTED_COMMIT
     retry.release()
 
 
 class ThreadRetry(Retry):
-    """A Retry that belongs to the current thread.  It is a synchronizer of its transaction."""
+    """A Retry that belongs to the current thread, and to the transaction of `manager`."""
 
-    def __init__(self, access: Access, loss: Loss, cap: float) -> None:
+    def __init__(self, access: Access, loss: Loss, cap: float, manager: Any) -> None:
         super().__init__(access, loss, cap)
-        # Returns its transaction manager, if known.  A strong reference would keep an abandoned
-        # connection alive, whose snapshot holds up automatic packs.
+        # A strong reference would keep an abandoned connection alive, whose snapshot holds up
+        # automatic packs.
         self.manager: Callable[[], Any] = lambda: None
+        if manager is not None:
+            self.manager = ref(manager)
+            self.reservation.is_idle = partial(_has_changed_nothing, self.manager)
+        self.has_begun = False          # it has had its chance to reserve
         self._thread = _thread.get_ident()
         release_before_waiting()
-        _holders[self._thread] = self
+        _running[self._thread] = self
 
     def release(self) -> None:
         super().release()
-        if _holders.get(self._thread) is self:
-            _holders.pop(self._thread, None)
-
-    def beforeCompletion(self, transaction: Any) -> None:
-        """Release it if another kind of storage takes part, which may wait even in `tpc_begin`."""
-        for resource in transaction._resources:
-            if isinstance(resource, Connection) and not is_watched(resource):
-                self.release()
-
-    def newTransaction(self, transaction: Any) -> None:
-        pass
-
-    def afterCompletion(self, transaction: Any) -> None:
-        pass
+        if _running.get(self._thread) is self:
+            _running.pop(self._thread, None)
 
 
-class RecentLoss(NamedTuple):
+def _has_changed_nothing(manager: Callable[[], Any]) -> bool:
+    return not participants.data_managers(manager())
+
+
+@dataclass
+class RecentLoss:
     loss: Loss
     until: float
+    awaits_retry: bool = True           # the thread has neither begun nor committed since
+
+    def is_repeated_by(self, commit: Commit) -> bool:
+        loss = self.loss
+        transaction = commit.transaction
+        oids = chain(transaction.records, (record.oid for record in transaction.buffer))
+        return any(oid in loss.writes or oid in loss.merging for oid in oids)
 
 
 class Retries:
@@ -93,29 +107,40 @@ class Retries:
         return hooks.transaction_ended
 
     def remember(self, loss: Loss) -> None:
-        self._forget_old_losses()
         self.losses[_thread.get_ident()] = RecentLoss(loss, clock.now() + LOSS_MEMORY)
 
-    def take(self) -> ThreadRetry | None:
-        """Return a retry if this thread has just lost.  That uses up the loss."""
-        self._forget_old_losses()
-        recent = self.losses.pop(_thread.get_ident(), None)
-        if recent is None:
+    def forget(self) -> None:
+        self.losses.pop(_thread.get_ident(), None)
+
+    def recent_loss(self) -> RecentLoss | None:
+        """Return this thread's last loss, unless it is old."""
+        if not self.losses:
             return None
-        return ThreadRetry(self._access, recent.loss, self._cap)
-
-    def held_for(self, manager: Any) -> ThreadRetry | None:
-        """Return the retry that any connection to this storage holds for the manager."""
-        retry = _holders.get(_thread.get_ident())
-        if retry is not None and retry.manager() is manager and retry.access is self._access:
-            return retry
-        return None
-
-    def _forget_old_losses(self) -> None:
         now = clock.now()
         for thread, recent in self.losses.copy().items():
             if recent.until < now:
                 self.losses.pop(thread, None)
+        return self.losses.get(_thread.get_ident())
+
+    def take(self, manager: Any) -> ThreadRetry | None:
+        """Return a retry if this thread has just lost.  There is one for each loss."""
+        recent = self.recent_loss()
+        if recent is None or not recent.awaits_retry:
+            return None
+        recent.awaits_retry = False
+        return ThreadRetry(self._access, recent.loss, self._cap, manager)
+
+    def running_for(self, manager: Any) -> ThreadRetry | None:
+        """Return the retry that any connection to this storage has begun for the manager."""
+        retry = _running.get(_thread.get_ident())
+        if retry is not None and retry.manager() is manager and retry.access is self._access:
+            return retry
+        return None
+
+    def count_unrecognized(self, commit: Commit) -> None:
+        if self._cap:
+            with suppress(NEOStorageError):
+                commit.session.call(count_missed, commit.core, Obstacle(Reason.NO_BEGIN))
 
 
 class InstanceHooks:
@@ -131,67 +156,82 @@ class InstanceHooks:
         self._may_begin_again = False
 
     def sync(self, force: bool = True) -> None:
-        if force and self._retries.losses and self._retry is None:
-            self._reserve()
+        if force and self._retry is None and self._retries.losses:
+            self._retry = self._retries.take(self._manager())
+            self._may_begin_again = True
+        if force and self._retry is not None and not self._retry.has_begun:
+            self._begin_retry(self._retry)
         self._sync(force)
         self._began = clock.now()
 
-    def _reserve(self) -> None:
-        retry = self._retry = self._retries.take()
-        if retry is None:
+    def _begin_retry(self, retry: ThreadRetry) -> None:
+        connection = connection_of(self._instance)
+        others = participants.connections_to_other_databases(connection)
+        if others and not _is_called_from(TransactionManager.begin):
+            # This connection is being opened within a transaction, which may have read the others.
+            # Their snapshots must not age during a wait.  A `begin()` may still follow.
             return
+        retry.has_begun = True
+        retry.reservation.has_other_databases = bool(others) or participants.has_mounts(connection)
         try:
-            self._may_begin_again = True
-            manager = self._manager()
-            if manager is not None:
-                retry.manager = ref(manager)
-                manager.registerSynch(retry)            # by a weak reference
             retry.reserve()
+            if retry.is_due:
+                for other in others:
+                    other.newTransaction(None)      # `begin()` may have called it before the wait
         except BaseException:
             retry.release()
             raise
 
     def tpc_vote(self, transaction: object) -> Any:
-        seconds = clock.now() - self._began
-        retry = self._retry
-        if retry is None and _holders:
-            retry = self._retries.held_for(self._manager())
-        if retry is not None and (commit := self._commit_of(transaction)):
-            retry.pass_to(commit)
-        try:
-            return self._tpc_vote(transaction)
-        except ConflictError:
-            if self._waits_for_another_database():
-                self._retries.remember(NO_LOSS)
-            elif commit := self._commit_of(transaction):
-                earlier = NO_LOSS if retry is None else retry.loss
-                self._retries.remember(loss_of(commit, seconds, earlier))
-            raise
-
-    def _manager(self) -> Any:
-        return getattr(connection_of(self._instance), 'transaction_manager', None)
-
-    def _waits_for_another_database(self) -> bool:
-        """Return whether a retry of this transaction would release its reservation before its
-        vote.  It would delay other writers, and then lose to them."""
-        transaction = getattr(self._manager(), '_txn', None)
-        if transaction is None:
-            return False
-        own_key = connection_of(self._instance).sortKey()
-        for resource in transaction._resources:
-            if not isinstance(resource, Connection):
-                continue
-            if not is_watched(resource) or resource.sortKey() < own_key:
-                return True
-        return False
-
-    def _commit_of(self, transaction: object) -> Commit | None:
         commit = self._retries.find_commit(transaction)
         if commit is None or not commit.attempts:
-            return None
-        return commit
+            return self._tpc_vote(transaction)
+        seconds = clock.now() - self._began
+        connection = connection_of(self._instance)
+        obstacle = participants.other_participant(connection)
+        # Other transactions may be waiting for the locks that this one holds elsewhere.
+        commit.ends_leases = obstacle is not None
+        recent = self._retries.recent_loss()
+        is_repeated = recent is not None and recent.is_repeated_by(commit)
+        earlier = NO_LOSS
+        if retry := self._running_retry():
+            self._pass_on(retry, commit)
+            earlier = retry.loss
+            if obstacle is None and retry.reservation.obstacle == NESTED_COMMIT:
+                obstacle = NESTED_COMMIT
+        elif recent is not None and (is_repeated or recent.awaits_retry):
+            # No `begin()` has announced this retry, so it can never reserve.
+            commit.ends_leases = True
+            self._retries.count_unrecognized(commit)
+        try:
+            resolved = self._tpc_vote(transaction)
+        except ConflictError:
+            merges = partial(participants.resolves_conflicts, connection)
+            self._retries.remember(loss_of(commit, seconds, earlier, merges, obstacle))
+            raise
+        if is_repeated:
+            self._retries.forget()
+        return resolved
+
+    def _running_retry(self) -> ThreadRetry | None:
+        if self._retry is None and _running:
+            return self._retries.running_for(self._manager())
+        return self._retry
+
+    def _pass_on(self, retry: ThreadRetry, commit: Commit) -> None:
+        if not retry.has_begun:
+            retry.has_begun = True
+            retry.reservation.obstacle = Obstacle(Reason.OTHER_DATABASE, 'opened earlier')
+            retry.reserve()             # which only counts it
+        retry.pass_to(commit)
+
+    def _manager(self) -> Any:
+        return participants.manager_of(connection_of(self._instance))
 
     def transaction_ended(self) -> None:
+        recent = self._retries.recent_loss()
+        if recent is not None and self._has_committed():
+            recent.awaits_retry = False
         retry = self._retry
         if retry is None:
             return
@@ -203,6 +243,10 @@ class InstanceHooks:
             return
         retry.release()
         self._retry = None
+
+    def _has_committed(self) -> bool:
+        transaction = participants.transaction_of(self._manager())
+        return transaction is not None and transaction.status == Status.COMMITTED
 
 
 def _is_called_from(function: Any) -> bool:

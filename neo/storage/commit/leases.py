@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from math import inf
 
 from ...protocol import limits
-from ...protocol.packets import ReservationEnded, Reserve
+from ...protocol.packets import Delayed, ReservationEnded, Reserve
 from ..base import Client, StorageBase
-from .transaction import LEASED, VOTER, Transaction, rank_of
+from .transaction import ENDED, LEASED, VOTER, Transaction, rank_of
 from .transactions import Transactions
 
 LEASE = 'lease'                 # timer
@@ -18,7 +18,7 @@ LEASE = 'lease'                 # timer
 class Lease(Transaction):
     """Its `ttid` is a number that only its client knows it by."""
 
-    __slots__ = 'seconds', 'deadline', 'has_started'
+    __slots__ = 'seconds', 'deadline', 'has_started', 'delayed'
 
     def __init__(self, client: Client, packet: Reserve, seconds: float, deadline: float) -> None:
         super().__init__(packet.number, client)
@@ -29,6 +29,21 @@ class Lease(Transaction):
         self.seconds = seconds          # from the moment when all storages have granted it
         self.deadline = deadline
         self.has_started = False
+        self.delayed: dict[Transaction, None] = {}      # those that are to be notified of its end
+
+    def excludes(self, txn: Transaction) -> bool:
+        """Return whether both want an object, and at least one of them wants to write it."""
+        written = self.writes.keys()
+        return not (written.isdisjoint(txn.writes.keys())
+                    and written.isdisjoint(txn.checks.keys())
+                    and self.checks.keys().isdisjoint(txn.writes.keys()))
+
+    def delays(self, txn: Transaction) -> bool:
+        """Return whether the transaction waits for a lock that this lease will not yield."""
+        if not self.has_started and txn.rank < self.rank:
+            return False
+        return any(oid in self.writes or oid in self.checks and oid in txn.writes
+                   for oid in txn.waiting)
 
 
 class Leases:
@@ -52,6 +67,8 @@ class Leases:
         lease = Lease(client, packet, seconds, self._node.now + cap)
         if duration > cap or not self._has_room_for(lease):
             return False
+        if any(txn.ends_leases and lease.excludes(txn) for txn in self._open_transactions()):
+            return False
         self.by_client.setdefault(client, {})[lease.ttid] = lease
         self._transactions.begin_lease(lease)
         self._wake_at(lease.deadline)
@@ -71,6 +88,8 @@ class Leases:
             lease.has_started = True
             lease.deadline = self._node.now + lease.seconds
             self._wake_at(lease.deadline)
+            for txn in self._open_transactions():
+                self.report_delay(txn)
 
     def release(self, client: Client, numbers: Iterable[int]) -> None:
         for number in numbers:
@@ -81,11 +100,27 @@ class Leases:
     def release_all(self, client: Client) -> None:
         self.release(client, list(self.by_client.get(client, ())))
 
-    def yield_to(self, successor: Transaction) -> None:
-        """Revoke the leases that would delay a transaction whose vote was a promise."""
+    def yield_to(self, txn: Transaction) -> None:
+        """Revoke the leases in the way of a vote that `ends_leases`.  `add` refuses later ones."""
+        txn.ends_leases = True
         for lease in self._all():
-            if not successor.waiting.isdisjoint(lease.oids()):
+            if lease.excludes(txn):
                 self._revoke(lease)
+
+    def report_delay(self, txn: Transaction) -> None:
+        """Notify the client of an ordinary vote if that waits for a lease, so it can withdraw."""
+        if not txn.waiting or not self.by_client or txn.rank[0] != VOTER:
+            return
+        peer = txn.client.peer
+        if txn.state is LEASED or txn.is_withdrawn or peer is None or not peer.knows(Delayed):
+            return
+        if txn.imposed:                 # imports keep their order
+            return
+        for lease in self._all():
+            if lease.delays(txn):
+                lease.delayed[txn] = None
+                self._node.send(peer, Delayed(txn.ttid, True))
+                return
 
     def revoke_all(self) -> None:
         for lease in self._all():
@@ -114,6 +149,10 @@ class Leases:
     def _all(self) -> list[Lease]:
         return [lease for leases in self.by_client.values() for lease in leases.values()]
 
+    def _open_transactions(self) -> Iterable[Transaction]:
+        transactions: Iterable[Transaction] = self._transactions.by_ttid.values()
+        return transactions
+
     def _revoke(self, lease: Lease, has_expired: bool = False) -> None:
         self._end(lease)
         self._node.send(lease.client.peer, ReservationEnded(lease.ttid, has_expired))
@@ -124,3 +163,6 @@ class Leases:
         if not leases:
             del self.by_client[lease.client]
         self._transactions.end_lease(lease)
+        for txn in lease.delayed:
+            if txn.state is not ENDED and txn.client.peer is not None:
+                self._node.send(txn.client.peer, Delayed(txn.ttid, False))

@@ -47,7 +47,8 @@ class Transaction:
                  'waiting', 'conflicts', 'trouble', 'vote', 'metadata', 'described', 'imposed',
                  'in_engine',
                  'first', 'tid', 'rows', 'asked', 'heard', 'blocks_since', 'wanted_since',
-                 'questioned', 'blind', 'behind', 'lock_asked', 'rank')
+                 'questioned', 'blind', 'behind', 'lock_asked', 'rank', 'ends_leases',
+                 'is_withdrawn')
 
     def __init__(self, ttid, client, precedence=WRITER, ticket=None):
         self.ttid = ttid
@@ -77,6 +78,8 @@ class Transaction:
         self.questioned = False     # its client was asked what it waits for
         self.behind = None          # id of the client for whose lock it had to wait, last
         self.lock_asked = 0.0       # when the primary has asked for its lock
+        self.ends_leases = False    # see Vote
+        self.is_withdrawn = False   # it is in no queue, and all its oids are in `waiting`
         self.blind = NONE           # rows in which its locks were not compared with anything
 
     def __repr__(self):

@@ -192,7 +192,10 @@ class Transactions:
         return pended
 
     def _take(self, txn, oid, shared):
-        if self.locks.take(oid, txn, shared):
+        if txn.is_withdrawn:
+            txn.waiting.add(oid)
+            txn.conflicts.pop(oid, None)
+        elif self.locks.take(oid, txn, shared):
             self._compare(txn, oid)
         else:
             txn.waiting.add(oid)
@@ -255,12 +258,16 @@ class Transactions:
         for txn in [txn for txn in self.by_ttid.values() if txn.imposed]:
             self._end_vote(txn)
 
-    def give_way(self, txn, round):
-        """What others wait for is asked for anew, and a vote that was given is undone."""
+    def give_way(self, txn, round, withdraws=False):
+        """What others wait for is asked for anew, and a vote that was given is undone.  One that
+        `withdraws` gives up all its locks, until it gives way without that."""
         txn.round = round
         if txn.state is VOTED:
             txn.become(OPEN)
         wanted = self.locks.contended.keys()
+        if withdraws or txn.is_withdrawn:
+            wanted = set(txn.oids())
+        txn.is_withdrawn = withdraws
         written, checked = sorted(wanted & txn.writes.keys()), sorted(wanted & txn.checks.keys())
         txn.waiting.clear()
         for oid in written + checked:

@@ -24,10 +24,11 @@ def main() -> None:
         counter = self._p_jar.root.a
         counter['value'] += 1
         rivals.append(site.interfere())
-        rivals[0].result()
+        if len(rivals) < 3:
+            rivals[-1].result()
         return str(counter['value'])
 
     Application.edit = edit
     with Site(SimpleNamespace(client=partial(Storage, masters, name))) as site:
-        assert browser.get('/edit').text == '101'
-        assert isinstance(rivals[1].exception(), ConflictError)
+        assert browser.get('/edit').text == '201'
+        assert isinstance(rivals[2].exception(), ConflictError)

@@ -1,11 +1,13 @@
 """How the client's core draws tickets, and acquires and releases the reservation of a retry."""
 import pytest
 
+from ...client.commit.missed_reservations import Obstacle, Reason
 from ...client.commit.reservations import Loss, Reservation
 from ...client.commit.tickets import FIRST
-from ...protocol.packets import (Abort, GaveWay, GiveWay, Invalidate, ReservationEnded, Reserve,
-                                 Reserved, StartLease, Vote)
-from ...protocol.versions import NEO_2_5
+from ...protocol.limits import IDLE_MARGIN, LEASE_FACTOR, WITHDRAWAL_PERIOD
+from ...protocol.packets import (Abort, Delayed, GaveWay, GiveWay, Invalidate, ReservationEnded,
+                                 Reserve, Reserved, StartLease, Vote)
+from ...protocol.versions import NEO_2_5, NEO_2_6
 from .conversation import METADATA, begun, finishes, one_is_filled, only_hears, record
 
 LOSS = Loss(writes=frozenset({1}), checks=frozenset({2}), seconds=1.0)
@@ -111,18 +113,20 @@ def test_the_vote_is_an_ordinary_one_after_an_expiry():
     all_hear(storages, Vote, is_retry=False)
 
 
-@pytest.mark.parametrize('end', ['refused', 'late', 'primary lost'])
+@pytest.mark.parametrize('end', ['revoked', 'timeout', 'unavailable'])
 def test_the_wait_ends_without_an_error(end):
     c, _, storages = begun()
     reservation = reserve(c, storages)
-    if end == 'refused':
+    if end == 'revoked':
         storages[0].says(ReservationEnded(1, False))
-    elif end == 'late':
+    elif end == 'timeout':
         only_hears(c, *storages, seconds=CAP + 1)
     else:
         c.master.breaks()
     assert reservation.result is False
     assert not c.client.reservations.open
+    assert c.client.reservations.missed.statistics()[end] == 1
+    assert c.client.activity.reservations_missed == 1
 
 
 def test_it_continues_without_a_lost_storage():
@@ -132,3 +136,81 @@ def test_it_continues_without_a_lost_storage():
     storages[1].breaks()
     storages[0].hears(StartLease)
     assert reservation.result is True
+
+
+@pytest.mark.parametrize('reason, has_other_databases, reserves', [
+    (None, False, True),
+    (None, True, False),
+    (Reason.OTHER_DATA_MANAGER, False, True),
+    (Reason.OTHER_DATA_MANAGER, True, False),
+    (Reason.OTHER_DATABASE, False, False)])
+def test_what_is_reserved_beside_a_storage_of_2_6(reason, has_other_databases, reserves):
+    c, _, storages = begun()
+    c.client.peers[storages[1].connection].version = NEO_2_6
+    reservation = Reservation(LOSS._replace(obstacle=reason and Obstacle(reason)), CAP)
+    reservation.has_other_databases = has_other_databases
+    c.do('attempt', reservation)
+    assert are_quiet(storages) != reserves
+
+
+@pytest.mark.parametrize('is_idle', [False, True])
+def test_only_an_idle_retry_loses_its_reservation_early(is_idle):
+    c, _, storages = begun()
+    reservation = hold(c, storages)
+    reservation.is_idle = lambda: is_idle
+    only_hears(c, *storages, seconds=LEASE_FACTOR)
+    assert reservation.is_held
+    c.wait(IDLE_MARGIN + 0.1)
+    assert reservation.is_held != is_idle
+
+
+def delayed_vote():
+    """The first storage reports a lease, after the second one has voted."""
+    c, txn, storages = begun()
+    c.do('store', txn, record(1, 5))
+    operation = c.do('vote', txn, METADATA)
+    _, answer = storages[0].hears(Vote)
+    storages[1].votes()
+    return c, txn, storages, operation, answer
+
+
+def test_a_delayed_vote_withdraws_everywhere_until_the_lease_ends():
+    c, txn, storages, operation, answer = delayed_vote()
+    storages[0].says(Delayed(txn.ttid, True))
+    all_hear(storages, GaveWay, round=1, withdraws=True)
+    _, answer_again = storages[1].hears(Vote)
+    storages[1].says(Delayed(txn.ttid, True))
+    storages[1].says(Delayed(txn.ttid, False))
+    assert are_quiet(storages)
+    storages[0].says(Delayed(txn.ttid, False))
+    all_hear(storages, GaveWay, round=2, withdraws=False)
+    answer(Vote.Answer(txn.ttid, 2))
+    assert not operation.done
+    answer_again(Vote.Answer(txn.ttid, 2))
+    assert operation.result == []
+
+
+def test_it_keeps_its_place_once_it_has_waited_for_long():
+    c, txn, storages, _, _ = delayed_vote()
+    for _ in range(2):
+        storages[0].says(Delayed(txn.ttid, True))
+        storages[0].hears(GaveWay, withdraws=True)
+        only_hears(c, *storages, seconds=int(WITHDRAWAL_PERIOD) - 1)
+        storages[0].says(Delayed(txn.ttid, False))
+        storages[0].hears(GaveWay, withdraws=False)
+    storages[0].says(Delayed(txn.ttid, True))
+    assert are_quiet(storages[:1])
+
+
+def test_it_does_not_withdraw_beside_a_storage_of_2_6():
+    c, txn, storages, _, _ = delayed_vote()
+    c.client.peers[storages[1].connection].version = NEO_2_6
+    storages[0].says(Delayed(txn.ttid, True))
+    assert are_quiet(storages)
+
+
+def test_a_late_report_does_not_undo_a_vote():
+    c, txn, storages, operation, answer = delayed_vote()
+    answer(Vote.Answer(txn.ttid, 0))
+    storages[0].says(Delayed(txn.ttid, True))
+    assert operation.done and are_quiet(storages)

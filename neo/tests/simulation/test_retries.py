@@ -67,7 +67,7 @@ def uneven_cluster(older: tuple[str, ...] = (), has_wrong_clocks: bool = False) 
 
 
 def retry_of(sim: Simulation, client: str, oids: tuple[int, ...], seconds: float = LONG) -> Retry:
-    loss = Loss(frozenset(oids), frozenset(), seconds)
+    loss = Loss(frozenset(oids), frozenset(), seconds, attempts=2)
     return Retry(sim.applications[client].access, loss, RETRY_RESERVATION)
 
 
@@ -184,10 +184,11 @@ def test_a_promised_vote_precedes_reservations(sim: Simulation,
     end(sim)
     sim.run_for(3)
     assert earlier.reservation.result is False
-    later = reserve(sim, 'C3')
-    assert not later.reservation.done
+    revoked = reserve(sim, 'C3')
+    assert not revoked.reservation.done
     sim.wait(voted, seconds=2)
-    sim.run_for(.2)
+    assert revoked.reservation.result is False
+    later = reserve(sim, 'C3')
     retried = sim.do('C3', increment(sim, 'C3', later))
     sim.wait(retried, seconds=1)
     assert voted.tid < retried.tid
@@ -208,6 +209,20 @@ def test_a_retry_wins_after_the_loss_of_a_storage(sim: Simulation, storage: str)
     sim.restart(storage)
     sim.run_for(5)
     verify(sim)
+
+
+def test_a_vote_that_waits_for_a_lease_keeps_no_lock_on_another_storage() -> None:
+    with closing(uneven_cluster()) as sim:
+        retry = reserve(sim, 'C1')
+        delayed = sim.do('C2', increment(sim, 'C2', oids=(0, 1), resolve=add))
+        sim.run_for(.2)
+        other = sim.do('C3', increment(sim, 'C3', oids=(1,)))
+        sim.wait(other, seconds=1)
+        assert not delayed.done
+        retried = sim.do('C1', increment(sim, 'C1', retry))
+        sim.wait(retried, delayed, seconds=1)
+        assert other.tid < retried.tid < delayed.tid
+        verify(sim)
 
 
 @pytest.mark.parametrize('has_wrong_clocks', [False, True])
@@ -236,7 +251,7 @@ def test_nodes_of_2_5_neither_deadlock_nor_starve(older: tuple[str, ...]) -> Non
         sim.wait(*threads, seconds=RETRY_RESERVATION)
         assert [thread.error for thread in threads] == [None] * 4
         assert granted['C1'] == 0
-        assert max(granted.values()) == (10 if older == ('C1',) else 0)
+        assert any(granted.values()) == (older == ('C1',))
         verify(sim)
 
 

@@ -4,9 +4,11 @@ import pytest
 from neo.cluster.ids import first_ttid
 from neo.cluster.nodes.roles import READER
 from neo.protocol.limits import LEASE_FACTOR, LEASE_MARGIN, LOCK_PATIENCE, MAX_RESERVATIONS
-from neo.protocol.packets import (ClusterStateChanged, Drain, GiveWay, Load, RequestTerm,
-                                  ReservationEnded, Reserve, Reserved, Settle, StartLease, Vote)
+from neo.protocol.packets import (ClusterStateChanged, Conflict, Delayed, Drain, GaveWay, GiveWay,
+                                  Load, RequestTerm, ReservationEnded, Reserve, Reserved, Settle,
+                                  StartLease, Vote)
 from neo.protocol.types import ClusterState, Ticket
+from neo.protocol.versions import NEO_2_5, NEO_2_6
 
 from .script import CANDIDATE, OLD, YOUNG, Script, answer, metadata, record, table
 
@@ -175,3 +177,72 @@ def test_it_does_not_keep_what_a_waiting_promised_vote_has_yielded(script):
     script.b.give_way(YOUNG)
     script.b.abort(OLD, YOUNG + 1)
     assert answer(script.b, promised) == 1
+
+
+def speak(script, client, version):
+    script.node.peers[client.connection].version = version
+
+
+@pytest.mark.parametrize('version, fields, waits', [
+    (None, {'ends_leases': True}, False), (NEO_2_5, {}, False), (NEO_2_6, {}, True)])
+def test_who_cannot_reserve_does_not_wait(script, version, fields, waits):
+    if version:
+        speak(script, script.b, version)
+    hold(script.a)
+    assert (answer(script.b, vote(script.b, YOUNG, **fields)) is None) == waits
+    assert script.a.quiet() == waits
+
+
+@pytest.mark.parametrize('is_lease_first', [False, True])
+@pytest.mark.parametrize('written, checked, survives', [
+    ((1,), (), False), ((2,), (), False), ((), (1,), False), ((3,), (2,), True)])
+def test_no_lease_shares_an_object_with_such_a_vote(script, is_lease_first, written, checked,
+                                                    survives):
+    if is_lease_first:
+        reserve(script.a, written, checked)
+    script.b.say(Vote(YOUNG, (record(1),), ((2, 0),), (1,), (metadata(1),), ends_leases=True))
+    if not is_lease_first:
+        reserve(script.a, written, checked)
+    assert bool(script.node.leases.by_client) == survives
+
+
+def test_a_withdrawn_vote_holds_up_nobody_and_is_checked_again(script):
+    hold(script.a)
+    delayed = vote(script.b, OLD, (1, 2), ticket=EARLY)
+    assert script.b.take(Delayed) == Delayed(OLD, True)
+    script.b.say(GaveWay(OLD, 1, True))
+    script.commit(script.client('C3'), script.m, YOUNG, 100, record(2))
+    assert script.b.quiet()
+    script.a.abort(1)
+    assert script.b.take(Delayed) == Delayed(OLD, False)
+    assert answer(script.b, delayed) is None
+    script.b.give_way(OLD, 2)
+    assert list(script.b.take(Conflict).conflicts) == [(2, 100)]
+    script.b.store(OLD, record(2, 100))
+    assert answer(script.b, delayed) == 2
+
+
+def test_a_store_of_a_withdrawn_vote_takes_no_lock(script):
+    delayed = vote(script.b, OLD, (1,))
+    script.b.say(GaveWay(OLD, 1, True))
+    script.b.store(OLD, record(2))
+    assert delayed and not script.node.transactions.locks.held
+    script.b.abort(OLD)
+    assert script.nothing_left()
+
+
+def test_a_vote_is_delayed_by_a_younger_lease_only_once_that_starts(script):
+    reserve(script.a)
+    vote(script.b, OLD, ticket=EARLY)
+    assert script.b.quiet()
+    script.a.say(StartLease(1))
+    assert script.b.take(Delayed).is_delayed
+
+
+@pytest.mark.parametrize('who', ['retry', 'client of 2.6'])
+def test_who_is_not_asked_to_withdraw(script, who):
+    if who == 'client of 2.6':
+        speak(script, script.b, NEO_2_6)
+    hold(script.a)
+    vote(script.b, OLD, ticket=LATE, is_retry=who == 'retry')
+    assert script.b.quiet()

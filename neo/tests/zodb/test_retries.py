@@ -8,8 +8,13 @@ from contextlib import ExitStack, closing
 import pytest
 import transaction
 import ZODB
+from BTrees.Length import Length
+from BTrees.OOBTree import OOBTree
+from persistent import Persistent
 from persistent.mapping import PersistentMapping
+from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import ConflictError
+from ZODB.utils import load_current, u64
 
 from ...client.session import retries
 from ..daemons import wait_for
@@ -25,7 +30,7 @@ class Site(ExitStack):
         with self.db.transaction() as connection:
             for name in 'abc':
                 connection.root()[name] = PersistentMapping(value=0)
-        self.rival = cluster.client(server_sync=True, retry_reservation=0)
+        self.rival = cluster.client(server_sync=True)
         self.other = self.enter_context(closing(ZODB.DB(wrap(self.rival))))
         self.pool = self.enter_context(ThreadPoolExecutor())
         self.manager = transaction.TransactionManager()
@@ -33,11 +38,12 @@ class Site(ExitStack):
         self.root = self.connection.root()
         self.callback(self.manager.abort)
 
-    def interfere(self, name='a'):
+    def interfere(self, name='a', also=lambda connection: None):
         """Start a rival's commit, and return its future once its vote is on the way."""
         def commit():
             with self.other.transaction() as connection:
                 connection.root()[name]['value'] += 100
+                also(connection)
 
         def is_voting():
             transactions = list(self.rival.internals.access.core.transactions.values())
@@ -46,13 +52,29 @@ class Site(ExitStack):
         wait_for(is_voting, 'its vote')
         return future
 
-    def lose(self, name='a'):
-        self.manager.begin()
+    def lose(self, name='a', times=2, also=lambda: None):
+        for _ in range(times):
+            self.manager.begin()
+            also()
+            self.lose_this_attempt(name)
+
+    def lose_this_attempt(self, name='a'):
         self.root[name]['value'] += 1
         self.interfere(name).result()
         with pytest.raises(ConflictError):
             self.manager.commit()
         self.manager.abort()
+
+    def block(self):
+        """Let an ordinary vote lock 'a', and return its transaction."""
+        oid = self.root['a']._p_oid
+        data, serial = load_current(self.rival, oid)
+        metadata = TransactionMetaData()
+        self.rival.tpc_begin(metadata)
+        self.rival.internals.commits.find(metadata).ends_leases = False
+        self.rival.store(oid, serial, data, '', metadata)
+        self.rival.tpc_vote(metadata)
+        return metadata
 
     def win(self, name='a'):
         self.root[name]['value'] += 1
@@ -62,6 +84,14 @@ class Site(ExitStack):
 
     def holds(self):
         return bool(self.storage.internals.access.core.reservations.open)
+
+    def reserved(self):
+        reservation, = self.storage.internals.access.core.reservations.open.values()
+        return reservation.loss.writes
+
+    def reasons(self):
+        counts = self.storage.statistics()['unreserved_retries']
+        return {reason: count for reason, count in counts.items() if count}
 
     def count(self, what):
         return self.storage.statistics()['reservations'][what]
@@ -74,17 +104,18 @@ def site(cluster):
 
 
 @pytest.mark.essential
-def test_the_second_attempt_of_run_wins(site):
+def test_the_third_attempt_of_run_wins(site):
     rivals = []
 
-    @site.manager.run(2)
+    @site.manager.run(3)
     def edit():
         site.root['a']['value'] += 1
         rivals.append(site.interfere())
-        rivals[0].result()
+        if len(rivals) < 3:
+            rivals[-1].result()
 
-    assert isinstance(rivals[1].exception(), ConflictError)
-    assert site.root['a']['value'] == 101
+    assert isinstance(rivals[2].exception(), ConflictError)
+    assert site.root['a']['value'] == 201
     assert site.storage.statistics()['reservations'] == {'granted': 1, 'missed': 0, 'expired': 0}
     assert site.storage.statistics()['reservation_waits']['count'] == 1
 
@@ -99,12 +130,13 @@ def test_behind_a_wrapper(cluster):
 
 def test_the_objects_of_all_lost_attempts_are_reserved(site):
     site.lose('a')
-    site.lose('b')                      # so commits to other objects do not wait
+    site.lose('b', times=1)             # so commits to other objects do not wait
     site.manager.begin()
     site.win('a')
 
 
 def test_checked_objects_are_reserved_shared(site):
+    site.lose(times=1)
     site.manager.begin()
     site.root['a']['value'] = site.root['b']['value']
     site.connection.readCurrent(site.root['b'])
@@ -112,6 +144,7 @@ def test_checked_objects_are_reserved_shared(site):
     with pytest.raises(ConflictError):
         site.manager.commit()
     site.manager.begin()
+    site.root['a']['value'] += 1
 
     def check():
         with site.other.transaction() as connection:
@@ -147,16 +180,253 @@ def test_another_connection_of_the_transaction_has_reserved(site):
     site.win()
 
 
-def test_nothing_is_reserved_that_would_be_released_before_the_vote(site):
-    with closing(ZODB.DB(None)) as mounted:
-        mounted.open(site.manager).root.x = 1
-        site.root['a']['value'] += 1
-        site.interfere().result()
-        with pytest.raises(ConflictError):
-            site.manager.commit()
+class Counter(Persistent):
+    """Merges all changes, unless it `refuses`."""
+
+    value = 0
+    refuses = False
+
+    def _p_resolveConflict(self, old, committed, new):
+        if new.get('refuses'):
+            raise ConflictError
+        return committed
+
+
+def test_objects_that_merge_are_not_reserved(site):
+    with site.manager:
+        site.root.update(length=Length(), counter=Counter(), tree=OOBTree({'key': 0}))
+
+    def change_all():
+        site.root['length'].change(1)
+        site.root['counter'].value += 1
+        site.root['tree']['key'] += 1
+    site.lose(also=change_all)
+    site.manager.begin()
+    assert site.reserved() == {u64(site.root[name]._p_oid) for name in ('a', 'tree')}
+
+
+def test_an_object_that_has_refused_to_merge_is_reserved(site):
+    with site.manager:
+        site.root['counter'] = counter = Counter()
+    site.manager.begin()
+    counter.refuses = True
+    site.interfere(also=lambda it: setattr(it.root.counter, 'value', 1)).result()
+    with pytest.raises(ConflictError):
+        site.manager.commit()
+    site.lose(times=1, also=lambda: setattr(counter, 'value', 2))
+    site.manager.begin()
+    assert u64(counter._p_oid) in site.reserved()
+
+
+class DataManager:
+    """One that the client does not know."""
+
+    def sortKey(self):
+        return ''
+
+    def abort(self, transaction):
+        pass
+
+    tpc_begin = commit = tpc_vote = tpc_finish = tpc_abort = abort
+
+
+def join_other_database(connection):
+    ZODB.DB(None).open(connection.transaction_manager).root.x = 1
+
+
+def join_data_manager(connection):
+    connection.transaction_manager.get().join(DataManager())
+
+
+def commit_separately(connection):
+    with connection.db().transaction() as second:
+        second.root.c['value'] += 1
+
+
+OBSTACLES = {
+    'other_database': join_other_database,
+    'other_data_manager': join_data_manager,
+    'nested_commit': commit_separately,
+}
+
+
+@pytest.mark.parametrize('reason', OBSTACLES)
+def test_a_retry_that_may_depend_on_something_else_reserves_nothing(site, reason, caplog):
+    caplog.set_level(logging.INFO)
+    site.lose(also=lambda: OBSTACLES[reason](site.connection))
+    site.lose(times=1)
+    site.manager.begin()
+    assert not site.holds()
+    assert site.count('missed') == 2
+    assert site.reasons() == {reason: 2}
+    wait_for(lambda: 'runs without a reservation' in caplog.text, 'the log')
+    assert caplog.text.count('runs without a reservation') == 1
+
+
+def test_a_queued_mail_is_no_obstacle(site):
+    from zope.sendmail.delivery import MailDataManager
+    site.lose(also=lambda: site.manager.get().join(MailDataManager(print)))
+    site.manager.begin()
+    site.win()
+
+
+def overtake(site, commit):
+    """Check that `commit` does not wait for the reservation of another thread, which writes 'b'."""
+    def reserve():
+        manager = transaction.TransactionManager()
+        root = site.other.open(manager).root()
+        for _ in range(2):
+            manager.begin()
+            root['b']['value'] += 1
+            site.pool.submit(write_b).result()
+            with pytest.raises(ConflictError):
+                manager.commit()
+        manager.begin()
+        root['b']['value'] += 1
+        return manager
+
+    def write_b():
+        with site.db.transaction() as connection:
+            connection.root.b['value'] += 1
+    with ThreadPoolExecutor(1) as thread:
+        manager = thread.submit(reserve).result()
+        commit()
+        wait_for(lambda: not site.rival.internals.access.core.reservations.open, 'the notice')
+        thread.submit(manager.abort).result()
+    statistics = site.rival.statistics()
+    assert statistics['reservations'] == {'granted': 1, 'missed': 0, 'expired': 0}
+    assert statistics['unreserved_retries']['revoked'] == 1
+
+
+@pytest.mark.parametrize('join', [join_other_database, join_data_manager])
+def test_a_vote_that_may_hold_other_locks_ends_reservations(site, join):
+    def commit():
+        with site.manager:
+            site.root['b']['value'] += 1
+            join(site.connection)
+    overtake(site, commit)
+
+
+@pytest.mark.parametrize('retry', ['abort', 'after another commit', 'nested commit', 'turned off'])
+def test_a_retry_that_cannot_reserve_ends_reservations(cluster, retry):
+    def commit():
+        site.manager.abort()
+        if retry == 'after another commit':
+            commit_separately(site.connection)
+        if retry != 'abort':
+            site.manager.begin()
+        if retry == 'nested commit':
+            commit_separately(site.connection)
+        site.root['b']['value'] += 1
+        site.manager.commit()
+    options = {'retry_reservation': 0} if retry == 'turned off' else {}
+    with Site(cluster, server_sync=True, **options) as site:
+        site.lose('b', times=1)
+        overtake(site, commit)
+
+
+def test_a_commit_without_a_connection_ends_reservations(site):
+    def commit():
+        site.storage.sync()
+        oid = site.root['b']._p_oid
+        data, serial = load_current(site.storage, oid)
+        metadata = TransactionMetaData()
+        site.storage.tpc_begin(metadata)
+        site.storage.store(oid, serial, data, '', metadata)
+        site.storage.tpc_vote(metadata)
+        site.storage.tpc_finish(metadata)
+    overtake(site, commit)
+
+
+def test_a_first_retry_and_the_commit_after_it_are_ordinary(site):
+    def look_at_vote():
+        transactions = site.storage.internals.access.core.transactions
+        wait_for(lambda: any(it.is_ranked for it in list(transactions.values())), 'the vote')
+        flags = [it.ends_leases for it in transactions.values()]
+        site.rival.tpc_abort(blocker)
+        return flags
+    site.lose(times=1)
+    for _ in range(2):
         site.manager.begin()
-        assert not site.holds()
-        assert site.count('missed') == 1
+        site.root['a']['value'] += 1
+        blocker = site.pool.submit(site.block).result()
+        flags = site.pool.submit(look_at_vote)
+        site.manager.commit()
+        assert flags.result() == [False]
+    assert site.count('granted') == site.count('missed') == 0
+
+
+@pytest.mark.parametrize('writes', ['a', 'b', None])
+def test_a_successful_commit_ends_the_loss(site, writes):
+    site.lose()
+    if writes:
+        site.root[writes]['value'] += 1
+    site.manager.commit()
+    site.connection.sync()
+    assert site.count('granted') == 0
+
+
+def test_a_loop_without_begin_leaves_nothing_to_reserve(site):
+    for _ in range(3):
+        site.lose_this_attempt()
+    site.connection.sync()
+    assert site.count('granted') == 0
+    assert site.reasons() == {'no_begin': 2}
+
+
+def test_an_idle_thread_loses_its_reservation(site):
+    site.lose()
+    site.connection.sync()
+    site.interfere().result()
+    assert site.reasons() == {'idle': 1}
+    assert site.count('expired') == 0
+
+
+@pytest.fixture
+def catalog(site):
+    """A database in another storage, with an open connection."""
+    with closing(ZODB.DB(None)) as db:
+        with db.transaction() as connection:
+            connection.root.title = 'old'
+        yield db.open(site.manager)
+
+
+def test_the_snapshots_of_other_databases_follow_the_wait(site, catalog):
+    def edit_catalog():
+        wait_for(site.holds, 'the request for the reservation')
+        for connection in others:
+            with connection.db().transaction() as editor:
+                editor.root.title = 'new'
+        site.rival.tpc_abort(blocker)
+
+    # `begin()` notifies the connections in no particular order.
+    others = [catalog, *[ZODB.DB(None).open(site.manager) for _ in range(20)]]
+    site.lose()
+    blocker = site.block()
+    editing = site.pool.submit(edit_catalog)
+    site.manager.begin()
+    editing.result()
+    assert {connection.root.title for connection in others} == {'new'}
+    site.win()
+
+
+def test_no_wait_once_another_database_may_have_been_read(site, catalog):
+    site.lose()
+    site.connection.close()
+    site.manager.begin()
+    site.root = site.db.open(site.manager).root()
+    assert site.count('granted') == 0
+    site.lose_this_attempt()
+    assert site.reasons() == {'other_database': 1}
+
+
+def test_a_begin_after_the_opening_still_reserves(site, catalog):
+    site.lose()
+    site.connection.close()
+    site.manager.get()
+    site.root = site.db.open(site.manager).root()
+    site.manager.begin()
+    site.win()
 
 
 def commit_in(db, manager=None):
@@ -182,8 +452,8 @@ def test_what_ends_a_reservation(site, end):
     site.lose()
     assert not site.holds()             # an implicit transaction is no retry
     site.manager.begin()
-    rival = site.interfere()
     assert site.holds()
+    rival = site.interfere()
     ENDS[end](site)
     assert not site.holds()
     rival.result()
@@ -192,7 +462,7 @@ def test_what_ends_a_reservation(site, end):
     assert site.count('expired') == 0
 
 
-def test_it_ends_before_the_commit_lock_of_another_database(site):
+def test_it_does_not_deadlock_with_the_commit_lock_of_another_database(site):
     with closing(ZODB.DB(None)) as mounted:
         def commit_in_both():
             with site.other.transaction() as connection:
@@ -204,7 +474,7 @@ def test_it_ends_before_the_commit_lock_of_another_database(site):
         site.lose()
         site.manager.begin()
         rival = site.pool.submit(commit_in_both)
-        wait_for(mounted.storage.tpc_transaction, 'the commit lock')
+        wait_for(lambda: mounted.storage.tpc_transaction() or rival.done(), 'the commit lock')
         commit_in(mounted, site.manager)
         rival.result()
     assert site.count('expired') == 0
@@ -238,16 +508,14 @@ def test_a_loss_belongs_to_its_thread(site):
 
 def test_a_loss_is_forgotten(site, monkeypatch):
     monkeypatch.setattr(retries, 'LOSS_MEMORY', 0)
-    site.lose()
-    site.lose()
+    site.lose(times=3)
     assert site.count('granted') == 0
 
 
 @pytest.mark.parametrize('cap, missed', [(0, 0), (1e-6, 1)])
 def test_nothing_is_reserved_beyond_the_cap(cluster, cap, missed):
     with Site(cluster, retry_reservation=cap) as site:
-        site.lose()
-        site.lose()
+        site.lose(times=3)
         assert site.count('granted') == 0
         assert site.count('missed') == missed
 
