@@ -7,9 +7,11 @@ from contextlib import suppress
 from io import BytesIO
 from typing import Any
 
+from BTrees.Interfaces import BTreesConflictError
 from ZODB._compat import PersistentPickler, PersistentUnpickler, _protocol
 from ZODB.ConflictResolution import (PersistentReferenceFactory, find_global, persistent_id,
                                      tryToResolveConflict)
+from ZODB.POSException import ConflictError
 
 # A subclass that overrides one of these may give its state another meaning.
 INHERITED = '_p_resolveConflict', '__getstate__', '__setstate__'
@@ -48,13 +50,18 @@ class Resolution:
         """Return the merged record, or raise ConflictError.  ZODB's resolver comes last, because it
         logs an error if two values cannot be compared."""
         decode = self._crs_untransform_record_data
-        with suppress(Exception):       # ZODB's resolver reports it
+        try:
             decoded = decode(new)
             if _btrees_base(_reader(decoded, PersistentReferenceFactory()).load()):
                 old = decode(self.loadSerial(oid, old_serial))
                 committed = decode(committed_data or self.loadSerial(oid, committed_serial))
                 if merged := _merge_either_way(old, committed, decoded):
                     return self._crs_transform_record_data(merged)
+        except BTreesConflictError:
+            raise ConflictError(oid=oid, serials=(committed_serial, old_serial),
+                                data=decoded) from None
+        except Exception:
+            pass                        # ZODB's resolver meets it too, and reports it
         return tryToResolveConflict(self, oid, committed_serial, old_serial, new, committed_data)
 
 

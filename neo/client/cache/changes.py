@@ -62,8 +62,8 @@ class Changes:
     def latest(self, start: int, stop: int, transactions: int) -> Iterator[int]:
         """Yield the oids that were changed from tid `start` until below `stop`, the newest first.
         Look only at so many of the last `transactions`.  This needs no lock."""
-        # No Python code runs during the copy, so no other thread can change the queue.
-        for tid, oids in list(islice(reversed(self._order), transactions)):
+        order = self._order.copy()      # in one step: another thread may append at any time
+        for tid, oids in islice(reversed(order), transactions):
             if tid < start:
                 return
             if tid < stop:

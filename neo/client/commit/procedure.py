@@ -48,7 +48,6 @@ class Commit:
         self.attempts = 0               # once it is above 0, `transaction` is the current one
         self.voted = False
         self.ends_leases = False        # see Vote
-        self.lost_on: int | None = None         # the oid of the conflict that has ended it
         self._access = access
         self._now = now
         self._beginning: Operation | None = None        # of the latest attempt
@@ -262,7 +261,6 @@ class Commit:
 
     def _give_up(self, conflict: Unresolved) -> None:
         """Count the conflict, and let the application's retry see the commit that caused it."""
-        self.lost_on = conflict.oid
         with suppress(NEOStorageError):
             self.session.call(self.core.not_resolved, self.transaction, conflict.oid)
         self._access.prepare_retry(conflict.serial)

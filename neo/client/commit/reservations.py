@@ -50,7 +50,6 @@ class Reservation(Operation):
         self.obstacle = loss.obstacle           # why this retry cannot reserve, whenever it asks
         if cap and loss.seconds > cap:
             self.obstacle = Obstacle(Reason.TOO_LONG)
-        self.has_other_databases = False        # which the retry may read
         self.is_idle: Callable[[], bool] = lambda: False        # called in any thread
         self.is_held = False
         self._number = 0
@@ -88,8 +87,7 @@ class Reservation(Operation):
         oldest = _oldest_storage(client)
         if oldest >= NEO_2_7:
             return self.obstacle
-        # NEO 2.5 has no tickets.  NEO 2.6 lets a lease wait for a commit to several databases.
-        if oldest < NEO_2_6 or self.has_other_databases:
+        if oldest < NEO_2_6:
             return self.obstacle or Obstacle(Reason.OLDER_STORAGE)
         if self.obstacle is not None and self.obstacle.reason is Reason.OTHER_DATA_MANAGER:
             return None         # NEO 2.6 would let it starve behind the leases of others
@@ -144,6 +142,11 @@ class Reservation(Operation):
         else:
             count_missed(client, obstacle)
         self.release(client)
+
+    def give_up(self, client: Reserver, obstacle: Obstacle) -> None:
+        """Release it because of an obstacle that has turned up during the retry."""
+        if self.is_held:
+            self.miss(client, obstacle)
 
     def release(self, client: Reserver) -> None:
         """End the reservation, or the wait for it.  This may be repeated."""

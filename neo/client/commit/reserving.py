@@ -21,13 +21,12 @@ def loss_of(commit: Commit, seconds: float, earlier: Loss, merges: Callable[[int
     `merges(oid)` says whether conflicts on that object are expected to be resolved."""
     transaction = commit.transaction
     attempts = earlier.attempts + 1
-    written = earlier.merging.union(existing_oids(transaction.records))
-    touched = written.union(transaction.checks, earlier.writes, earlier.checks)
+    written = set(existing_oids(transaction.records))
+    touched = written.union(transaction.checks, earlier.writes, earlier.checks, earlier.merging)
     if len(touched) > RESERVED_OBJECTS:
         return NO_LOSS._replace(attempts=attempts, obstacle=Obstacle(Reason.TOO_LARGE))
-    merging = frozenset(oid for oid in written - earlier.writes
-                        if oid != commit.lost_on and (oid in earlier.merging or merges(oid)))
-    writes = earlier.writes | (written - merging)
+    writes = earlier.writes.union(oid for oid in written if not merges(oid))
+    merging = (earlier.merging | written) - writes
     checks = earlier.checks.union(transaction.checks) - writes
     return Loss(writes, checks, seconds, attempts, merging, obstacle or earlier.obstacle)
 
@@ -65,9 +64,17 @@ class Retry:
         if self.reservation.obstacle is not None or not self.reservation.cap:
             commit.ends_leases = True
 
+    def give_up(self, obstacle: Obstacle) -> None:
+        """Continue without the reservation, because the thread is about to wait for other locks."""
+        self.reservation.obstacle = obstacle
+        self._call(self.reservation.give_up, obstacle)
+
     def release(self) -> None:
         """End the reservation.  If that fails, the end of the session or of the lease does it."""
+        self._call(self.reservation.release)
+
+    def _call(self, method: Callable[..., None], *args: object) -> None:
         session = self._session
         if self.is_due and session is self.access.session:
             with suppress(NEOStorageError):
-                session.call(self.reservation.release, session.core)
+                session.call(method, session.core, *args)

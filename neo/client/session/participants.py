@@ -4,6 +4,7 @@ from typing import Any
 
 from BTrees.Length import Length
 from ZODB.Connection import Connection
+from ZODB.POSException import ConflictError, ReadConflictError
 from ZODB.utils import p64
 
 from ..commit.missed_reservations import Obstacle, Reason
@@ -36,21 +37,26 @@ def data_managers(manager: Any) -> list[Any]:
     return getattr(transaction_of(manager), '_resources', [])
 
 
-def other_participant(connection: Any) -> Obstacle | None:
-    """Return a participant in the connection's transaction that may hold or wait for locks."""
-    for resource in data_managers(manager_of(connection)):
-        if resource is connection:
-            continue
-        if isinstance(resource, Connection):
-            return other_database(resource)
-        name = '%s.%s' % (type(resource).__module__, type(resource).__qualname__)
-        if name not in LOCK_FREE:
-            return Obstacle(Reason.OTHER_DATA_MANAGER, name)
+def other_writer(manager: Any, db: Any) -> Obstacle | None:
+    """Return a database other than `db` that the current transaction writes to."""
+    for resource in data_managers(manager):
+        if isinstance(resource, Connection) and resource.db() is not db:
+            return Obstacle(Reason.OTHER_DATABASE, resource.db().database_name)
     return None
 
 
-def other_database(connection: Any) -> Obstacle:
-    return Obstacle(Reason.OTHER_DATABASE, connection.db().database_name)
+def other_participant(connection: Any) -> Obstacle | None:
+    """Return a participant in the connection's transaction that may hold or wait for locks."""
+    if connection is None:
+        return None
+    manager = manager_of(connection)
+    if obstacle := other_writer(manager, connection.db()):
+        return obstacle
+    for resource in data_managers(manager):
+        name = '%s.%s' % (type(resource).__module__, type(resource).__qualname__)
+        if resource is not connection and name not in LOCK_FREE:
+            return Obstacle(Reason.OTHER_DATA_MANAGER, name)
+    return None
 
 
 def connections_to_other_databases(connection: Any) -> list[Any]:
@@ -62,18 +68,29 @@ def connections_to_other_databases(connection: Any) -> list[Any]:
     return [it for it in found if isinstance(it, Connection) and it.db() is not connection.db()]
 
 
-def has_mounts(connection: Any) -> bool:
-    return connection is not None and len(connection.db().databases) > 1
+class MergingClasses:
+    """Tells which objects are expected to merge all changes, as a counter does."""
+
+    def __init__(self) -> None:
+        self._refusing: set[type] = set()
+
+    def learn_from(self, connection: Any, error: ConflictError) -> None:
+        if error.oid is not None and not isinstance(error, ReadConflictError):
+            self._refusing.add(_class_of(connection, error.oid))
+
+    def merges(self, connection: Any, oid: int) -> bool:
+        cls = _class_of(connection, p64(oid))
+        if cls is Length:
+            return True
+        if cls in self._refusing or not hasattr(cls, '_p_resolveConflict'):
+            return False
+        # The nodes of a BTree refuse at every split.
+        return not any(base.__module__.startswith('BTrees.') and base is not Length
+                       for base in cls.__mro__)
 
 
-def resolves_conflicts(connection: Any, oid: int) -> bool:
-    """Return whether the object's class is meant to merge all changes, as a counter does.  The
-    nodes of a BTree have a resolver too, but refuse at every split."""
+def _class_of(connection: Any, oid: bytes) -> type:
+    """Return the object's class, or NoneType if that is unknown."""
     if connection is None:
-        return False
-    cls = type(connection._cache.get(p64(oid)))
-    if not hasattr(cls, '_p_resolveConflict'):
-        return False
-    if issubclass(cls, Length):
-        return True
-    return not any(base.__module__.startswith('BTrees.') for base in cls.__mro__)
+        return type(None)
+    return type(connection._cache.get(oid))

@@ -46,20 +46,23 @@ def release_before_waiting(commit: Commit | None = None) -> None:
         return
     if commit and commit.attempts and commit.transaction.reservation is retry.reservation:
         return
-    retry.reservation.obstacle = NESTED_COMMIT
+    retry.give_up(NESTED_COMMIT)
     retry.release()
 
 
 class ThreadRetry(Retry):
-    """A Retry that belongs to the current thread, and to the transaction of `manager`."""
+    """A Retry that belongs to the current thread, and is a synchronizer of its transaction."""
 
-    def __init__(self, access: Access, loss: Loss, cap: float, manager: Any) -> None:
+    def __init__(self, access: Access, loss: Loss, cap: float, connection: Any) -> None:
         super().__init__(access, loss, cap)
         # A strong reference would keep an abandoned connection alive, whose snapshot holds up
         # automatic packs.
         self.manager: Callable[[], Any] = lambda: None
+        manager = participants.manager_of(connection)
         if manager is not None:
             self.manager = ref(manager)
+            self._db = connection.db()
+            manager.registerSynch(self)         # by a weak reference
             self.reservation.is_idle = partial(_has_changed_nothing, self.manager)
         self.has_begun = False          # it has had its chance to reserve
         self._thread = _thread.get_ident()
@@ -70,6 +73,18 @@ class ThreadRetry(Retry):
         super().release()
         if _running.get(self._thread) is self:
             _running.pop(self._thread, None)
+
+    def beforeCompletion(self, transaction: Any) -> None:
+        """Give up before another database's commit lock.  Its holder may be waiting for the
+        reservation, if that client or a storage runs NEO 2.6."""
+        if obstacle := participants.other_writer(self.manager(), self._db):
+            self.give_up(obstacle)
+
+    def newTransaction(self, transaction: Any) -> None:
+        pass
+
+    def afterCompletion(self, transaction: Any) -> None:
+        pass
 
 
 def _has_changed_nothing(manager: Callable[[], Any]) -> bool:
@@ -82,11 +97,12 @@ class RecentLoss:
     until: float
     awaits_retry: bool = True           # the thread has neither begun nor committed since
 
-    def is_repeated_by(self, commit: Commit) -> bool:
-        loss = self.loss
-        transaction = commit.transaction
-        oids = chain(transaction.records, (record.oid for record in transaction.buffer))
-        return any(oid in loss.writes or oid in loss.merging for oid in oids)
+    def may_be_retried_by(self, commit: Commit) -> bool:
+        return self.awaits_retry or _writes_any(commit, self.loss.writes)
+
+    def is_ended_by(self, commit: Commit) -> bool:
+        """Return False for an unrelated commit, such as one that only records the failure."""
+        return _writes_any(commit, self.loss.writes | self.loss.merging)
 
 
 class Retries:
@@ -96,6 +112,7 @@ class Retries:
                  cap: float) -> None:
         self.find_commit = find_commit
         self.losses: dict[int, RecentLoss] = {}         # by thread
+        self.classes = participants.MergingClasses()
         self._access = access
         self._cap = cap
 
@@ -107,28 +124,30 @@ class Retries:
         return hooks.transaction_ended
 
     def remember(self, loss: Loss) -> None:
-        self.losses[_thread.get_ident()] = RecentLoss(loss, clock.now() + LOSS_MEMORY)
+        now = clock.now()
+        for thread, recent in self.losses.copy().items():
+            if recent.until < now:      # its thread may be gone
+                self.losses.pop(thread, None)
+        self.losses[_thread.get_ident()] = RecentLoss(loss, now + LOSS_MEMORY)
 
     def forget(self) -> None:
         self.losses.pop(_thread.get_ident(), None)
 
     def recent_loss(self) -> RecentLoss | None:
         """Return this thread's last loss, unless it is old."""
-        if not self.losses:
+        recent = self.losses.get(_thread.get_ident())
+        if recent is not None and recent.until < clock.now():
+            self.forget()
             return None
-        now = clock.now()
-        for thread, recent in self.losses.copy().items():
-            if recent.until < now:
-                self.losses.pop(thread, None)
-        return self.losses.get(_thread.get_ident())
+        return recent
 
-    def take(self, manager: Any) -> ThreadRetry | None:
+    def take(self, connection: Any) -> ThreadRetry | None:
         """Return a retry if this thread has just lost.  There is one for each loss."""
         recent = self.recent_loss()
         if recent is None or not recent.awaits_retry:
             return None
         recent.awaits_retry = False
-        return ThreadRetry(self._access, recent.loss, self._cap, manager)
+        return ThreadRetry(self._access, recent.loss, self._cap, connection)
 
     def running_for(self, manager: Any) -> ThreadRetry | None:
         """Return the retry that any connection to this storage has begun for the manager."""
@@ -157,7 +176,7 @@ class InstanceHooks:
 
     def sync(self, force: bool = True) -> None:
         if force and self._retry is None and self._retries.losses:
-            self._retry = self._retries.take(self._manager())
+            self._retry = self._retries.take(connection_of(self._instance))
             self._may_begin_again = True
         if force and self._retry is not None and not self._retry.has_begun:
             self._begin_retry(self._retry)
@@ -172,7 +191,6 @@ class InstanceHooks:
             # Their snapshots must not age during a wait.  A `begin()` may still follow.
             return
         retry.has_begun = True
-        retry.reservation.has_other_databases = bool(others) or participants.has_mounts(connection)
         try:
             retry.reserve()
             if retry.is_due:
@@ -192,24 +210,24 @@ class InstanceHooks:
         # Other transactions may be waiting for the locks that this one holds elsewhere.
         commit.ends_leases = obstacle is not None
         recent = self._retries.recent_loss()
-        is_repeated = recent is not None and recent.is_repeated_by(commit)
         earlier = NO_LOSS
         if retry := self._running_retry():
             self._pass_on(retry, commit)
             earlier = retry.loss
             if obstacle is None and retry.reservation.obstacle == NESTED_COMMIT:
                 obstacle = NESTED_COMMIT
-        elif recent is not None and (is_repeated or recent.awaits_retry):
+        elif recent is not None and recent.may_be_retried_by(commit):
             # No `begin()` has announced this retry, so it can never reserve.
             commit.ends_leases = True
             self._retries.count_unrecognized(commit)
         try:
             resolved = self._tpc_vote(transaction)
-        except ConflictError:
-            merges = partial(participants.resolves_conflicts, connection)
+        except ConflictError as error:
+            self._retries.classes.learn_from(connection, error)
+            merges = partial(self._retries.classes.merges, connection)
             self._retries.remember(loss_of(commit, seconds, earlier, merges, obstacle))
             raise
-        if is_repeated:
+        if recent is not None and recent.is_ended_by(commit):
             self._retries.forget()
         return resolved
 
@@ -247,6 +265,12 @@ class InstanceHooks:
     def _has_committed(self) -> bool:
         transaction = participants.transaction_of(self._manager())
         return transaction is not None and transaction.status == Status.COMMITTED
+
+
+def _writes_any(commit: Commit, oids: frozenset[int]) -> bool:
+    transaction = commit.transaction
+    buffered = (record.oid for record in transaction.buffer)
+    return not oids.isdisjoint(chain(transaction.records, buffered))
 
 
 def _is_called_from(function: Any) -> bool:

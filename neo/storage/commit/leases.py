@@ -9,7 +9,7 @@ from math import inf
 from ...protocol import limits
 from ...protocol.packets import Delayed, ReservationEnded, Reserve
 from ..base import Client, StorageBase
-from .transaction import ENDED, LEASED, VOTER, Transaction, rank_of
+from .transaction import LEASED, VOTER, Transaction, rank_of
 from .transactions import Transactions
 
 LEASE = 'lease'                 # timer
@@ -29,7 +29,7 @@ class Lease(Transaction):
         self.seconds = seconds          # from the moment when all storages have granted it
         self.deadline = deadline
         self.has_started = False
-        self.delayed: dict[Transaction, None] = {}      # those that are to be notified of its end
+        self.delayed: dict[int, Client] = {}    # by ttid: whom to notify of its end
 
     def excludes(self, txn: Transaction) -> bool:
         """Return whether both want an object, and at least one of them wants to write it."""
@@ -103,9 +103,17 @@ class Leases:
     def yield_to(self, txn: Transaction) -> None:
         """Revoke the leases in the way of a vote that `ends_leases`.  `add` refuses later ones."""
         txn.ends_leases = True
+        if not self.by_client:
+            return
+        holders = self._holders_awaited_by(txn)
         for lease in self._all():
-            if lease.excludes(txn):
+            if lease.excludes(txn) or any(map(lease.delays, holders)):
                 self._revoke(lease)
+
+    def _holders_awaited_by(self, txn: Transaction) -> set[Transaction]:
+        """Return those that have its locks.  They may wait for a lease without withdrawing."""
+        holders = (self._transactions.locks.holder(oid, txn) for oid in txn.waiting)
+        return {it for it in holders if it is not None and it.state is not LEASED}
 
     def report_delay(self, txn: Transaction) -> None:
         """Notify the client of an ordinary vote if that waits for a lease, so it can withdraw."""
@@ -118,7 +126,7 @@ class Leases:
             return
         for lease in self._all():
             if lease.delays(txn):
-                lease.delayed[txn] = None
+                lease.delayed[txn.ttid] = txn.client
                 self._node.send(peer, Delayed(txn.ttid, True))
                 return
 
@@ -163,6 +171,6 @@ class Leases:
         if not leases:
             del self.by_client[lease.client]
         self._transactions.end_lease(lease)
-        for txn in lease.delayed:
-            if txn.state is not ENDED and txn.client.peer is not None:
-                self._node.send(txn.client.peer, Delayed(txn.ttid, False))
+        for ttid, client in lease.delayed.items():
+            if client.peer is not None:
+                self._node.send(client.peer, Delayed(ttid, False))

@@ -1,5 +1,6 @@
 """Round trips and wasted objects that the guesses of read-ahead leave, by pattern of access."""
 import random
+import sys
 import zlib
 from array import array
 from collections.abc import Callable, Iterable
@@ -171,3 +172,18 @@ def test_useless_changes_pause(used: int, batches: range) -> None:
         count += bool(guesses)
         site.walk.used += [site.cache.newest[oid] for oid in guesses[:used]]
     assert count in batches
+
+
+def test_invalidations_may_arrive_while_the_changes_are_read() -> None:
+    changes = Changes()
+    changes.add(1, [1])
+    changes.add(2, [2])
+
+    def interrupt(frame: object, event: str, argument: object) -> None:
+        changes.add(9, [9])
+    sys.setprofile(interrupt)           # between any two calls, like a switch of threads
+    try:
+        found = list(changes.latest(0, 3, 1000))
+    finally:
+        sys.setprofile(None)
+    assert found == [2, 1]

@@ -138,17 +138,12 @@ def test_it_continues_without_a_lost_storage():
     assert reservation.result is True
 
 
-@pytest.mark.parametrize('reason, has_other_databases, reserves', [
-    (None, False, True),
-    (None, True, False),
-    (Reason.OTHER_DATA_MANAGER, False, True),
-    (Reason.OTHER_DATA_MANAGER, True, False),
-    (Reason.OTHER_DATABASE, False, False)])
-def test_what_is_reserved_beside_a_storage_of_2_6(reason, has_other_databases, reserves):
+@pytest.mark.parametrize('reason, reserves', [
+    (None, True), (Reason.OTHER_DATA_MANAGER, True), (Reason.OTHER_DATABASE, False)])
+def test_what_is_reserved_beside_a_storage_of_2_6(reason, reserves):
     c, _, storages = begun()
     c.client.peers[storages[1].connection].version = NEO_2_6
     reservation = Reservation(LOSS._replace(obstacle=reason and Obstacle(reason)), CAP)
-    reservation.has_other_databases = has_other_databases
     c.do('attempt', reservation)
     assert are_quiet(storages) != reserves
 

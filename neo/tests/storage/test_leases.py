@@ -246,3 +246,10 @@ def test_who_is_not_asked_to_withdraw(script, who):
     hold(script.a)
     vote(script.b, OLD, ticket=LATE, is_retry=who == 'retry')
     assert script.b.quiet()
+
+
+def test_such_a_vote_does_not_wait_for_a_lease_behind_another_vote(script):
+    hold(script.a)
+    vote(script.b, OLD, (1, 2), ticket=EARLY, is_retry=True)
+    vote(script.client('C3'), YOUNG, (2,), ticket=LATE, ends_leases=True)
+    assert not script.a.take(ReservationEnded).has_expired

@@ -205,17 +205,17 @@ def test_objects_that_merge_are_not_reserved(site):
     assert site.reserved() == {u64(site.root[name]._p_oid) for name in ('a', 'tree')}
 
 
-def test_an_object_that_has_refused_to_merge_is_reserved(site):
+def test_objects_of_a_class_that_has_refused_to_merge_are_reserved(site):
     with site.manager:
-        site.root['counter'] = counter = Counter()
+        site.root.update(counter=Counter(), second=Counter())
     site.manager.begin()
-    counter.refuses = True
+    site.root['counter'].refuses = True
     site.interfere(also=lambda it: setattr(it.root.counter, 'value', 1)).result()
     with pytest.raises(ConflictError):
         site.manager.commit()
-    site.lose(times=1, also=lambda: setattr(counter, 'value', 2))
+    site.lose(times=1, also=lambda: setattr(site.root['second'], 'value', 2))
     site.manager.begin()
-    assert u64(counter._p_oid) in site.reserved()
+    assert site.reserved() == {u64(site.root[name]._p_oid) for name in ('a', 'counter', 'second')}
 
 
 class DataManager:
@@ -261,6 +261,15 @@ def test_a_retry_that_may_depend_on_something_else_reserves_nothing(site, reason
     assert site.reasons() == {reason: 2}
     wait_for(lambda: 'runs without a reservation' in caplog.text, 'the log')
     assert caplog.text.count('runs without a reservation') == 1
+
+
+@pytest.mark.parametrize('reason', ['nested_commit', 'other_database'])
+def test_a_reservation_is_given_up_before_other_locks(site, reason):
+    site.lose()
+    site.manager.begin()
+    OBSTACLES[reason](site.connection)
+    site.manager.commit()
+    assert site.reasons() == {reason: 1}
 
 
 def test_a_queued_mail_is_no_obstacle(site):
