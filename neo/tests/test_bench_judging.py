@@ -72,6 +72,12 @@ def test_a_rate_that_varies_as_much_as_it_fell_passes_after_the_last_turn():
     assert last.findings and passes(last)
 
 
+def test_a_rate_just_below_its_bound_gets_all_turns():
+    turns = [turn(successes=160), turn(successes=175)] * (MAX_TURNS // 2)
+    assert verdict(turns[:2]).needs_another_turn
+    assert verdict(turns).is_worse
+
+
 def test_a_median_that_jumps_between_first_and_second_attempts_does_not_fail():
     def mixed(first_attempts):
         requests = turn(first_attempts).requests + turn(200 - first_attempts, seconds=0.3).requests

@@ -19,7 +19,7 @@ from .turns import run_turn
 
 MEASURED = 'measured'
 EARLIER = 'earlier'
-MAX_LOAD = 1.0      # cores, for the applications that run side by side
+MAX_LOAD = 1.1      # cores, for the applications that run side by side
 PACKAGES = ('aiosmtpd', 'celery', 'gevent', 'MySQLdb', 'pyramid', 'pyramid_retry', 'pyramid_tm',
             'pyramid_zodbconn', 'waitress', 'zope.sendmail', 'zope.sqlalchemy')
 
@@ -69,7 +69,7 @@ class Comparison:
     def _needs_another_turn(self, name: str) -> bool:
         verdicts = self.verdicts(name).values()
         if any(verdict.is_worse for verdict in verdicts):
-            return False
+            return False        # the application has failed, whatever its other rows show
         return any(verdict.needs_another_turn for verdict in verdicts)
 
     def _measure(self, group: list[str], side: Side, turn: int) -> None:

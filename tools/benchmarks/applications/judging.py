@@ -110,7 +110,11 @@ def _lower_rate(measured: Row, earlier: Row, factor: float) -> Finding | None:
     for row in measured, earlier:
         rates = row.rates_by_slice(SLICES)
         variance += statistics.variance(rates) / len(rates)
-    is_significant = earlier.rate - measured.rate > STANDARD_ERRORS * math.sqrt(variance)
+    error = math.sqrt(variance)
+    is_significant = earlier.rate - measured.rate > STANDARD_ERRORS * error
+    if len(measured.turns) < MAX_TURNS and factor * earlier.rate - measured.rate < error:
+        # The rate has fallen, but further turns may show that it is within its bound.
+        is_significant = False
     text = 'the rate is %.2f of the earlier one' % (measured.rate / earlier.rate)
     return Finding(text, is_significant)
 

@@ -5,6 +5,8 @@ from functools import partial
 from random import Random
 from typing import Any
 
+from celery.platforms import set_pdeathsig
+
 from . import celery_tasks
 from .application import RequestFailed
 from .celery_tasks import IN_PLACE, POLL_INTERVAL, REQUEUED
@@ -24,7 +26,7 @@ class CelerySite(OnePage):
             [sys.executable, '-m', 'celery', '--app', celery_tasks.__name__, 'worker',
              '--concurrency', str(WORKERS), '--without-heartbeat', '--without-gossip',
              '--without-mingle'],
-            stdin=subprocess.DEVNULL)
+            stdin=subprocess.DEVNULL, preexec_fn=partial(set_pdeathsig, 'SIGKILL'))
         for result in connecting:
             result.get(timeout=START_TIMEOUT, interval=POLL_INTERVAL)
         self.add_users(IN_PLACE, 3, partial(self._request, celery_tasks.edit_in_place), PAUSE)
