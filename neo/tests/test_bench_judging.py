@@ -73,7 +73,7 @@ def test_a_rate_that_varies_as_much_as_it_fell_passes_after_the_last_turn():
 
 
 def test_a_rate_just_below_its_bound_gets_all_turns():
-    turns = [turn(successes=160), turn(successes=175)] * (MAX_TURNS // 2)
+    turns = [turn(successes=160), turn(successes=178)] * (MAX_TURNS // 2)
     assert verdict(turns[:2]).needs_another_turn
     assert verdict(turns).is_worse
 
