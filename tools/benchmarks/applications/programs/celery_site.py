@@ -1,11 +1,13 @@
 """Users who each queue a Celery task that edits one page, and wait for its result."""
 import subprocess
 import sys
+from contextlib import suppress
 from functools import partial
 from random import Random
 from typing import Any
 
 from celery.platforms import set_pdeathsig
+from kombu.exceptions import DecodeError
 
 from . import celery_tasks
 from .application import RequestFailed
@@ -13,7 +15,7 @@ from .celery_tasks import IN_PLACE, POLL_INTERVAL, REQUEUED
 from .one_page import PAUSE, OnePage
 
 WORKERS = 4
-START_TIMEOUT = 120.0       # seconds
+TIMEOUT = 120.0             # seconds
 
 
 class CelerySite(OnePage):
@@ -28,12 +30,20 @@ class CelerySite(OnePage):
              '--without-mingle'],
             stdin=subprocess.DEVNULL, preexec_fn=partial(set_pdeathsig, 'SIGKILL'))
         for result in connecting:
-            result.get(timeout=START_TIMEOUT, interval=POLL_INTERVAL)
+            _wait_for(result)
         self.add_users(IN_PLACE, 3, partial(self._request, celery_tasks.edit_in_place), PAUSE)
         self.add_users(REQUEUED, 3, partial(self._request, celery_tasks.edit_or_requeue), PAUSE)
 
     def _request(self, task: Any, random: Random) -> None:
         result = task.delay()
-        result.get(interval=POLL_INTERVAL, propagate=False)
+        _wait_for(result)
         if result.failed():
             raise RequestFailed(result.result)
+
+
+def _wait_for(result: Any) -> None:
+    while True:
+        # Celery may read the file of a result while a worker is still writing it.
+        with suppress(DecodeError):
+            result.get(timeout=TIMEOUT, interval=POLL_INTERVAL, propagate=False)
+            return
