@@ -137,3 +137,13 @@ def test_fisher_test_on_the_lady_tasting_tea():
     assert fisher_test(4, 4, 0, 4) == pytest.approx(1 / 70)
     assert fisher_test(3, 4, 1, 4) == pytest.approx(17 / 70)
     assert fisher_test(0, 4, 0, 4) == 1
+
+
+@pytest.mark.parametrize('measured, is_accepted', [
+    (turn(failures=5, seconds=0.25), True),
+    (turn(failures=35, seconds=0.25), False),
+    (turn(failures=5, seconds=0.4), False),
+    (turn(successes=150, failures=5, seconds=0.25), False)])
+def test_fewer_failures_excuse_only_a_longer_median(measured, is_accepted):
+    found = verdict([measured] * MAX_TURNS, earlier=turn(failures=40))
+    assert passes(found) == is_accepted

@@ -17,7 +17,6 @@ STANDARD_ERRORS = 3.0
 # Of Fisher's test.  A run judges dozens of rows, several times, so 0.05 would fail most runs.
 SUSPICIOUS_P = 0.1
 SIGNIFICANT_P = 0.001
-MEDIAN_FACTOR = 1.3
 MEDIAN_MARGIN = 0.05        # seconds
 SLOWEST_MARGIN = 0.5
 TRADE_FAILURE_SHARE = 0.02
@@ -28,12 +27,15 @@ class Bounds(NamedTuple):
 
     rate: float
     slowest: float
-    judges_median: bool
+    median: float
 
 
-USUAL = Bounds(rate=0.85, slowest=1.5, judges_median=True)
+USUAL = Bounds(rate=0.85, slowest=1.5, median=1.3)
 # Users wait for their answers, so the bound of the rate also limits their mean time.
-TRADED = Bounds(rate=0.5, slowest=3.0, judges_median=False)
+TRADED = Bounds(rate=0.5, slowest=3.0, median=math.inf)
+# If old requests win more often, new ones need a second attempt more often.  That moves time from
+# the slowest requests to the median, and costs no throughput.
+FEWER_FAILURES = USUAL._replace(median=2.5)
 
 
 class Finding(NamedTuple):
@@ -85,10 +87,22 @@ def _judge_row(measured: Row, earlier: Row, trade: str) -> Verdict:
         trade = ''
     if trade:
         findings = _compare(measured, earlier, TRADED)
+    elif findings and _fails_less(measured, earlier):
+        relaxed = _compare(measured, earlier, FEWER_FAILURES)
+        if len(relaxed) < len(findings):
+            findings = relaxed
+            trade = ('significantly fewer requests fail; the median may take %g times as long, and'
+                     ' the rate keeps its bound' % FEWER_FAILURES.median)
     turns = len(measured.turns)
     is_worse = turns >= MIN_TURNS and any(finding.is_significant for finding in findings)
     needs_another_turn = bool(findings) and not is_worse and turns < MAX_TURNS
     return Verdict(findings, trade, is_worse, needs_another_turn)
+
+
+def _fails_less(measured: Row, earlier: Row) -> bool:
+    p = fisher_test(earlier.failures, len(earlier.requests),
+                    measured.failures, len(measured.requests))
+    return p < SIGNIFICANT_P
 
 
 def _compare(measured: Row, earlier: Row, bounds: Bounds) -> list[Finding]:
@@ -96,9 +110,8 @@ def _compare(measured: Row, earlier: Row, bounds: Bounds) -> list[Finding]:
         _lower_rate(measured, earlier, bounds.rate),
         _more_failures(measured, earlier),
         _new_stalls(measured, earlier, bounds.slowest),
+        _longer_median(measured, earlier, bounds.median),
     ]
-    if bounds.judges_median:
-        findings.append(_longer_median(measured, earlier))
     return [finding for finding in findings if finding]
 
 
@@ -128,8 +141,8 @@ def _more_failures(measured: Row, earlier: Row) -> Finding | None:
     return Finding('more requests fail (p = %.1g)' % p, repeats and p < SIGNIFICANT_P)
 
 
-def _longer_median(measured: Row, earlier: Row) -> Finding | None:
-    limit = MEDIAN_FACTOR * earlier.median + MEDIAN_MARGIN
+def _longer_median(measured: Row, earlier: Row, factor: float) -> Finding | None:
+    limit = factor * earlier.median + MEDIAN_MARGIN
     if measured.median <= limit:
         return None
     # If about half of the requests need a retry, the median jumps by chance.  The share of the
