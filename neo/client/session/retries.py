@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
+from math import inf
 from types import FrameType
 from typing import Any
 from weakref import ref
@@ -34,14 +35,18 @@ NESTED_COMMIT = Obstacle(Reason.NESTED_COMMIT)
 
 # By thread or greenlet, for all storages of this process: each has one retry at most.
 _running: dict[int, 'ThreadRetry'] = {}
+_last_commits: dict[int, float] = {}    # likewise: when it last voted, packed or imported
+MOST_THREADS = 10_000                   # in it; greenlets come and go
 
 
 def release_before_waiting(commit: Commit | None = None) -> None:
     """Release this thread's reservation, unless `commit` takes it over.  The thread may be about to
     wait for it, or for a transaction that waits for it."""
-    if not _running:
-        return
-    retry = _running.get(_thread.get_ident())
+    thread = _thread.get_ident()
+    if len(_last_commits) >= MOST_THREADS:
+        _last_commits.clear()
+    _last_commits[thread] = clock.now()
+    retry = _running.get(thread)
     if retry is None:
         return
     if commit and commit.attempts and commit.transaction.reservation is retry.reservation:
@@ -66,7 +71,8 @@ class ThreadRetry(Retry):
             self.reservation.is_idle = partial(_has_changed_nothing, self.manager)
         self.has_begun = False          # it has had its chance to reserve
         self._thread = _thread.get_ident()
-        release_before_waiting()
+        if previous := _running.get(self._thread):
+            previous.give_up(NESTED_COMMIT)
         _running[self._thread] = self
 
     def release(self) -> None:
@@ -207,15 +213,15 @@ class InstanceHooks:
         seconds = clock.now() - self._began
         connection = connection_of(self._instance)
         obstacle = participants.other_participant(connection)
-        # Other transactions may be waiting for the locks that this one holds elsewhere.
+        if obstacle is None and _last_commits.get(_thread.get_ident(), -inf) > self._began:
+            obstacle = NESTED_COMMIT
+        # It can never reserve, and others may be waiting for the locks that it holds elsewhere.
         commit.ends_leases = obstacle is not None
         recent = self._retries.recent_loss()
         earlier = NO_LOSS
         if retry := self._running_retry():
             self._pass_on(retry, commit)
             earlier = retry.loss
-            if obstacle is None and retry.reservation.obstacle == NESTED_COMMIT:
-                obstacle = NESTED_COMMIT
         elif recent is not None and recent.may_be_retried_by(commit):
             # No `begin()` has announced this retry, so it can never reserve.
             commit.ends_leases = True

@@ -307,8 +307,8 @@ def overtake(site, commit):
     assert statistics['unreserved_retries']['revoked'] == 1
 
 
-@pytest.mark.parametrize('join', [join_other_database, join_data_manager])
-def test_a_vote_that_may_hold_other_locks_ends_reservations(site, join):
+@pytest.mark.parametrize('join', OBSTACLES.values())
+def test_a_first_attempt_that_could_never_reserve_ends_reservations(site, join):
     def commit():
         with site.manager:
             site.root['b']['value'] += 1
