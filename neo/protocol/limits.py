@@ -330,6 +330,7 @@ LOCK_PATIENCE = 30.0            # a client that blocks others and stays silent i
 VOTE_TIMEOUT = 600              # a voted transaction may be idle for so long while it blocks others
 RETRY_RESERVATION = 10.0        # a retry waits for its reservation, and holds it, so long at most
 LOSS_MEMORY = 6.0               # a later `begin()` is no retry: Zope backs off for up to 4 s
+LATE_RETRY = 60.0               # until then, a commit of the same objects may still be one
 LOSSES_BEFORE_RESERVING = 2     # in a row: many first retries win anyway, and Pyramid allows two
 # A lease is this multiple of the lost attempt's duration, plus a margin: the retry has to load what
 # others have changed, and a short attempt says little on a busy machine.

@@ -3,7 +3,7 @@ from enum import Enum
 from math import inf
 from typing import NamedTuple
 
-from ...protocol.limits import REMIND_MAX, RESERVED_OBJECTS
+from ...protocol.limits import LOSS_MEMORY, REMIND_MAX, RESERVED_OBJECTS
 from ..core.operation import Member
 
 
@@ -12,8 +12,8 @@ class Reason(Enum):
 
     OTHER_DATABASE = 'its transaction uses another database'
     OTHER_DATA_MANAGER = 'its transaction includes a data manager that may hold locks'
-    NESTED_COMMIT = 'its thread commits another transaction meanwhile'
-    NO_BEGIN = "it did not start with the thread's next begin()"
+    NESTED_COMMIT = 'its thread commits another transaction to NEO meanwhile'
+    NO_BEGIN = "it did not start with the thread's next begin(), within %.0f s" % LOSS_MEMORY
     TOO_LONG = 'the failed attempt took longer than retry-reservation'
     TOO_LARGE = 'the failed attempts touched more than %d objects' % RESERVED_OBJECTS
     OLDER_STORAGE = 'a storage runs an older release'

@@ -20,7 +20,7 @@ from transaction import TransactionManager
 from transaction._transaction import Status
 from ZODB.POSException import ConflictError
 
-from ...protocol.limits import LOSS_MEMORY
+from ...protocol.limits import LATE_RETRY, LOSS_MEMORY
 from ...runtime.system import clock
 from ..commit.missed_reservations import Obstacle, Reason
 from ..commit.procedure import Commit
@@ -69,6 +69,7 @@ class ThreadRetry(Retry):
             self._db = connection.db()
             manager.registerSynch(self)         # by a weak reference
             self.reservation.is_idle = partial(_has_changed_nothing, self.manager)
+        self.opened_after = ''          # the name of a database that it may have read already
         self.has_begun = False          # it has had its chance to reserve
         self._thread = _thread.get_ident()
         if previous := _running.get(self._thread):
@@ -100,8 +101,16 @@ def _has_changed_nothing(manager: Callable[[], Any]) -> bool:
 @dataclass
 class RecentLoss:
     loss: Loss
-    until: float
-    awaits_retry: bool = True           # the thread has neither begun nor committed since
+    time: float
+    is_latest: bool = True              # the thread has neither begun nor committed since
+
+    @property
+    def awaits_retry(self) -> bool:
+        return self.is_latest and clock.now() < self.time + LOSS_MEMORY
+
+    @property
+    def is_old(self) -> bool:
+        return clock.now() > self.time + LATE_RETRY
 
     def may_be_retried_by(self, commit: Commit) -> bool:
         return self.awaits_retry or _writes_any(commit, self.loss.writes)
@@ -130,11 +139,10 @@ class Retries:
         return hooks.transaction_ended
 
     def remember(self, loss: Loss) -> None:
-        now = clock.now()
         for thread, recent in self.losses.copy().items():
-            if recent.until < now:      # its thread may be gone
+            if recent.is_old:           # its thread may be gone
                 self.losses.pop(thread, None)
-        self.losses[_thread.get_ident()] = RecentLoss(loss, now + LOSS_MEMORY)
+        self.losses[_thread.get_ident()] = RecentLoss(loss, clock.now())
 
     def forget(self) -> None:
         self.losses.pop(_thread.get_ident(), None)
@@ -142,7 +150,7 @@ class Retries:
     def recent_loss(self) -> RecentLoss | None:
         """Return this thread's last loss, unless it is old."""
         recent = self.losses.get(_thread.get_ident())
-        if recent is not None and recent.until < clock.now():
+        if recent is not None and recent.is_old:
             self.forget()
             return None
         return recent
@@ -152,7 +160,7 @@ class Retries:
         recent = self.recent_loss()
         if recent is None or not recent.awaits_retry:
             return None
-        recent.awaits_retry = False
+        recent.is_latest = False
         return ThreadRetry(self._access, recent.loss, self._cap, connection)
 
     def running_for(self, manager: Any) -> ThreadRetry | None:
@@ -195,6 +203,7 @@ class InstanceHooks:
         if others and not _is_called_from(TransactionManager.begin):
             # This connection is being opened within a transaction, which may have read the others.
             # Their snapshots must not age during a wait.  A `begin()` may still follow.
+            retry.opened_after = others[0].db().database_name
             return
         retry.has_begun = True
         try:
@@ -245,7 +254,7 @@ class InstanceHooks:
     def _pass_on(self, retry: ThreadRetry, commit: Commit) -> None:
         if not retry.has_begun:
             retry.has_begun = True
-            retry.reservation.obstacle = Obstacle(Reason.OTHER_DATABASE, 'opened earlier')
+            retry.reservation.obstacle = Obstacle(Reason.OTHER_DATABASE, retry.opened_after)
             retry.reserve()             # which only counts it
         retry.pass_to(commit)
 
@@ -255,7 +264,7 @@ class InstanceHooks:
     def transaction_ended(self) -> None:
         recent = self._retries.recent_loss()
         if recent is not None and self._has_committed():
-            recent.awaits_retry = False
+            recent.is_latest = False
         retry = self._retry
         if retry is None:
             return

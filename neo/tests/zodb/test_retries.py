@@ -519,6 +519,7 @@ def test_a_loss_is_forgotten(site, monkeypatch):
     monkeypatch.setattr(retries, 'LOSS_MEMORY', 0)
     site.lose(times=3)
     assert site.count('granted') == 0
+    assert site.reasons() == {'no_begin': 2}
 
 
 @pytest.mark.parametrize('cap, missed', [(0, 0), (1e-6, 1)])
