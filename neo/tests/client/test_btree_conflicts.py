@@ -168,3 +168,15 @@ def test_a_second_attempt_loads_and_logs_nothing(tmp_path: Any, caplog: Any, old
     assert text(result) == text(record(IOBucket, ((1, value, 2, {}, 3, {}),)))
     assert loaded == [old, committed]
     assert not [it for it in caplog.records if it.levelname == 'ERROR']
+
+
+def test_a_failed_load_is_not_repeated() -> None:
+    loaded = []
+
+    def load(oid: bytes, serial: bytes) -> bytes:
+        loaded.append(serial)
+        raise TimeoutError
+
+    with pytest.raises(ConflictError):
+        Resolution(load, bytes, bytes).resolve(z64, p64(2), p64(1), record(IOBucket, (NEW,)))
+    assert loaded == [p64(1)]

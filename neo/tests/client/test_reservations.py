@@ -22,14 +22,14 @@ def are_quiet(storages):
     return not any(storage.heard for storage in storages)
 
 
-def reserve(c, storages):
-    reservation = c.do('attempt', Reservation(LOSS, CAP))
+def reserve(c, storages, loss=LOSS):
+    reservation = c.do('attempt', Reservation(loss, CAP))
     all_hear(storages, Reserve, number=1, written=(1,), checked=(2,), duration=1000, cap=CAP * 1000)
     return reservation
 
 
-def hold(c, storages):
-    reservation = reserve(c, storages)
+def hold(c, storages, loss=LOSS):
+    reservation = reserve(c, storages, loss)
     for storage in storages:
         storage.says(Reserved(1, 0))
     all_hear(storages, StartLease)
@@ -99,6 +99,15 @@ def test_the_vote_takes_over_before_the_release(written, checked, is_first):
     for vote in all_hear(storages, Vote, is_retry=True):
         assert (vote.ticket == FIRST) == is_first
     all_hear(storages, Abort, ttids=(1,))
+
+
+def test_an_object_that_merges_does_not_cost_the_first_ticket():
+    c, txn, storages = begun()
+    txn.reservation = hold(c, storages, LOSS._replace(merging=frozenset({3})))
+    c.do('store', txn, record(1, 5))
+    c.do('store', txn, record(3, 5))
+    c.do('vote', txn, METADATA)
+    all_hear(storages, Vote, ticket=FIRST)
 
 
 def test_the_vote_is_an_ordinary_one_after_an_expiry():

@@ -222,6 +222,29 @@ def test_a_withdrawn_vote_holds_up_nobody_and_is_checked_again(script):
     assert answer(script.b, delayed) == 2
 
 
+def test_a_withdrawn_vote_gives_up_what_it_has_checked(script):
+    script.b.voted(OLD, record(1), checks=[(2, 0)])
+    script.b.say(GaveWay(OLD, 1, True))
+    script.a.voted(YOUNG, record(2))
+
+
+def test_all_delayed_votes_hear_of_its_end(script):
+    hold(script.a)
+    for ttid in OLD, YOUNG:
+        vote(script.b, ttid)
+        assert script.b.take(Delayed) == Delayed(ttid, True)
+    script.a.abort(1)
+    assert {script.b.take(Delayed).ttid for _ in range(2)} == {OLD, YOUNG}
+
+
+def test_a_vote_that_returns_behind_a_lease_is_delayed(script):
+    vote(script.b, OLD)
+    script.b.say(GaveWay(OLD, 1, True))
+    hold(script.a)
+    script.b.give_way(OLD, 2)
+    assert script.b.take(Delayed) == Delayed(OLD, True)
+
+
 def test_a_store_of_a_withdrawn_vote_takes_no_lock(script):
     delayed = vote(script.b, OLD, (1,))
     script.b.say(GaveWay(OLD, 1, True))

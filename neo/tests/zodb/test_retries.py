@@ -13,7 +13,7 @@ from BTrees.OOBTree import OOBTree
 from persistent import Persistent
 from persistent.mapping import PersistentMapping
 from ZODB.Connection import TransactionMetaData
-from ZODB.POSException import ConflictError
+from ZODB.POSException import ConflictError, ReadConflictError
 from ZODB.utils import load_current, u64
 
 from ...client.session import retries
@@ -218,6 +218,20 @@ def test_objects_of_a_class_that_has_refused_to_merge_are_reserved(site):
     assert site.reserved() == {u64(site.root[name]._p_oid) for name in ('a', 'counter', 'second')}
 
 
+def test_a_read_conflict_is_no_refusal_to_merge(site):
+    with site.manager:
+        site.root['counter'] = Counter()
+    site.manager.begin()
+    site.root['a']['value'] = site.root['counter'].value
+    site.connection.readCurrent(site.root['counter'])
+    site.interfere('b', also=lambda it: setattr(it.root.counter, 'value', 1)).result()
+    with pytest.raises(ReadConflictError):
+        site.manager.commit()
+    site.lose(times=1, also=lambda: setattr(site.root['counter'], 'value', 2))
+    site.manager.begin()
+    assert site.reserved() == {u64(site.root['a']._p_oid)}
+
+
 class DataManager:
     """One that the client does not know."""
 
@@ -375,6 +389,17 @@ def test_a_successful_commit_ends_the_loss(site, writes):
     assert site.count('granted') == 0
 
 
+def test_a_retry_that_repeats_only_what_merges_ends_the_loss(site):
+    with site.manager:
+        site.root['length'] = Length()
+    site.lose(times=1, also=lambda: site.root['length'].change(1))
+    with site.manager:
+        site.root['length'].change(1)
+    with site.manager:
+        site.root['a']['value'] += 1
+    assert site.reasons() == {}
+
+
 def test_a_loop_without_begin_leaves_nothing_to_reserve(site):
     for _ in range(3):
         site.lose_this_attempt()
@@ -403,19 +428,19 @@ def catalog(site):
 def test_the_snapshots_of_other_databases_follow_the_wait(site, catalog):
     def edit_catalog():
         wait_for(site.holds, 'the request for the reservation')
-        for connection in others:
-            with connection.db().transaction() as editor:
-                editor.root.title = 'new'
+        with catalog.db().transaction() as editor:
+            editor.root.title = 'new'
         site.rival.tpc_abort(blocker)
 
-    # `begin()` notifies the connections in no particular order.
-    others = [catalog, *[ZODB.DB(None).open(site.manager) for _ in range(20)]]
+    # `begin()` notifies the connections in the order of their opening.
+    site.connection.close()
+    site.root = site.db.open(site.manager).root()
     site.lose()
     blocker = site.block()
     editing = site.pool.submit(edit_catalog)
     site.manager.begin()
     editing.result()
-    assert {connection.root.title for connection in others} == {'new'}
+    assert catalog.root.title == 'new'
     site.win()
 
 
