@@ -13,6 +13,7 @@ from .procedure import Commit
 from .reservations import Loss, Reservation, existing_oids
 
 NO_LOSS = Loss(frozenset(), frozenset(), 0.0, attempts=0)
+MUCH_LONGER = 3                 # the factor between the wait for a lease and the attempt itself
 
 
 def loss_of(commit: Commit, seconds: float, earlier: Loss, merges: Callable[[int], bool],
@@ -21,14 +22,25 @@ def loss_of(commit: Commit, seconds: float, earlier: Loss, merges: Callable[[int
     `merges(oid)` says whether conflicts on that object are expected to be resolved."""
     transaction = commit.transaction
     attempts = earlier.attempts + 1
+    if transaction.withdrawal.was_delayed and transaction.took > MUCH_LONGER * seconds:
+        # It has lost to a far slower retry, and would lose to the next one.  Its own reservation
+        # is short, and it may have only one more attempt.
+        attempts = max(attempts, LOSSES_BEFORE_RESERVING)
     written = set(existing_oids(transaction.records))
     touched = written.union(transaction.checks, earlier.writes, earlier.checks, earlier.merging)
     if len(touched) > RESERVED_OBJECTS:
-        return NO_LOSS._replace(attempts=attempts, obstacle=Obstacle(Reason.TOO_LARGE))
+        return NO_LOSS._replace(attempts=attempts, obstacle=Obstacle(Reason.TOO_LARGE),
+                                obstructed=attempts)
     writes = earlier.writes.union(oid for oid in written if not merges(oid))
     merging = (earlier.merging | written) - writes
     checks = earlier.checks.union(transaction.checks) - writes
-    return Loss(writes, checks, seconds, attempts, merging, obstacle or earlier.obstacle)
+    loss = Loss(writes, checks, seconds, attempts, merging)
+    if obstacle is not None:
+        return loss._replace(obstacle=obstacle, obstructed=attempts)
+    if attempts - earlier.obstructed < LOSSES_BEFORE_RESERVING:
+        # An older obstacle may belong to a request that the thread has given up.
+        return loss._replace(obstacle=earlier.obstacle, obstructed=earlier.obstructed)
+    return loss
 
 
 class Retry:

@@ -13,14 +13,16 @@ from .states import OPEN, VOTING
 class Withdrawal:
     """The state of one transaction."""
 
-    __slots__ = 'awaited', '_until'
+    __slots__ = 'awaited', 'was_delayed', '_until'
 
     def __init__(self) -> None:
         self.awaited: Part | None = None        # whose storage has the lease, while it is withdrawn
+        self.was_delayed = False
         self._until = inf                       # from then on, it keeps its place in the queues
 
     def begin(self, client: C, transaction: Open[C], part: Part) -> None:
         """Withdraw, since a lease on this part's storage delays the transaction."""
+        self.was_delayed = True
         if self.awaited is not None or client.now >= self._until:
             return
         if not _may_yield(transaction) or not all(map(_can_withdraw, transaction.parts.values())):

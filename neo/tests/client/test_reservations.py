@@ -1,12 +1,16 @@
 """How the client's core draws tickets, and acquires and releases the reservation of a retry."""
+from types import SimpleNamespace
+
 import pytest
 
 from ...client.commit.missed_reservations import Obstacle, Reason
+from ...client.commit.reservation_balance import PAUSE_FACTOR
 from ...client.commit.reservations import Loss, Reservation
+from ...client.commit.reserving import NO_LOSS, loss_of
 from ...client.commit.tickets import FIRST
 from ...protocol.limits import IDLE_MARGIN, LEASE_FACTOR, WITHDRAWAL_PERIOD
-from ...protocol.packets import (Abort, Delayed, GaveWay, GiveWay, Invalidate, ReservationEnded,
-                                 Reserve, Reserved, StartLease, Vote)
+from ...protocol.packets import (Abort, Conflict, Delayed, GaveWay, GiveWay, Invalidate,
+                                 ReservationEnded, Reserve, Reserved, StartLease, Vote)
 from ...protocol.versions import NEO_2_5, NEO_2_6
 from .conversation import METADATA, begun, finishes, one_is_filled, only_hears, record
 
@@ -218,3 +222,49 @@ def test_a_late_report_does_not_undo_a_vote():
     answer(Vote.Answer(txn.ttid, 0))
     storages[0].says(Delayed(txn.ttid, True))
     assert operation.done and are_quiet(storages)
+
+
+def hold_for(c, storages, seconds):
+    """Return a new reservation, after it was held for so long; None if it was not requested."""
+    reservation = c.do('attempt', Reservation(LOSS, CAP))
+    if reservation.done:
+        return None
+    for storage in storages:
+        storage.says(Reserved(storage.heard[-1][0].number, 0))
+    only_hears(c, *storages, seconds=seconds)
+    return reservation
+
+
+def test_reservations_pause_after_two_that_were_held_in_vain():
+    c, _, storages = begun()
+    for _ in range(2):
+        hold_for(c, storages, 1).release(c.client)
+    only_hears(c, *storages, seconds=PAUSE_FACTOR - 2)
+    assert not hold_for(c, storages, 0)
+    assert c.client.reservations.missed.statistics()['paused'] == 1
+    only_hears(c, *storages, seconds=3)
+    assert hold_for(c, storages, 0)
+
+
+@pytest.mark.parametrize('end, pauses', [('used', False), ('revoked', False), ('other oids', True)])
+def test_what_counts_as_wasted(end, pauses):
+    c, _, storages = begun()
+    reservation = hold_for(c, storages, 2)
+    if end == 'revoked':
+        reservation.miss(c.client, Obstacle(Reason.REVOKED))
+    else:
+        reservation.hand_over(c.client, [1 if end == 'used' else 9], [])
+    hold_for(c, storages, 1).release(c.client)
+    assert c.client.reservations.balance.is_paused(c.now) == pauses
+
+
+@pytest.mark.parametrize('is_delayed, seconds, attempts', [(True, .1, 2), (True, 1, 1),
+                                                           (False, .1, 1)])
+def test_a_short_attempt_that_loses_to_a_long_lease_reserves_at_once(is_delayed, seconds, attempts):
+    c, txn, storages, _, _ = delayed_vote()
+    if is_delayed:
+        storages[0].says(Delayed(txn.ttid, True))
+    only_hears(c, *storages, seconds=1)
+    storages[0].says(Conflict(txn.ttid, int(is_delayed), ((1, 6),)))
+    loss = loss_of(SimpleNamespace(transaction=txn), seconds, NO_LOSS, lambda oid: False)
+    assert loss.attempts == attempts

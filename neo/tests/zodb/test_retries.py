@@ -275,6 +275,9 @@ def test_a_retry_that_may_depend_on_something_else_reserves_nothing(site, reason
     assert site.reasons() == {reason: 2}
     wait_for(lambda: 'runs without a reservation' in caplog.text, 'the log')
     assert caplog.text.count('runs without a reservation') == 1
+    site.lose_this_attempt()
+    site.manager.begin()
+    site.win()
 
 
 @pytest.mark.parametrize('reason', ['nested_commit', 'other_database'])
