@@ -87,8 +87,7 @@ def keep_logs(peer: Peer, directory: Path) -> None:
 def plan(options: Namespace) -> dict[type[Peer], list[str]]:
     """Return the scenarios of each kind of peer."""
     kinds: list[type[Peer]] = [Replicated]
-    if options.against:
-        kinds.append(of_checkout(options.against, Replicated))
+    kinds += [of_checkout(checkout, Replicated) for checkout in options.checkouts]
     kinds += [PEERS[name] for name in options.peers]
     common = [name for name in SCENARIOS if name in options.workloads and name != 'failover']
     planned = {kind: common for kind in kinds if common}

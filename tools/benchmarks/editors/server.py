@@ -32,8 +32,12 @@ def counters() -> dict[str, int]:
     found = {'retries': len(retried)}
     storage = Zope2.DB.storage
     if hasattr(storage, 'statistics'):
-        for outcome, count in storage.statistics().get('reservations', {}).items():
+        statistics = storage.statistics()
+        for outcome, count in statistics.get('reservations', {}).items():
             found['reservations ' + outcome] = count
+        for reason, count in statistics.get('unreserved_retries', {}).items():
+            if count:
+                found['unreserved, ' + reason] = count
     return found
 
 
