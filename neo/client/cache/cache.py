@@ -220,6 +220,10 @@ class Cache:
             new.uses = UNUSED
         known = not along and self._ghosts.pop(oid, None) is not None or (
             entry is not None and entry.queue is self._main)
+        if known and along and not wanted:
+            # A guess must not displace the working set.  It succeeds its predecessor once used.
+            self._ghosts[oid] = True
+            known = False
         (self._main if known or wanted else self._small).push(new)
         if wanted and along and not known:
             self._prefetched.add(new, self._main.alive)

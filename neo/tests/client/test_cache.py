@@ -287,3 +287,16 @@ def test_a_prefetched_entry_that_has_left_is_not_evicted_again() -> None:
     assert prefetched.pop_done() is entries[0]
     queue.leave(entries[1])
     assert prefetched.pop_done() is entries[2]
+
+
+@pytest.mark.parametrize('is_used', [False, True])
+def test_a_guessed_revision_succeeds_its_predecessor_only_once_it_is_used(is_used):
+    cache = Cache(100_000)
+    cache.put_back(1, 5, 0, None, b'old', None, True, 1)
+    cache.invalidate(1, 6)
+    guess = cache.add(1, 6, None, 0, None, b'new', along=True)
+    if is_used:
+        cache.use(guess)
+    for oid in range(2, 200):
+        cache.add(oid, 5, None, 0, None, bytes(1000))
+    assert (cache.peek(1, 7) is guess) == is_used
