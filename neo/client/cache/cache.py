@@ -222,7 +222,7 @@ class Cache:
             entry is not None and entry.queue is self._main)
         if known and along and not wanted:
             # A guess must not displace the working set.  It succeeds its predecessor once used.
-            self._ghosts[oid] = True
+            self._add_ghost(oid)
             known = False
         (self._main if known or wanted else self._small).push(new)
         if wanted and along and not known:
@@ -352,11 +352,14 @@ class Cache:
             return False
         if self._ghosts.pop(entry.oid, False) or entry.uses > 1:
             return True
-        self._ghosts[entry.oid] = True
+        self._add_ghost(entry.oid)
+        return False
+
+    def _add_ghost(self, oid):
+        self._ghosts[oid] = True
         # As many as entries, and not only as those in the large queue: that would never fill up.
         if len(self._ghosts) > len(self) + 100:
             self._ghosts.popitem(last=False)
-        return False
 
     def _evict_main(self):
         entry = self._main.pop()

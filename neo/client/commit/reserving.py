@@ -22,7 +22,7 @@ def loss_of(commit: Commit, seconds: float, earlier: Loss, merges: Callable[[int
     `merges(oid)` says whether conflicts on that object are expected to be resolved."""
     transaction = commit.transaction
     attempts = earlier.attempts + 1
-    if transaction.withdrawal.was_delayed and transaction.took > MUCH_LONGER * seconds:
+    if transaction.withdrawal.delay > MUCH_LONGER * seconds:
         # It has lost to a far slower retry, and would lose to the next one.  Its own reservation
         # is short, and it may have only one more attempt.
         attempts = max(attempts, LOSSES_BEFORE_RESERVING)
@@ -65,8 +65,7 @@ class Retry:
         session = self._session
         with suppress(NEOStorageError):
             session.run(session.core.attempt, self.reservation)
-            if self.reservation.result:
-                self.access.prepare_retry(MAX_ID)
+            self.access.prepare_retry(MAX_ID)
 
     def pass_to(self, commit: Commit) -> None:
         """Let the vote of this commit take over the reserved locks.  If it cannot have any, it

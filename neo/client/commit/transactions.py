@@ -579,9 +579,9 @@ def delayed(client: Committer, peer: Peer, packet: Delayed, request_id: int) -> 
     if part is None:
         return
     if packet.is_delayed:
-        transaction.withdrawal.begin(client, transaction, part)
-    elif transaction.withdrawal.awaited is part:
-        transaction.withdrawal.end(client, transaction)
+        transaction.withdrawal.lease_found(client, transaction, part)
+    else:
+        transaction.withdrawal.lease_ended(client, transaction, part)
 
 
 @handles(DoesWait, sender=NodeKind.STORAGE)

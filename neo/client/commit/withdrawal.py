@@ -13,16 +13,17 @@ from .states import OPEN, VOTING
 class Withdrawal:
     """The state of one transaction."""
 
-    __slots__ = 'awaited', 'was_delayed', '_until'
+    __slots__ = 'awaited', 'delay', '_delayed_since', '_until'
 
     def __init__(self) -> None:
         self.awaited: Part | None = None        # whose storage has the lease, while it is withdrawn
-        self.was_delayed = False
+        self.delay = 0.0                        # seconds for which leases have delayed it
+        self._delayed_since = inf
         self._until = inf                       # from then on, it keeps its place in the queues
 
-    def begin(self, client: C, transaction: Open[C], part: Part) -> None:
+    def lease_found(self, client: C, transaction: Open[C], part: Part) -> None:
         """Withdraw, since a lease on this part's storage delays the transaction."""
-        self.was_delayed = True
+        self._delayed_since = min(self._delayed_since, client.now)
         if self.awaited is not None or client.now >= self._until:
             return
         if not _may_yield(transaction) or not all(map(_can_withdraw, transaction.parts.values())):
@@ -31,7 +32,12 @@ class Withdrawal:
         self._until = min(self._until, client.now + WITHDRAWAL_PERIOD)
         _yield_everywhere(client, transaction)
 
-    def end(self, client: C, transaction: Open[C]) -> None:
+    def lease_ended(self, client: C, transaction: Open[C], part: Part) -> None:
+        self.delay = max(0.0, client.now - self._delayed_since)
+        if part is self.awaited:
+            self._end(client, transaction)
+
+    def _end(self, client: C, transaction: Open[C]) -> None:
         """Ask for the locks again."""
         self.awaited = None
         if _may_yield(transaction):
@@ -41,7 +47,7 @@ class Withdrawal:
         """End it if the storage may never report the end of the lease."""
         awaited = self.awaited
         if awaited is not None and (awaited.dropped or awaited.is_cut_off()):
-            self.end(client, transaction)
+            self._end(client, transaction)
 
 
 def _may_yield(transaction: Open[C]) -> bool:

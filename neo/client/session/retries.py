@@ -170,10 +170,10 @@ class Retries:
             return retry
         return None
 
-    def count_unrecognized(self, commit: Commit) -> None:
+    def count_missed(self, commit: Commit, obstacle: Obstacle) -> None:
         if self._cap:
             with suppress(NEOStorageError):
-                commit.session.call(count_missed, commit.core, Obstacle(Reason.NO_BEGIN))
+                commit.session.call(count_missed, commit.core, obstacle)
 
 
 class InstanceHooks:
@@ -185,6 +185,7 @@ class InstanceHooks:
         self._sync = instance.sync
         self._tpc_vote = instance.tpc_vote
         self._began = clock.now()
+        self._began_explicitly = False
         self._retry: ThreadRetry | None = None
         self._may_begin_again = False
 
@@ -195,6 +196,7 @@ class InstanceHooks:
         if force and self._retry is not None and not self._retry.has_begun:
             self._begin_retry(self._retry)
         self._sync(force)
+        self._began_explicitly = force
         self._began = clock.now()
 
     def _begin_retry(self, retry: ThreadRetry) -> None:
@@ -222,7 +224,7 @@ class InstanceHooks:
         seconds = clock.now() - self._began
         connection = connection_of(self._instance)
         obstacle = participants.other_participant(connection)
-        if obstacle is None and _last_commits.get(_thread.get_ident(), -inf) > self._began:
+        if obstacle is None and self._had_nested_commit():
             obstacle = NESTED_COMMIT
         # It can never reserve, and others may be waiting for the locks that it holds elsewhere.
         commit.ends_leases = obstacle is not None
@@ -234,7 +236,7 @@ class InstanceHooks:
         elif recent is not None and recent.may_be_retried_by(commit):
             # No `begin()` has announced this retry, so it can never reserve.
             commit.ends_leases = True
-            self._retries.count_unrecognized(commit)
+            self._retries.count_missed(commit, Obstacle(Reason.NO_BEGIN))
         try:
             resolved = self._tpc_vote(transaction)
         except ConflictError as error:
@@ -246,6 +248,10 @@ class InstanceHooks:
             self._retries.forget()
         return resolved
 
+    def _had_nested_commit(self) -> bool:
+        # An implicit transaction begins when the last one ends, perhaps long before it is used.
+        return self._began_explicitly and _last_commits.get(_thread.get_ident(), -inf) > self._began
+
     def _running_retry(self) -> ThreadRetry | None:
         if self._retry is None and _running:
             return self._retries.running_for(self._manager())
@@ -254,8 +260,10 @@ class InstanceHooks:
     def _pass_on(self, retry: ThreadRetry, commit: Commit) -> None:
         if not retry.has_begun:
             retry.has_begun = True
-            retry.reservation.obstacle = Obstacle(Reason.OTHER_DATABASE, retry.opened_after)
-            retry.reserve()             # which only counts it
+            obstacle = Obstacle(Reason.OTHER_DATABASE, retry.opened_after)
+            retry.give_up(obstacle)
+            if retry.is_due:
+                self._retries.count_missed(commit, obstacle)
         retry.pass_to(commit)
 
     def _manager(self) -> Any:

@@ -105,15 +105,20 @@ class Leases:
         txn.ends_leases = True
         if not self.by_client:
             return
-        holders = self._holders_awaited_by(txn)
+        ahead = self._waiting_ahead_of(txn)
         for lease in self._all():
-            if lease.excludes(txn) or any(map(lease.delays, holders)):
+            if lease.excludes(txn) or any(map(lease.delays, ahead)):
                 self._revoke(lease)
 
-    def _holders_awaited_by(self, txn: Transaction) -> set[Transaction]:
-        """Return those that have its locks.  They may wait for a lease without withdrawing."""
-        holders = (self._transactions.locks.holder(oid, txn) for oid in txn.waiting)
-        return {it for it in holders if it is not None and it.state is not LEASED}
+    def _waiting_ahead_of(self, txn: Transaction) -> list[Transaction]:
+        """Return the votes that precede it at one of its locks, and wait themselves."""
+        found = []
+        for other in self._open_transactions():
+            if not other.waiting or other.is_withdrawn or other.rank >= txn.rank:
+                continue
+            if any(oid in other.writes or oid in other.checks for oid in txn.waiting):
+                found.append(other)
+        return found
 
     def report_delay(self, txn: Transaction) -> None:
         """Notify the client of an ordinary vote if that waits for a lease, so it can withdraw."""

@@ -300,3 +300,12 @@ def test_a_guessed_revision_succeeds_its_predecessor_only_once_it_is_used(is_use
     for oid in range(2, 200):
         cache.add(oid, 5, None, 0, None, bytes(1000))
     assert (cache.peek(1, 7) is guess) == is_used
+
+
+def test_guessed_revisions_leave_a_bounded_number_of_ghosts():
+    cache = Cache(100_000)
+    for oid in range(5000):
+        cache.put_back(oid, 5, 0, None, b'old', None, True, 0)
+        cache.invalidate(oid, 6)
+        cache.add(oid, 6, None, 0, None, b'new', along=True)
+    assert len(cache._ghosts) < 2 * len(cache)

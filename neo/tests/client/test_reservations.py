@@ -4,7 +4,7 @@ from types import SimpleNamespace
 import pytest
 
 from ...client.commit.missed_reservations import Obstacle, Reason
-from ...client.commit.reservation_balance import PAUSE_FACTOR
+from ...client.commit.reservation_balance import PAUSE_FACTOR, ReservationBalance
 from ...client.commit.reservations import Loss, Reservation
 from ...client.commit.reserving import NO_LOSS, loss_of
 from ...client.commit.tickets import FIRST
@@ -258,13 +258,22 @@ def test_what_counts_as_wasted(end, pauses):
     assert c.client.reservations.balance.is_paused(c.now) == pauses
 
 
-@pytest.mark.parametrize('is_delayed, seconds, attempts', [(True, .1, 2), (True, 1, 1),
-                                                           (False, .1, 1)])
-def test_a_short_attempt_that_loses_to_a_long_lease_reserves_at_once(is_delayed, seconds, attempts):
+@pytest.mark.parametrize('wastes, pauses', [
+    ([(0.1, 0), (0.1, 1), (2, 2)], False), ([(2, 0), (2, 3600)], False), ([(2, 0), (2, 60)], True)])
+def test_short_or_rare_waste_pauses_nothing(wastes, pauses):
+    balance = ReservationBalance()
+    for seconds, now in wastes:
+        balance.add_wasted(seconds, now)
+    assert balance.is_paused(now) == pauses
+
+
+@pytest.mark.parametrize('delay, seconds, attempts', [(1, .1, 2), (1, 1, 1), (0, .1, 1)])
+def test_a_short_attempt_that_loses_to_a_long_lease_reserves_at_once(delay, seconds, attempts):
     c, txn, storages, _, _ = delayed_vote()
-    if is_delayed:
-        storages[0].says(Delayed(txn.ttid, True))
+    storages[0].says(Delayed(txn.ttid, True))
+    only_hears(c, *storages, seconds=delay)
+    storages[0].says(Delayed(txn.ttid, False))
     only_hears(c, *storages, seconds=1)
-    storages[0].says(Conflict(txn.ttid, int(is_delayed), ((1, 6),)))
+    storages[0].says(Conflict(txn.ttid, 2, ((1, 6),)))
     loss = loss_of(SimpleNamespace(transaction=txn), seconds, NO_LOSS, lambda oid: False)
     assert loss.attempts == attempts

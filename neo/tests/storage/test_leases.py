@@ -271,8 +271,18 @@ def test_who_is_not_asked_to_withdraw(script, who):
     assert script.b.quiet()
 
 
-def test_such_a_vote_does_not_wait_for_a_lease_behind_another_vote(script):
+@pytest.mark.parametrize('is_queued', [False, True])
+def test_such_a_vote_does_not_wait_for_a_lease_behind_another_vote(script, is_queued):
     hold(script.a)
+    if is_queued:
+        script.a.voted(YOUNG + 1, record(2))
     vote(script.b, OLD, (1, 2), ticket=EARLY, is_retry=True)
     vote(script.client('C3'), YOUNG, (2,), ticket=LATE, ends_leases=True)
     assert not script.a.take(ReservationEnded).has_expired
+
+
+def test_a_withdrawn_vote_may_claim_to_end_leases(script):
+    hold(script.a)
+    script.b.voted(OLD, record(2))
+    script.b.say(GaveWay(OLD, 1, True))
+    assert answer(script.b, vote(script.b, OLD, (2,), ends_leases=True)) is None

@@ -289,6 +289,14 @@ def test_a_reservation_is_given_up_before_other_locks(site, reason):
     assert site.reasons() == {reason: 1}
 
 
+def test_a_commit_before_an_implicit_transaction_is_not_nested(site):
+    commit_separately(site.connection)
+    site.lose_this_attempt()
+    site.lose(times=1)
+    site.manager.begin()
+    site.win()
+
+
 def test_a_queued_mail_is_no_obstacle(site):
     from zope.sendmail.delivery import MailDataManager
     site.lose(also=lambda: site.manager.get().join(MailDataManager(print)))
