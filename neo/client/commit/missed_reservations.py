@@ -20,7 +20,7 @@ class Reason(Enum):
     UNAVAILABLE = 'the cluster or its storages are unavailable, or read-only'
     TIMEOUT = 'it has waited for longer than retry-reservation'
     REVOKED = 'a storage has refused or ended it, usually for a commit that must not wait'
-    PAUSED = 'recent reservations of this client were held in vain'
+    PAUSED = 'several reservations of this client have run out of time'
     IDLE = 'it had changed nothing by the time that it should have voted'
 
 

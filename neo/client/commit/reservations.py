@@ -2,7 +2,7 @@
 (docs/design/retries.md)."""
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from itertools import chain
+from math import inf
 from typing import NamedTuple, Protocol
 
 from ...cluster.nodes.node import Peer, handles
@@ -14,7 +14,7 @@ from ..core.metrics_and_slow_log import Metered
 from ..core.operation import Operation
 from ..core.wait_timeout import Waiter
 from .missed_reservations import MissedReservations, Obstacle, Reason
-from .reservation_balance import ReservationBalance
+from .reservation_pauses import ReservationPauses
 from .tickets import FIRST, Tickets
 
 IDLE = 'idle retry '            # timer name, followed by the number of a reservation
@@ -28,6 +28,7 @@ class Loss(NamedTuple):
     seconds: float
     attempts: int = 1                           # lost in a row
     merging: frozenset[int] = frozenset()       # written too, but not worth reserving
+    seconds_before: float = inf                 # of the attempt before the last one
     obstacle: Obstacle | None = None            # to a reservation for its retry
     obstructed: int = 0                         # the last attempt that had the obstacle
 
@@ -55,7 +56,6 @@ class Reservation(Operation):
             self.obstacle = Obstacle(Reason.TOO_LONG)
         self.is_idle: Callable[[], bool] = lambda: False        # called in any thread
         self.is_held = False
-        self._held_since = 0.0
         self._number = 0
         self._ticket = FIRST
         self._rounds: dict[Peer, int] = {}      # by storage: how often it has yielded there
@@ -67,7 +67,7 @@ class Reservation(Operation):
             self.miss(client, Obstacle(Reason.UNAVAILABLE))
             return
         self.obstacle = self._obstacle_on(client)
-        if self.obstacle is None and client.reservations.balance.is_paused(client.now):
+        if self.obstacle is None and client.reservations.pauses.is_paused(client.now):
             self.obstacle = Obstacle(Reason.PAUSED)
         if self.obstacle is not None:
             self.miss(client, self.obstacle)
@@ -124,15 +124,16 @@ class Reservation(Operation):
     def _start_if_granted(self, client: Reserver) -> None:
         if self._awaited or self.is_held:
             return
-        if client.reservations.balance.is_paused(client.now):       # since it has asked
+        if client.reservations.pauses.is_paused(client.now):       # since it has asked
             self.obstacle = Obstacle(Reason.PAUSED)
             self.miss(client, self.obstacle)
             return
         self.is_held = True
-        self._held_since = client.now
         for peer in self._rounds:
             client.send(peer, StartLease(self._number))
-        due = client.now + LEASE_FACTOR * self.loss.seconds + IDLE_MARGIN
+        # An attempt that has waited for a stalled reservation must not lengthen the next stall.
+        seconds = min(self.loss.seconds, self.loss.seconds_before)
+        due = client.now + LEASE_FACTOR * seconds + IDLE_MARGIN
         client.set_timer(IDLE + str(self._number), due, partial(_release_if_idle, self._number))
         self.succeed(client, True)
 
@@ -152,34 +153,15 @@ class Reservation(Operation):
             client.reservations.missed.add(client, obstacle)
         else:
             count_missed(client, obstacle)
-        if obstacle.reason in (Reason.REVOKED, Reason.UNAVAILABLE):
-            self._end(client)           # which says nothing about its use
-        else:
-            self.release(client)
+        self.release(client)
 
     def give_up(self, client: Reserver, obstacle: Obstacle) -> None:
         """Release it because of an obstacle that has turned up during the retry."""
         if self.is_held:
             self.miss(client, obstacle)
 
-    def hand_over(self, client: Reserver, written: Iterable[int], checked: Iterable[int]) -> None:
-        """End the reservation after a vote, which has taken over its locks."""
-        if not self.is_held:
-            return
-        reserved = self.loss.writes | self.loss.checks
-        if not reserved.isdisjoint(chain(written, checked)):
-            client.reservations.balance.add_used(client.now - self._held_since)
-            self._end(client)
-        else:
-            self.release(client)
-
     def release(self, client: Reserver) -> None:
-        """End the reservation unused, or the wait for it.  This may be repeated."""
-        if self.is_held:
-            client.reservations.balance.add_wasted(client.now - self._held_since, client.now)
-        self._end(client)
-
-    def _end(self, client: Reserver) -> None:
+        """End the reservation, or the wait for it.  This may be repeated."""
         self.is_held = False
         client.reservations.open.pop(self._number, None)
         for peer in list(self._rounds):
@@ -220,7 +202,7 @@ class Reservations:
     def __init__(self) -> None:
         self.open: dict[int, Reservation] = {}
         self.missed = MissedReservations()
-        self.balance = ReservationBalance()
+        self.pauses = ReservationPauses()
         self._last_number = 0
 
     def add(self, reservation: Reservation) -> int:
@@ -248,6 +230,7 @@ def _release_if_idle(number: int, client: Reserver) -> None:
     """A thread that has still changed nothing is not retrying: it may be polling, or pausing."""
     reservation = client.reservations.open.get(number)
     if reservation is not None and reservation.is_idle():
+        client.reservations.pauses.add_stall(client.now)
         reservation.miss(client, Obstacle(Reason.IDLE))
 
 
@@ -301,6 +284,7 @@ def reservation_ended(client: Reserver, peer: Peer, packet: ReservationEnded,
         reservation.miss(client, Obstacle(Reason.TIMEOUT))
     else:
         client.activity.reservations_expired += 1
+        client.reservations.pauses.add_stall(client.now)
         seconds = client.now - reservation.since
         if seconds >= client.slow.after:
             client.slow.reservation(client, reservation.loss.size, seconds,

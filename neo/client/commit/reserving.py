@@ -3,6 +3,7 @@ reserve, take a snapshot, commit and release (docs/design/retries.md).  Applicat
 simulation both run this code."""
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 
 from ...protocol.limits import LOSSES_BEFORE_RESERVING, RESERVED_OBJECTS
 from ...protocol.types import MAX_ID
@@ -12,7 +13,7 @@ from .missed_reservations import Obstacle, Reason
 from .procedure import Commit
 from .reservations import Loss, Reservation, existing_oids
 
-NO_LOSS = Loss(frozenset(), frozenset(), 0.0, attempts=0)
+NO_LOSS = Loss(frozenset(), frozenset(), inf, attempts=0)
 MUCH_LONGER = 3                 # the factor between the wait for a lease and the attempt itself
 
 
@@ -29,12 +30,12 @@ def loss_of(commit: Commit, seconds: float, earlier: Loss, merges: Callable[[int
     written = set(existing_oids(transaction.records))
     touched = written.union(transaction.checks, earlier.writes, earlier.checks, earlier.merging)
     if len(touched) > RESERVED_OBJECTS:
-        return NO_LOSS._replace(attempts=attempts, obstacle=Obstacle(Reason.TOO_LARGE),
-                                obstructed=attempts)
+        return Loss(frozenset(), frozenset(), seconds, attempts,
+                    obstacle=Obstacle(Reason.TOO_LARGE), obstructed=attempts)
     writes = earlier.writes.union(oid for oid in written if not merges(oid))
     merging = (earlier.merging | written) - writes
     checks = earlier.checks.union(transaction.checks) - writes
-    loss = Loss(writes, checks, seconds, attempts, merging)
+    loss = Loss(writes, checks, seconds, attempts, merging, earlier.seconds)
     if obstacle is not None:
         return loss._replace(obstacle=obstacle, obstructed=attempts)
     if attempts - earlier.obstructed < LOSSES_BEFORE_RESERVING:

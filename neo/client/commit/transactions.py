@@ -323,8 +323,7 @@ class Transaction:
             elif not part.voted and outages.must_wait_for(client, self, part):
                 outages.set_deadline(client, self, [part], limits.SUSPENSION)
         if self.reservation is not None:
-            # After the votes, which now head the queues.
-            self.reservation.hand_over(client, self.records, self.checks)
+            self.reservation.release(client)    # after the votes, which now head the queues
         # A vote that only waited for the resolved data has been answered already.
         self.end_vote(client)
         return operation

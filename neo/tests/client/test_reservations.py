@@ -4,7 +4,7 @@ from types import SimpleNamespace
 import pytest
 
 from ...client.commit.missed_reservations import Obstacle, Reason
-from ...client.commit.reservation_balance import PAUSE_FACTOR, ReservationBalance
+from ...client.commit.reservation_pauses import FIRST_PAUSE, ReservationPauses
 from ...client.commit.reservations import Loss, Reservation
 from ...client.commit.reserving import NO_LOSS, loss_of
 from ...client.commit.tickets import FIRST
@@ -224,47 +224,54 @@ def test_a_late_report_does_not_undo_a_vote():
     assert operation.done and are_quiet(storages)
 
 
-def hold_for(c, storages, seconds):
-    """Return a new reservation, after it was held for so long; None if it was not requested."""
-    reservation = c.do('attempt', Reservation(LOSS, CAP))
+def try_to_hold(c, storages, loss=LOSS):
+    """Return a new reservation, or None if it was not even requested."""
+    reservation = c.do('attempt', Reservation(loss, CAP))
     if reservation.done:
         return None
     for storage in storages:
         storage.says(Reserved(storage.heard[-1][0].number, 0))
-    only_hears(c, *storages, seconds=seconds)
     return reservation
 
 
-def test_reservations_pause_after_two_that_were_held_in_vain():
+@pytest.mark.parametrize('end, pauses', [
+    ('expired', True), ('idle', True), ('revoked', False), ('released', False)])
+def test_reservations_pause_after_two_stalls(end, pauses):
     c, _, storages = begun()
+    for number in 1, 2:
+        reservation = try_to_hold(c, storages, LOSS._replace(seconds_before=0.1))
+        reservation.is_idle = lambda: end == 'idle'
+        only_hears(c, *storages, seconds=1)
+        if end == 'released':
+            reservation.release(c.client)
+        storages[0].says(ReservationEnded(number, end == 'expired'))
+    only_hears(c, *storages, seconds=int(FIRST_PAUSE) - 2)
+    assert (try_to_hold(c, storages) is None) == pauses
+    assert c.client.reservations.missed.statistics()['paused'] == pauses
+    only_hears(c, *storages, seconds=2)
+    assert try_to_hold(c, storages)
+
+
+def test_a_waiting_reservation_does_not_start_during_a_pause():
+    c, _, storages = begun()
+    reservation = reserve(c, storages)
     for _ in range(2):
-        hold_for(c, storages, 1).release(c.client)
-    only_hears(c, *storages, seconds=PAUSE_FACTOR - 2)
-    assert not hold_for(c, storages, 0)
-    assert c.client.reservations.missed.statistics()['paused'] == 1
-    only_hears(c, *storages, seconds=3)
-    assert hold_for(c, storages, 0)
+        c.client.reservations.pauses.add_stall(c.now)
+    for storage in storages:
+        storage.says(Reserved(1, 0))
+    assert reservation.result is False
+    all_hear(storages, Abort)
 
 
-@pytest.mark.parametrize('end, pauses', [('used', False), ('revoked', False), ('other oids', True)])
-def test_what_counts_as_wasted(end, pauses):
-    c, _, storages = begun()
-    reservation = hold_for(c, storages, 2)
-    if end == 'revoked':
-        reservation.miss(c.client, Obstacle(Reason.REVOKED))
-    else:
-        reservation.hand_over(c.client, [1 if end == 'used' else 9], [])
-    hold_for(c, storages, 1).release(c.client)
-    assert c.client.reservations.balance.is_paused(c.now) == pauses
-
-
-@pytest.mark.parametrize('wastes, pauses', [
-    ([(0.1, 0), (0.1, 1), (2, 2)], False), ([(2, 0), (2, 3600)], False), ([(2, 0), (2, 60)], True)])
-def test_short_or_rare_waste_pauses_nothing(wastes, pauses):
-    balance = ReservationBalance()
-    for seconds, now in wastes:
-        balance.add_wasted(seconds, now)
-    assert balance.is_paused(now) == pauses
+@pytest.mark.parametrize('stalls, until', [
+    ([0, 3600], 3600), ([0, 1], 31), ([0, 1, 2], 31), ([0, 1, 40], 160),
+    ([0, 1, 40, 200, 700], 1300), ([0, 1, 40, 3600, 3601], 3631)])
+def test_pauses_grow_while_the_stalls_return(stalls, until):
+    pauses = ReservationPauses()
+    for time in stalls:
+        pauses.add_stall(time)
+    assert not pauses.is_paused(until)
+    assert until == time or pauses.is_paused(until - 1)
 
 
 @pytest.mark.parametrize('delay, seconds, attempts', [(1, .1, 2), (1, 1, 1), (0, .1, 1)])
