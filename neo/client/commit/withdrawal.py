@@ -13,13 +13,10 @@ from .states import OPEN, VOTING
 class Withdrawal:
     """The state of one transaction."""
 
-    __slots__ = 'awaited', 'delay', '_delayed_since', '_until'
-
-    def __init__(self) -> None:
-        self.awaited: Part | None = None        # whose storage has the lease, while it is withdrawn
-        self.delay = 0.0                        # seconds for which leases have delayed it
-        self._delayed_since = inf
-        self._until = inf                       # from then on, it keeps its place in the queues
+    awaited: Part | None = None         # whose storage has the lease, while it is withdrawn
+    delay = 0.0                         # seconds for which leases have delayed it
+    _delayed_since = inf
+    _until = inf                        # from then on, it keeps its place in the queues
 
     def lease_found(self, client: C, transaction: Open[C], part: Part) -> None:
         """Withdraw, since a lease on this part's storage delays the transaction."""

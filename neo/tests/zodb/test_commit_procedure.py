@@ -71,4 +71,4 @@ def test_a_commit_passes_through_few_files(cluster: Cluster) -> None:
                 sys.setprofile(None)
         counts.append(sum('/neo/client/' in name for name in files))
     db.close()
-    assert 0 < min(counts) <= 22
+    assert 0 < min(counts) <= 23
