@@ -6,6 +6,7 @@ a lock.
 """
 import _thread
 import sys
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -20,7 +21,7 @@ from transaction import TransactionManager
 from transaction._transaction import Status
 from ZODB.POSException import ConflictError
 
-from ...protocol.limits import LATE_RETRY, LOSS_MEMORY
+from ...protocol.limits import LATE_RETRY, LOSS_MEMORY, LOSSES_BEFORE_RESERVING
 from ...runtime.system import clock
 from ..commit.missed_reservations import Obstacle, Reason
 from ..commit.procedure import Commit
@@ -29,6 +30,7 @@ from ..commit.reserving import NO_LOSS, Retry, loss_of
 from ..exception import NEOStorageError
 from . import participants
 from .access import Access
+from .first_retries import FirstRetries
 from .open_connections import connection_of
 
 NESTED_COMMIT = Obstacle(Reason.NESTED_COMMIT)
@@ -101,16 +103,16 @@ def _has_changed_nothing(manager: Callable[[], Any]) -> bool:
 @dataclass
 class RecentLoss:
     loss: Loss
-    time: float
+    at: float
     is_latest: bool = True              # the thread has neither begun nor committed since
 
     @property
     def awaits_retry(self) -> bool:
-        return self.is_latest and clock.now() < self.time + LOSS_MEMORY
+        return self.is_latest and clock.now() < self.at + LOSS_MEMORY
 
     @property
     def is_old(self) -> bool:
-        return clock.now() > self.time + LATE_RETRY
+        return clock.now() > self.at + LATE_RETRY
 
     def may_be_retried_by(self, commit: Commit) -> bool:
         return self.awaits_retry or _writes_any(commit, self.loss.writes)
@@ -127,6 +129,7 @@ class Retries:
                  cap: float) -> None:
         self.find_commit = find_commit
         self.losses: dict[int, RecentLoss] = {}         # by thread
+        self.first_retries = FirstRetries()
         self.classes = participants.MergingClasses()
         self._access = access
         self._cap = cap
@@ -186,6 +189,7 @@ class InstanceHooks:
         self._tpc_vote = instance.tpc_vote
         self._began = clock.now()
         self._began_explicitly = False
+        self._cpu_at_begin = 0.0
         self._retry: ThreadRetry | None = None
         self._may_begin_again = False
 
@@ -197,6 +201,8 @@ class InstanceHooks:
             self._begin_retry(self._retry)
         self._sync(force)
         self._began_explicitly = force
+        if force:
+            self._cpu_at_begin = time.thread_time()
         self._began = clock.now()
 
     def _begin_retry(self, retry: ThreadRetry) -> None:
@@ -237,16 +243,29 @@ class InstanceHooks:
             # No `begin()` has announced this retry, so it can never reserve.
             commit.ends_leases = True
             self._retries.count_missed(commit, Obstacle(Reason.NO_BEGIN))
+        is_first_retry = earlier.attempts == 1 and not commit.ends_leases
         try:
             resolved = self._tpc_vote(transaction)
         except ConflictError as error:
             self._retries.classes.learn_from(connection, error)
             merges = partial(self._retries.classes.merges, connection)
-            self._retries.remember(loss_of(commit, seconds, earlier, merges, obstacle))
+            loss = loss_of(commit, seconds, earlier, merges, obstacle)
+            if is_first_retry:
+                self._retries.first_retries.add(has_lost=True)
+            elif loss.attempts == 1 and not commit.ends_leases and self._skips_first_retry(seconds):
+                loss = loss._replace(attempts=LOSSES_BEFORE_RESERVING)
+            self._retries.remember(loss)
             raise
+        if is_first_retry:
+            self._retries.first_retries.add(has_lost=False)
         if recent is not None and recent.is_ended_by(commit):
             self._retries.forget()
         return resolved
+
+    def _skips_first_retry(self, seconds: float) -> bool:
+        if not self._began_explicitly:
+            return False
+        return self._retries.first_retries.skip(seconds, time.thread_time() - self._cpu_at_begin)
 
     def _had_nested_commit(self) -> bool:
         # An implicit transaction begins when the last one ends, perhaps long before it is used.

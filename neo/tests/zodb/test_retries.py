@@ -17,6 +17,7 @@ from ZODB.POSException import ConflictError, ReadConflictError
 from ZODB.utils import load_current, u64
 
 from ...client.session import retries
+from ...client.session.first_retries import MOST_LOSSES
 from ..daemons import wait_for
 
 
@@ -293,6 +294,20 @@ def test_a_commit_before_an_implicit_transaction_is_not_nested(site):
     commit_separately(site.connection)
     site.lose_this_attempt()
     site.lose(times=1)
+    site.manager.begin()
+    site.win()
+
+
+def test_first_retries_that_compute_and_keep_losing_are_skipped(site):
+    def compute():
+        until = time.thread_time() + 0.5
+        while time.thread_time() < until:
+            pass
+    for _ in range(MOST_LOSSES + 1):
+        site.lose()
+        with site.manager:
+            site.root['a']['value'] += 1
+    site.lose(times=1, also=compute)
     site.manager.begin()
     site.win()
 
