@@ -11,7 +11,7 @@ class ReservationPauses:
 
     def __init__(self) -> None:
         self._last_stall = -inf
-        self._next_pause = FIRST_PAUSE
+        self._pause = FIRST_PAUSE
         self._paused_until = -inf
 
     def is_paused(self, now: float) -> bool:
@@ -21,9 +21,11 @@ class ReservationPauses:
         """Record that a reservation was held until its time was up."""
         is_first = now - self._last_stall > FORGIVEN
         self._last_stall = now
-        if is_first:
-            # One is no pattern: a retry that was too slow gets a longer lease the next time.
-            self._next_pause = FIRST_PAUSE
-        elif not self.is_paused(now):
-            self._paused_until = now + self._next_pause
-            self._next_pause = min(LONGEST_PAUSE, GROWTH * self._next_pause)
+        # One is no pattern: a retry that was too slow gets a longer lease the next time.
+        if is_first or self.is_paused(now):
+            return
+        if now - self._paused_until <= self._pause:     # the last pause has not helped
+            self._pause = min(LONGEST_PAUSE, GROWTH * self._pause)
+        else:
+            self._pause = FIRST_PAUSE
+        self._paused_until = now + self._pause

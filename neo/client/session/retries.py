@@ -11,6 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from inspect import isbuiltin
 from itertools import chain
 from math import inf
 from types import FrameType
@@ -228,6 +229,7 @@ class InstanceHooks:
         if commit is None or not commit.attempts:
             return self._tpc_vote(transaction)
         seconds = clock.now() - self._began
+        cpu_seconds = self._cpu_seconds()
         connection = connection_of(self._instance)
         obstacle = participants.other_participant(connection)
         if obstacle is None and self._had_nested_commit():
@@ -250,9 +252,10 @@ class InstanceHooks:
             self._retries.classes.learn_from(connection, error)
             merges = partial(self._retries.classes.merges, connection)
             loss = loss_of(commit, seconds, earlier, merges, obstacle)
+            is_first_loss = loss.attempts == 1 and not commit.ends_leases
             if is_first_retry:
                 self._retries.first_retries.add(has_lost=True)
-            elif loss.attempts == 1 and not commit.ends_leases and self._skips_first_retry(seconds):
+            elif is_first_loss and self._retries.first_retries.skip(seconds, cpu_seconds):
                 loss = loss._replace(attempts=LOSSES_BEFORE_RESERVING)
             self._retries.remember(loss)
             raise
@@ -262,10 +265,12 @@ class InstanceHooks:
             self._retries.forget()
         return resolved
 
-    def _skips_first_retry(self, seconds: float) -> bool:
-        if not self._began_explicitly:
-            return False
-        return self._retries.first_retries.skip(seconds, time.thread_time() - self._cpu_at_begin)
+    def _cpu_seconds(self) -> float:
+        """Return the processor time of this transaction, or 0 if that is unknown."""
+        has_greenlets = not isbuiltin(_thread.get_ident)    # they share their thread's clock
+        if has_greenlets or not self._began_explicitly:
+            return 0.0
+        return time.thread_time() - self._cpu_at_begin
 
     def _had_nested_commit(self) -> bool:
         # An implicit transaction begins when the last one ends, perhaps long before it is used.

@@ -265,7 +265,7 @@ def test_a_waiting_reservation_does_not_start_during_a_pause():
 
 @pytest.mark.parametrize('stalls, until', [
     ([0, 3600], 3600), ([0, 1], 31), ([0, 1, 2], 31), ([0, 1, 40], 160),
-    ([0, 1, 40, 200, 700], 1300), ([0, 1, 40, 3600, 3601], 3631)])
+    ([0, 1, 40, 200, 700], 1300), ([0, 1, 40, 3600, 3601], 3631), ([0, 900, 1800], 1830)])
 def test_pauses_grow_while_the_stalls_return(stalls, until):
     pauses = ReservationPauses()
     for time in stalls:
