@@ -51,6 +51,8 @@ DETAILS = {
     'maintenance': """The node may already be down. Corrupt records, a cluster that is not serving,
         and trouble with the only readable copy of a partition are still reported.
 
+        No other machine is bypassed meanwhile, so a slow one slows the site.
+
         Maintenance lasts at most 30 days; repeat the command to extend it. Only time in which the
         cluster serves counts. When it ends, a storage that has been away for `rebuild-after` is
         rebuilt at once.""",

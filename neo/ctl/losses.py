@@ -3,8 +3,9 @@ from argparse import Namespace
 from collections.abc import Iterator
 
 from ..cluster.durations import period_words
+from ..cluster.monitoring import health
 from ..cluster.monitoring.summary import Nothing, state_of
-from ..cluster.table.partition_table import PartitionTable
+from ..cluster.table.partition_table import UNTIL_CAUGHT_UP, PartitionTable
 from ..cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES, removes_history
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeState, Policies
@@ -30,12 +31,24 @@ def replicas(options: Namespace, table: PartitionTable) -> Iterator[str]:
             table.replicas - options.replicas, table.replicas + 1)
 
 
+def bypassed_copy(description: DescribeCluster.Answer) -> str:
+    """Describe what a pack or a truncation costs during a bypass, or return ''."""
+    if description.table is None:
+        return ''
+    needed = table_of(description).needed_out_of_date()
+    ids = [id for id in health.bypassed(description) if id in needed]
+    return UNTIL_CAUGHT_UP % ('the bypassed storage ' + ', '.join(ids)) if ids else ''
+
+
 def drop(options: Namespace, description: DescribeCluster.Answer) -> str:
     partitions = table_of(description).rows_of(options.node)
     running = [node.id for node in description.nodes if node.state == NodeState.RUNNING]
     if partitions and not options.cancel and (options.now or options.node not in running):
-        return 'the copies of %s on %s would be given up without being replicated' % (
+        text = 'the copies of %s on %s would be given up without being replicated' % (
             count(len(partitions), 'partition'), options.node)
+        if options.node in health.bypassed(description) and bypassed_copy(description):
+            text += '. It is bypassed, but could still replace a copy that is lost'
+        return text
     return ''
 
 

@@ -9,6 +9,7 @@ from ZODB.serialize import referencesf
 from ..client.packing.pack import DAY
 from ..client.tool_storages import WorkerStorage
 from ..cluster.ids import LAST_BACKUP, moment
+from ..ctl.losses import bypassed_copy
 from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.packets import DescribeCluster, DescribeHolds
 from ..protocol.types import HoldKind
@@ -32,7 +33,7 @@ def survey(call):
     limits = storage.internals.packer.limits(seconds)
     loss = storage.internals.packer.loss(seconds, 'use --days %s', ahead)
     unsaved = unsaved_history(call, description, storage, *limits)
-    loss = '; '.join(filter(None, [loss, unsaved]))
+    loss = '; '.join(filter(None, [loss, unsaved, bypassed_copy(description)]))
     call.found = storage, seconds, limits, loss
     if loss and not storage.isReadOnly():
         yield Risk(lambda _: loss)

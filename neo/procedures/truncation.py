@@ -11,7 +11,7 @@ from ZODB.utils import p64, u64
 from ..client.tool_storages import WorkerStorage
 from ..cluster.ids import moment, tid_text
 from ..cluster.table.timelines import PACKED
-from ..ctl.losses import kept_history
+from ..ctl.losses import bypassed_copy, kept_history
 from ..ctl.show import Nothing, count
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState
@@ -85,6 +85,8 @@ def loss_of(description: DescribeCluster.Answer, tid: int, timeout: float,
         'transactions after ' + tid_text(tid) if tid else 'data')
     if description.last_tid:
         text += ' The last transaction is %s.' % tid_text(description.last_tid)
+    if bypassed := bypassed_copy(description):
+        text += ' Also, %s.' % bypassed
     if not is_terminal():               # a script may be unable to reach the storages
         return text
     try:

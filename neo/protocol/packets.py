@@ -1022,6 +1022,32 @@ class StorageStops:
     """The sender is about to exit on request: the loss of its connection is no fault."""
 
 
+@request(code=623, route='master -> storage', since=NEO_2_7)
+class ConfirmComplete:
+    """All transactions up to `acknowledged` are committed.  Record durably up to which tid all
+    copies here are complete, and answer with it."""
+    acknowledged: Tid
+
+    class Answer:
+        tid: Tid
+
+
+@packet(code=624, route='master -> storage', since=NEO_2_7)
+class AskBeforeStop:
+    """Whether another machine is bypassed, or may soon be: then an exit needs `PrepareStop`."""
+    is_needed: Bool
+
+
+@request(code=625, route='ctl -> admin, admin -> master, storage -> master', since=NEO_2_7)
+class PrepareStop:
+    """These storages are about to stop: bypass no other machine.  Repeat the request until there is
+    no `obstacle`."""
+    storages: List(StorageId, MAX_NODES)
+
+    class Answer:
+        obstacle: Text
+
+
 @request(code=622, route='ctl -> admin, admin -> master', since=NEO_2_6)
 class SetBypassSlow:
     """Set whether the cluster bypasses a slow storage and moves a slow primary, or only warns."""

@@ -607,6 +607,19 @@ class MeasureDelay(_Packet):
 
 class StorageStops(_Packet): ...
 
+class ConfirmComplete(_Packet):
+    acknowledged: int
+    class Answer(_Packet):
+        tid: int
+
+class AskBeforeStop(_Packet):
+    is_needed: bool
+
+class PrepareStop(_Packet):
+    storages: tuple[str, ...]
+    class Answer(_Packet):
+        obstacle: str
+
 class SetBypassSlow(_Packet):
     is_on: bool
     class Answer(_Packet):

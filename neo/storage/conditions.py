@@ -54,6 +54,10 @@ class Conditions:
         if text != problems.joined(self._problems.get(name, ())):
             self.change(name, text, is_news)
 
+    @property
+    def is_full(self) -> bool:
+        return self._disk is not None and self._disk.full
+
     def change_disk(self, text, full=False):
         self._disk = DiskShortage(full, text[:MAX_MESSAGE]) if text else None
         kind = problems.FULL if full else problems.NEARLY_FULL

@@ -3,10 +3,11 @@ from ..cluster.monitoring import vitals
 from ..cluster.nodes.node import handler_table
 from ..cluster.table.cluster_version import TOO_OLD, is_too_old
 from ..protocol import limits
-from ..protocol.packets import Identify, StorageStops
+from ..protocol.packets import Identify
 from ..protocol.types import ClusterState, NodeKind
-from . import (activity, garbage_list, growth, masters, notes, reads, reference_index, restores,
-               serve_clients, serve_master, serve_pruning, shrinking, undo, usage, workload)
+from . import (activity, garbage_list, growth, masters, notes, orderly_stop, reads,
+               reference_index, restores, serve_clients, serve_master, serve_pruning, shrinking,
+               undo, usage, workload)
 from .activity import Activity, Stopwatch
 from .base import CLEAN, COMMIT
 from .commit.large_transactions import PREPARE, Preparing
@@ -23,7 +24,7 @@ from .pack_slices import PACK, PackSlices
 from .pruning import PRUNE, Pruner
 from .queries import Queried
 from .readers.publisher import Publisher
-from .replication import digests
+from .replication import confirmations, digests
 from .replication.blind_writes import BLIND, Blind
 from .replication.bulk_load import BULK, BulkLoad
 from .replication.cleanup import LEFTOVERS, Cleanup
@@ -42,7 +43,8 @@ RELEASE = 'release'             # background work: return the space of large val
 RETIREMENT = 'retirement'       # timer
 
 
-class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried, workload.Timed):
+class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried, workload.Timed,
+              confirmations.Confirming, orderly_stop.Stoppable):
     """Keeps what its primary tells it to, in `engine`, and serves the clients it announces.
 
     Each base class declares the parts that one group of handlers uses.
@@ -84,6 +86,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
 
         # Copies.
         cells, origins = self.cells, self.origins = Cells(self), Origins(self)
+        self.confirmations = confirmations.Confirmations(self, cells, conditions)
         self.links = links.Links(on_connected=lambda: self.filling.go_on(self))
         self.space = Space(self, transactions, conditions, cells, on_room=self._has_room)
         self.tombstones = Tombstones(self)
@@ -106,6 +109,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self, self.stopwatch, stored=lambda: transactions.written,
             replicated=lambda: self.filling.written,
             scanned=lambda: self.throttle.seconds + self.scans.seconds)
+        self.orderly_stop = orderly_stop.OrderlyStop(self)
 
         self._timers = {
             SPACE: self._watch_space, LEFTOVERS: self.cleanup.next_pass, REPAIR: self.repair.timer,
@@ -263,14 +267,14 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self.set_timer(CHECKPOINT, self.now)        # after the answers of this turn
         if self.batch.commit and self.engine.has_dropped:
             self.want_slices(RELEASE)
+        if self.batch.commit and self.confirmations.owed:
+            self.confirmations.answer()
         if self.workload.is_watched:
             self.workload.turn_ends()
         return super().ready()
 
     def before_end(self):
-        if self.master is not None:
-            self.send(self.master, StorageStops())
-        return False
+        return self.orderly_stop.begin()
 
     def stop(self):
         """A clean end of this process: commit what nobody has waited for."""
@@ -355,7 +359,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self._timers[name]()
 
     handlers = handler_table(
-        garbage_list,
+        confirmations, garbage_list, orderly_stop,
         reference_index, restores, serve_pruning,
         activity, digests, links, masters, notes, reads, serve_clients, serve_master, shrinking,
         growth, undo, usage, vitals, workload)

@@ -9,6 +9,7 @@ from contextlib import closing, contextmanager, nullcontext, suppress
 from ...cluster.durations import period_words
 from ...cluster.formatting import size_text
 from ...cluster.ids import tid_at, tid_text, time_of, utc
+from ...cluster.table.partition_table import UNTIL_CAUGHT_UP
 from ...cluster.table.timelines import binding, is_removed
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...protocol.packets import TakeTurn
@@ -66,6 +67,9 @@ class Packer:
             with nullcontext() if dry_run else turn_to_pack(self._access), self._access.hold(0):
                 if warns and (loss := self.loss(seconds, 'pack with days=%s')):
                     self._log(logging.WARNING, loss)
+                if warns and (ids := self._history.table().needed_out_of_date()):
+                    self._log(logging.WARNING, 'pack: ' + UNTIL_CAUGHT_UP % (
+                        'the out-of-date storage ' + ', '.join(ids)))
                 return self._run(seconds, referencesf, gc, dry_run)
 
     def limits(self, seconds: float) -> tuple[int, int]:

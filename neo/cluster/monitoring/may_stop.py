@@ -6,6 +6,7 @@ from ..ids import node_order
 from ..nodes.quorum import agree, half, majority
 from ..table.partition_table import PartitionTable
 from .health import MASTER, STORAGE, is_serving, why_not_serving
+from .problems import TOTAL_SECONDS
 from .summary import is_damaged
 
 
@@ -36,7 +37,8 @@ def _why_needed(description: DescribeCluster.Answer, id: str, running: set[str])
     alone = [partition for partition, cells in enumerate(table.readable) if id in cells
              and all(is_damaged(nodes[other], partition) for other in left & {*cells})]
     if only := [partition for partition in alone if left.isdisjoint(table.readable[partition])]:
-        return '%s has the only readable copy of %s' % (id, rows_text(only))
+        return '%s has the only readable copy of %s%s' % (
+            id, rows_text(only), _about_bypass(description, table, id, only))
     if alone:
         damaged = left & {other for partition in alone for other in table.readable[partition]}
         return 'without %s, no copy of %s is known to be intact: %s' % (
@@ -53,3 +55,16 @@ def _why_needed(description: DescribeCluster.Answer, id: str, running: set[str])
         return 'without %s, fewer than %d of %d voters would be running%s' % (
             id, quorum[1], len(voters), ': %s is down' % ', '.join(missing) if missing else '')
     return None
+
+
+def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id: str,
+                  partitions: list[int]) -> str:
+    """Return how to get a bypassed copy of these partitions back, or ''.  Maintenance does not end
+    the bypass under a primary that reports no total."""
+    for node in description.nodes:
+        reports_total = any(figure.name == TOTAL_SECONDS
+                            for problem in node.problems for figure in problem.figures)
+        if reports_total and any(node.id in table.rows[partition] for partition in partitions):
+            return ('. %s is bypassed: it catches up after `neoctl maintenance %s`'
+                    % (node.id, id))
+    return ''

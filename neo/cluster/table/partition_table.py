@@ -30,6 +30,8 @@ def read_only_text(table):
 def _fields_of(table, **changes):
     """Return the fields of this Table, or PartitionTable, by name, with these changes."""
     return {name: getattr(table, name) for name in Table._fields} | changes
+UNTIL_CAUGHT_UP = ('%s may be unable to replace a lost copy, even in a forced start, until it has'
+                   ' caught up')
 
 
 class PartitionTable:
@@ -172,6 +174,11 @@ class PartitionTable:
     def to_be_packed(self, tid):
         """The next one of the same primary, in which nothing up to `tid` may be undone."""
         return self.next(packed=max(tid, self.packed))
+
+    def needed_out_of_date(self) -> list[str]:
+        """Return the storages with an out-of-date cell in a partition that is a copy short."""
+        return [id for id, partitions in self.out_of_date.items()
+                if any(len(self.readable[partition]) <= self.replicas for partition in partitions)]
 
     def with_pack(self, last, collected):
         """The next one of the same primary, by which storages pack; see types.Pack."""

@@ -23,6 +23,7 @@ from .commit.tids import Clock, Finishing, Transactions
 from .copies.kept_cells import KeptCells
 from .copies.last_copies import LastCopies
 from .copies.maintenance import MaintenanceWindows
+from .copies.positions import Positions
 from .copies.rebuilding import Rebuilding
 from .copies.replacing import Replacing
 from .copies.replication import FILL, Replication
@@ -32,6 +33,7 @@ from .history.collecting import Collecting
 from .history.completeness import Completeness
 from .history.hold_limits import LimitedHolds
 from .history.holds import Holds
+from .history.lagging_copies import LaggingCopies
 from .history.packing import PACK, Packing
 from .history.pruning import PRUNE, Pruning
 from .history.registry import Registry
@@ -39,7 +41,9 @@ from .history.staging_mark import StagingMark
 from .history.standby_waits import StandbyWaits
 from .history.truncation import Truncation
 from .reachability.bypass import Bypass
+from .reachability.bypass_times import BypassTimes
 from .reachability.exclusions import Exclusions
+from .reachability.planned_stops import PlannedStops
 from .reachability.reachability import REACH, Reachability
 from .reachability.slow_primary import SlowPrimary
 from .reachability.slow_storages import SlowStorages
@@ -68,6 +72,7 @@ class Serving:
         self._add_storages = add_storages
         self.history = tables.history
         exclusions = Exclusions(node, members, storages, master.notes)
+        self.bypass_times = BypassTimes(node, tables, storages, master.notes)
 
         # Commits.
         self.clock = Clock(node, [peer.data.clock_offset for peer in tables.present()], last_given)
@@ -87,15 +92,20 @@ class Serving:
         self.registry = Registry(master.cluster.id, tables, master.backups, master.notes, limits,
                                  self.clock.cautious_time)
         self.holds = Holds(node, members, tables, transactions, self.clock, self.registry, limits)
-        self.limited_holds = LimitedHolds(node, members, tables, self.clock, self.holds,
+        positions = Positions(node, members, tables, transactions)
+        lagging = LaggingCopies(members, tables, self.holds, positions,
+                                self.bypass_times.set_aside, limits)
+        self.limited_holds = LimitedHolds(node, tables, self.clock, self.holds, lagging,
                                           self.registry, master.notes, limits, last_told)
 
         # Copies.
+        self.planned_stops = PlannedStops(node, members, tables, announcements, self.bypass_times)
         bypass = Bypass(
             node, members, tables, announcements, master.delays, exclusions,
-            SlowStorages(node, members, tables, storages, master.notes, master.delays),
+            SlowStorages(node, members, tables, storages, master.notes, master.delays,
+                         self.planned_stops),
             SlowPrimary(node, members, master.notes, master.delays, master.hand_over),
-            self._is_steady)
+            self.bypass_times, self.planned_stops, positions, self._is_steady)
         self.reachability = Reachability(
             node, members, tables, storages, announcements, master.cluster.name,
             master.verifies_addresses, exclusions, bypass, self._is_steady,
@@ -107,7 +117,7 @@ class Serving:
                                is_replicating=lambda: self.replication.is_advancing()
                                or self.turns.holds_pack(),
                                pruning=lambda: self.pruning, standbys=self.standby_waits,
-                               notes=master.notes)
+                               lagging=lagging, notes=master.notes)
         self.pruning = Pruning(node, members, tables, transactions, self.holds, self.packing,
                                on_over=self._pruned)
         self.turns: Turns = Turns(tables, self.packing)
@@ -115,7 +125,8 @@ class Serving:
         self.checking = Checking(node, members, tables, transactions, self.turns, self.findings,
                                  self.departures, on_change=lambda: self.replication.settle())
         self.last_copies = LastCopies(members, tables, storages, self.checking, self.departures,
-                                      lambda id: self.replication.is_catching_up(id))
+                                      lambda id: self.replication.is_catching_up(id),
+                                      self.bypass_times.set_aside)
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
         self.replication = Replication(node, tables, transactions, self.oids, self.checking,
                                self.departures, self.kept_cells, self.reachability.bars,
@@ -140,20 +151,20 @@ class Serving:
 
         # Policies.
         self.automatic_packs = AutomaticPacks(
-            node, tables, transactions, self.packing, self.holds, self.limited_holds,
+            node, tables, transactions, self.packing, self.holds, self.limited_holds, lagging,
             self._obstacle_to_packs, master.amounts.packs)
         self.rebuilding = Rebuilding(
             node, members, tables, storages, master.notes, self.kept_cells, self.departures,
             MaintenanceWindows(node, tables, master.notes),
             Replacing(node, members, tables, storages, announcements, self.last_copies,
                       self.checking.read),
-            self.reachability.bars, exclusions.is_bypassed, self.replication.settle)
+            self.reachability.bars, self.bypass_times, self.replication.settle)
         self.continuous_check = ContinuousCheck(
             node, members, tables, transactions, master.notes, self.turns, self.findings,
             self.checking, master.amounts.fill_chunk)
         self.collecting = Collecting(node, members, tables, transactions, self.holds, master.notes,
                                      master.amounts.collect, self.standby_waits, self.completeness,
-                                     self.packing)
+                                     self.packing, lagging)
         self.deletion = BlobDeletion(node, members, tables, transactions, self.clock, master.notes,
                                      master.amounts.collect)
         self.policies: list[PolicyPart] = [self.automatic_packs, self.rebuilding,

@@ -6,6 +6,8 @@ from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import MAX_TID, NO_PACK, CellState, Copies, Pack, RowTid, Table
 from ..base import StorageBase
 
+CONFIRMED = 'confirmed'         # (timeline, tid); outside State: older releases ignore it
+
 IsPacked = Callable[[int, Pack], bool]          # is this partition packed by this pack?
 
 
@@ -31,6 +33,7 @@ class Cells:
         self.behind = {partition: Behind(since, position) for since, position, partitions in groups
                        for partition in partitions
                        if self.complete.get(partition) == 0 and key == node.state.in_force[:2]}
+        self._confirmed: tuple[bytes | None, int] = node.engine.get(CONFIRMED) or (None, 0)
         # By partition, in this term: the ranges of tids to replicate, both ends inclusive …
         self.orders: dict[int, list[tuple[int, int]]] = {}
         self.copied: dict[int, int] = {}        # … and the last tid, once all have arrived
@@ -167,8 +170,30 @@ class Cells:
         engine, id = self._node.engine, self._node.id
         told = max([mark.tid for mark in engine.told()
                     if id in table.readable[mark.row] and mark.row not in self.complete], default=0)
+        told = max(told, self._recorded_tid())
         locked = min([txn.first for txn in engine.locked()], default=told + 1)
         return min(told, locked - 1)
+
+    def confirm(self, acknowledged: int) -> None:
+        """Record up to where all partitions are complete, given that all up to this tid is
+        acknowledged.  The committed table must be known here."""
+        tid = min([acknowledged, *self.complete.values()])
+        if tid > self._recorded_tid():
+            engine = self._node.engine
+            was_changed = engine.changed
+            self._confirmed = self._state.history, tid
+            engine.put(CONFIRMED, self._confirmed)
+            if not was_changed:         # otherwise a commit is due already, perhaps a larger one
+                self._node.lazily()
+
+    def confirmed(self) -> int:
+        """Return the tid up to which a forced start can use every partition."""
+        return min([self._recorded_tid(), *self.complete.values()])
+
+    def _recorded_tid(self) -> int:
+        """On a later timeline, the same tid may belong to another transaction."""
+        timeline, tid = self._confirmed
+        return tid if timeline == self._state.history else 0
 
     def accept_readable(self) -> bool:
         """Drop the watermarks of readable partitions, and return whether there were any.  The

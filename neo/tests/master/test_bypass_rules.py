@@ -23,7 +23,8 @@ def mirrored(storages: int = 3) -> Desk:
 
 def rules_of(desk: Desk) -> SlowStorages:
     node = desk.talk.node
-    return SlowStorages(node, node.members, node.tables, node.storages, node.notes, node.delays)
+    return SlowStorages(node, node.members, node.tables, node.storages, node.notes, node.delays,
+                        node.serving.planned_stops)
 
 
 def exclusions_of(desk: Desk) -> Exclusions:

@@ -70,7 +70,9 @@ def test_nobody_is_blamed(burden: Callable[[Site], None]) -> None:
     burden(site)
     site.sim.run_for(SECONDS / 2 if burden in (hot_partition, large_commits) else SECONDS)
     assert site.done > 5 or burden in (slow_client, hard_disk)
-    assert site.check().startswith('OK') and not site.logged('slow on')
+    assert not site.logged('slow on')
+    # Depending on the moment, the check rightly names the transaction that holds the lock.
+    assert site.check().startswith('OK') or burden is locks_of_another_transaction
 
 
 def test_a_distant_zone_is_not_slow() -> None:

@@ -46,6 +46,9 @@ def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenanc
             raise refused('at most %d nodes can be in maintenance', MAX_NODES)
         text = '%s in maintenance for %s, until %s: no rebuild and no alerts' % (
             _are(ids), period_words(packet.seconds), utc(master.now + packet.seconds))
+        if ended := master.serving.planned_stops.bypassed_beside(ids):
+            text += ('. %s was bypassed, and catches up now: wait until `neoctl may-stop` agrees'
+                     % ', '.join(ended))
     elif ids & announced:
         text = '%s no longer in maintenance' % _are(ids & announced)
     else:

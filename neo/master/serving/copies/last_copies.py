@@ -4,6 +4,7 @@
                 that this cell lacks them too
     compared    the operator has named this cell as the one that is right
     unverified  it was not compared with the remaining copies, which may have lost a record
+    set aside   it is bypassed, and the only other copy until a new one is readable
 """
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
@@ -25,10 +26,12 @@ Lacking = dict[int, dict[str, frozenset[str]]]
 class LastCopies:
 
     def __init__(self, members: Members, tables: Tables, storages: Storages, checking: Checking,
-                 departures: Departures, is_catching_up: Callable[[str], bool]) -> None:
+                 departures: Departures, is_catching_up: Callable[[str], bool],
+                 set_aside: Callable[[], Collection[str]]) -> None:
         self._members, self._tables, self._storages = members, tables, storages
         self._checking, self._departures = checking, departures
         self._is_catching_up = is_catching_up       # of a storage id
+        self._set_aside = set_aside                 # returns storage ids
 
     def _lacking(self) -> Lacking:
         """Return {partition: {storage with corrupt records: storages that lack them too}}."""
@@ -73,6 +76,8 @@ class LastCopies:
                         unread.append(partition)
                 elif any(there[id] in READABLE for id in uncompared):
                     unread.append(partition)
+                if len(table.readable[partition]) <= table.replicas:
+                    needed.update(self._set_aside())
                 stay = {id: state for id, state in stay.items() if id in needed}
             if stay:
                 found[partition] = stay

@@ -1,4 +1,5 @@
 """What `rebuild-after` is doing and will do, in words and figures."""
+import re
 from collections.abc import Iterable, Mapping
 from math import ceil
 from typing import NamedTuple
@@ -13,6 +14,8 @@ from ....protocol.types import CellState, Figure, PolicyStatus, as_reason
 MOST_AWAY = 'nothing is rebuilt while most storages are away'
 NO_MACHINE = 'every available machine already has a copy'
 NO_SPACE = 'the other storages lack the free space'
+BYPASSED = 'bypassed'
+SHORT_OF_A_COPY = '. Bypasses have left them one copy short for '
 
 
 class Absence(NamedTuple):
@@ -31,6 +34,7 @@ class Outlook(NamedTuple):
     pending: list[str]
     in_reserve: list[str]               # the pending storages that have an old database
     is_most_away: bool
+    may_relapse: list[str]              # the storages that were bypassed lately
     verified: dict[str, str]            # replaced storages that await verification: why they stay
 
 
@@ -53,23 +57,37 @@ def status(now: float, outlook: Outlook, absences: Mapping[str, Absence],
             figures.append(Figure(REPLACES, outlook.newcomers[id], ceil(absence.due)))
         if (plan.cells or id in outlook.newcomers) and not outlook.is_most_away:
             figures.append(Figure('rebuild_due_seconds', id, ceil(absence.due)))
-        obstacles = {} if absence.due or absence.in_maintenance else _obstacles(outlook, id, plan)
-        blocked.update(*obstacles.values())
-        problems += ['the copies of %s cannot be rebuilt: %s' % (id, why) for why in obstacles]
+        obstacles = _obstacles(outlook, id, plan)
+        is_due = not (absence.due or absence.in_maintenance)
+        if is_due:
+            blocked.update(*obstacles.values())
+        if absence.why == BYPASSED and not absence.in_maintenance:
+            problems += ['the copies of %s cannot be rebuilt: %s%s%s' % (
+                id, why, SHORT_OF_A_COPY, duration(int(absence.seconds))) for why in obstacles]
+        elif is_due:
+            problems += ['the copies of %s cannot be rebuilt: %s' % (id, why) for why in obstacles]
     texts += _pending(outlook) if absences else []
     texts += _replacements(outlook)
     problems += [why for why in outlook.verified.values() if why]
     filling = [cell for cell in table.rebuild.stand_ins if cell.storage not in absences
                and table.rows[cell.row][cell.storage] == CellState.OUT_OF_DATE]
     if table.rebuild.stand_ins and not absences and not table.rebuild.replacements:
-        texts.append('The rebuilt copies on %s will be removed once the others are up to date and'
-                     ' verified' % _names(cell.storage for cell in table.rebuild.stand_ins))
+        when = 'the others are up to date and verified'
+        if outlook.may_relapse:
+            when = '%s has been healthy for a day' % _names(outlook.may_relapse)
+        texts.append('The rebuilt copies on %s will be removed once %s' % (
+            _names(cell.storage for cell in table.rebuild.stand_ins), when))
     copies = len(filling) + sum(len(table.out_of_date.get(id, ()))
                                 for id in set(rebuilds.replaced(table).values()))
     figures += [Figure('rebuild_copies', None, copies),
                 Figure('rebuild_blocked_partitions', None, len(blocked))]
     return PolicyStatus(REBUILD_AFTER, as_reason('. '.join(texts)), as_reason('; '.join(problems)),
                         tuple(figures))
+
+
+def without_durations(problem: str) -> str:
+    """Return the part of a problem that does not change as time passes."""
+    return re.sub(re.escape(SHORT_OF_A_COPY) + '[^;]*', '', problem)
 
 
 def _obstacles(outlook: Outlook, id: str, plan: rebuilds.Plan) -> dict[str, list[int]]:

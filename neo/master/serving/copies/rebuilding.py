@@ -1,7 +1,7 @@
 """The policy `rebuild-after` (docs/design/policies.md).
 
     away       a storage is disconnected, or cannot catch up because it is full, unreachable or
-               bypassed
+               bypassed; bypasses add up (bypass_times.py)
     lost       it has been away for that long, and is not in maintenance
     rebuild    an empty storage takes its place (replacing.py), or others get stand-ins
     release    stand-ins that are no longer needed go like any surplus copy (kept_cells.py)
@@ -27,10 +27,11 @@ from ...notes import Notes
 from ...storages import Storages
 from ...tables import Tables
 from ..checks.departing_cells import Departures, taken
+from ..reachability.bypass_times import BypassTimes
 from . import rebuild_status
 from .kept_cells import KeptCells
 from .maintenance import MaintenanceWindows
-from .rebuild_status import Absence, Outlook
+from .rebuild_status import BYPASSED, Absence, Outlook
 from .replacing import Replacing
 from .stopwatches import Stopwatches, note_interval
 
@@ -47,12 +48,12 @@ class Rebuilding:
     def __init__(self, node: Node, members: Members, tables: Tables, storages: Storages,
                  notes: Notes, kept_cells: KeptCells, departures: Departures,
                  maintenance: MaintenanceWindows, replacing: Replacing,
-                 is_barred: Callable[[Peer], bool], is_bypassed: Callable[[str], bool],
+                 is_barred: Callable[[Peer], bool], bypass_times: BypassTimes,
                  settle: Callable[[], None]) -> None:
         self._node, self._members, self._tables, self._storages = node, members, tables, storages
         self._kept_cells, self._departures = kept_cells, departures
         self._maintenance, self._replacing = maintenance, replacing
-        self._is_barred, self._is_bypassed, self._settle = is_barred, is_bypassed, settle
+        self._is_barred, self._bypass_times, self._settle = is_barred, bypass_times, settle
         self._watches = Stopwatches(node, notes, REBUILD)       # by the number of the storage
         self._outlook: tuple[float, Outlook] | None = None      # and when it was made
         self._problem = ''              # the last one that was logged
@@ -95,8 +96,8 @@ class Rebuilding:
             return 'away'
         if id not in self._tables.in_force.out_of_date:
             return None
-        if self._is_bypassed(id):
-            return 'bypassed'
+        if id in self._bypass_times.set_aside():
+            return BYPASSED
         return 'unreachable' if peer.data.unreachable else 'full' if _is_full(peer) else None
 
     def _time_absences(self) -> None:
@@ -113,6 +114,8 @@ class Rebuilding:
             why = self._hindrance(id)
             if why and period is not None:
                 seconds = self._watches.read(int(id[1:]))
+                if id in self._bypass_times.set_aside():
+                    seconds = max(seconds, self._bypass_times.total(id))
                 found[id] = Absence(why, seconds, max(0.0, period - seconds, maintained.get(id, 0)),
                                     id in maintained)
         return found
@@ -188,6 +191,7 @@ class Rebuilding:
         return Outlook(
             table, self._period is not None, plans, newcomers, replacing.matches(),
             replacing.pending(), self._storages.in_reserve(), self._is_most_away(),
+            sorted(self._bypass_times.may_relapse()),
             {old: replacing.reason_to_keep(old) for old, new in rebuilds.replaced(table).items()
              if replacing.is_complete(table, old, new)})
 
@@ -258,7 +262,8 @@ class Rebuilding:
     def _release(self, table: PartitionTable) -> bool:
         if not table.rebuild.stand_ins:
             return False
-        excluded = {*table.leaving, *rebuilds.replaced(table), *self._maintenance.left()}
+        excluded = {*table.leaving, *rebuilds.replaced(table), *self._maintenance.left(),
+                    *self._bypass_times.may_relapse()}
         wanted = rebuilds.released(table, self._members.storages.keys() - excluded,
                                    self._machines())
         if wanted is table:
@@ -276,9 +281,10 @@ class Rebuilding:
     def _log_problem(self) -> None:
         status = self.status()
         problem = status.problem if status else ''
-        if problem and problem != self._problem:
+        wording = rebuild_status.without_durations(problem)
+        if problem and wording != self._problem:
             self._node.log('%s', problem, level=logging.WARNING)
-        self._problem = problem
+        self._problem = wording
 
 
 def _is_full(peer: Peer) -> bool:

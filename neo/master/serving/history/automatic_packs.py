@@ -21,6 +21,7 @@ from ...tables import Tables
 from ..commit.tids import Transactions
 from .hold_limits import LimitedHolds
 from .holds import Hold, Holds
+from .lagging_copies import LaggingCopies
 from .packing import Packing
 
 POLICY = POLICIES[KEEP_HISTORY]
@@ -32,11 +33,11 @@ class AutomaticPacks:
     """`obstacle()` returns what else a pack has to wait for, in words, or ''."""
 
     def __init__(self, node: Node, tables: Tables, transactions: Transactions, packing: Packing,
-                 holds: Holds, limited: LimitedHolds, obstacle: Callable[[], str],
-                 cadence: PackCadence) -> None:
+                 holds: Holds, limited: LimitedHolds, lagging: LaggingCopies,
+                 obstacle: Callable[[], str], cadence: PackCadence) -> None:
         self._node, self._tables, self._transactions = node, tables, transactions
         self._packing, self._holds, self._limited = packing, holds, limited
-        self._obstacle, self._cadence = obstacle, cadence
+        self._lagging, self._obstacle, self._cadence = lagging, obstacle, cadence
         self._kept: int | None = None           # the seconds of the active policy
         self._term = tables.term
         self._is_asking = False
@@ -59,7 +60,7 @@ class AutomaticPacks:
             self._due_at = self._retry_at = self._log_at = 0.0
             if kept is not None:
                 self._term.set_timer(TICK, self._node.now, self._tick)
-        self._limited.table_changed(self._settled)
+        self._lagging.table_changed(self._settled)
 
     # -- when -----------------------------------------------------------------------------------
     def wanted(self, kept: int) -> int:
@@ -98,7 +99,8 @@ class AutomaticPacks:
         self._term.set_timer(TICK, node.now + (
             cadence.tick if self._follows_growth(kept) or node.now >= self._due_at
             else cadence.shortest), self._tick)
-        self._settled, self._seen = self._seen, self._transactions.last_told
+        self._settled = min(self._seen, self._lagging.confirmed())
+        self._seen = self._transactions.last_told
         self._limited.warn(kept)
         wanted, packed = min(self.wanted(kept), self._settled), self._tables.in_force.packed
         if wanted <= packed:

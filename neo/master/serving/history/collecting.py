@@ -24,6 +24,7 @@ from ..commit.tids import Transactions
 from .collection_schedule import PATIENT_FAILURES, ChunkSchedule, Schedule
 from .completeness import Completeness
 from .holds import Holds
+from .lagging_copies import LaggingCopies
 from .packing import Packing
 from .standby_waits import StandbyWaits
 
@@ -67,8 +68,8 @@ class Collecting:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  holds: Holds, notes: Notes, limits: CollectLimits, standbys: StandbyWaits,
-                 completeness: Completeness, packing: Packing) -> None:
-        self._standbys, self._packing = standbys, packing
+                 completeness: Completeness, packing: Packing, lagging: LaggingCopies) -> None:
+        self._standbys, self._packing, self._lagging = standbys, packing, lagging
         self._completeness = completeness
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._holds, self._limits = transactions, holds, limits
@@ -117,18 +118,20 @@ class Collecting:
         """Give way to a client that packs: the worker would restore what that deletes.  Raise
         Refused while the worker has to wait."""
         if peer.data.name == WORKER:
-            self._wait_for_standbys(packet.collected)
+            self._wait_for_copies(packet.collected)
         elif self.watches:
             self._packers[peer] = (self._node.now + self._limits.other_pack,
                                    packet.collected or MAX_ID)
             self._advance()
 
-    def _wait_for_standbys(self, collected: int) -> None:
+    def _wait_for_copies(self, collected: int) -> None:
         """No truncation brings removed garbage back.  So this cluster could not follow a site that
-        takes over without the deletions."""
+        takes over without the deletions, nor be started with a copy that lacks them."""
         is_new = collected > Facts.of_table(self._tables.newest).whole_from
-        standby = self._standbys.lacking(collected) if is_new else ''
-        wait = standby and 'waiting for %s to copy the deletions' % standby
+        holder = ''
+        if is_new:
+            holder = self._standbys.lacking(collected) or self._lagging.lacking(collected)
+        wait = holder and 'waiting for %s to copy the deletions' % holder
         if self._run is not None:
             self._run.heard, self._run.wait = self._node.now, wait
         if wait:

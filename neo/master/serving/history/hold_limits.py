@@ -1,63 +1,37 @@
 """The limits of the holds on automatic packs, and the warnings before one is passed."""
 import logging
-from typing import NamedTuple
 
 from ....cluster.formatting import duration
 from ....cluster.ids import time_of, utc
 from ....cluster.nodes.node import Node
 from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import HoldLimits
-from ...members import Members
 from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Clock
 from .holds import Hold, Holds
+from .lagging_copies import LaggingCopies
 from .registry import Registry
 
 NOTICE = 3600.0                 # seconds between a warning and its limit, at least
 SLOW_CLOCK = 'slow clock'       # note: the last tid before, and when a right clock took over
 
 
-class Progress(NamedTuple):
-    """A storage has everything up to `tid`, and was last present at `time`."""
-    tid: int
-    time: float
-
-
 class LimitedHolds:
     """Adds the cluster's own holds to those of `holds`.  In all methods, `kept` is the value of
     keep-history."""
 
-    def __init__(self, node: Node, members: Members, tables: Tables, clock: Clock, holds: Holds,
-                 registry: Registry, notes: Notes, limits: HoldLimits, last_told: int) -> None:
-        self._node, self._members, self._tables, self._clock = node, members, tables, clock
+    def __init__(self, node: Node, tables: Tables, clock: Clock, holds: Holds,
+                 lagging: LaggingCopies, registry: Registry, notes: Notes, limits: HoldLimits,
+                 last_told: int) -> None:
+        self._node, self._tables, self._clock, self._lagging = node, tables, clock, lagging
         self._holds, self._registry, self._notes, self._limits = holds, registry, notes, limits
         self._first_tid = last_told     # of the term
         self._snapshots: list[Hold] = []
         self._stopped_at = 0.0          # since when there have been such snapshots
         self._warned: dict[str, float] = {}             # by holder: since when
-        self._behind: dict[str, Progress] = {}          # storages with out-of-date copies
-        self._is_new = True
 
     # -- the cluster's own holds ----------------------------------------------------------------
-    def table_changed(self, settled: int) -> None:
-        """All readable copies had the transactions up to `settled` before this table."""
-        new = Progress(0 if self._is_new else settled, self._holds.now())
-        self._behind = {id: self._behind.get(id, new) for id in self._tables.in_force.out_of_date}
-        self._is_new = False
-
-    def _of_storages(self, kept: int) -> list[Hold]:
-        """A forced start with an out-of-date copy is impossible once a pack has passed its end.  So
-        an absent storage holds the history until its copies have been replaced."""
-        table, limit, holds = self._tables.in_force, self._limits.storage, []
-        for id, (tid, since) in self._behind.items():
-            if id in self._members.storages:
-                self._behind[id] = Progress(tid, self._holds.now())
-            elif not table.follows and any(len(table.readable[partition]) <= table.replicas
-                                           for partition in table.out_of_date.get(id, ())):
-                holds.append(Hold('the absent storage ' + id, tid, since + kept + limit, limit))
-        return holds
-
     def _of_clock(self, kept: int) -> list[Hold]:
         """The tids from a primary whose clock was behind look older than they are."""
         tid, ended = (*self._notes.get(SLOW_CLOCK), 0, 0)[:2]
@@ -77,7 +51,7 @@ class LimitedHolds:
         now, packed = self._holds.now(), self._tables.in_force.packed
         holds = [hold if hold.tid < packed else hold._replace(until=max(
             hold.until, self._warned.get(hold.key, now) + min(NOTICE, hold.limit / 4)))
-            for hold in [*self._holds.copies(kept), *self._of_storages(kept)]]
+            for hold in [*self._holds.copies(kept), *self._lagging.holds(kept)]]
         return [hold for hold in holds if hold.until > now]
 
     def _of_dependents(self) -> list[Hold]:
@@ -123,7 +97,7 @@ class LimitedHolds:
                 self._node.log('%s', self._warning(hold), level=logging.WARNING)
         if self._warned:
             self._warned = {hold.key: self._warned[hold.key] for hold in self._expiring([
-                *self._holds.copies(kept), *self._of_storages(kept), *self._snapshots])
+                *self._holds.copies(kept), *self._lagging.holds(kept), *self._snapshots])
                 if hold.key in self._warned}
 
     def problem(self, kept: int) -> str:

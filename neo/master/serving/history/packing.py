@@ -26,6 +26,7 @@ from ...past_cells import BEFORE_ALL
 from ...tables import Tables
 from ..commit.blocking_clients import BlockingClients
 from ..commit.tids import Transactions
+from .lagging_copies import LaggingCopies
 from .standby_waits import StandbyWaits
 
 DONE = 1000                     # thousandths
@@ -53,8 +54,9 @@ class Packing:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  blocking: BlockingClients, is_replicating: Callable[[], bool],
-                 pruning: Callable[[], Pruner], standbys: StandbyWaits, notes: Notes) -> None:
-        self._standbys, self._notes = standbys, notes
+                 pruning: Callable[[], Pruner], standbys: StandbyWaits, lagging: LaggingCopies,
+                 notes: Notes) -> None:
+        self._standbys, self._lagging, self._notes = standbys, lagging, notes
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._blocking = transactions, blocking
         self._is_replicating, self._pruning = is_replicating, pruning
@@ -196,6 +198,8 @@ class Packing:
             return                      # it was scheduled while the previous one was running
         elif self._is_replicating():
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
+        elif self._awaits_bypassed():
+            self._node.set_timer(PACK, self._node.now + limits.WATCH_INTERVAL)
         elif self.awaits_standby():
             self._node.set_timer(PACK, self._node.now + STANDBY_POLL)
             self._tell(PackAdvanced(0, 0, awaits_standby=True))
@@ -205,6 +209,13 @@ class Packing:
             self._prunes = False
             self._tables.write(self._pruning().raised(self._tables.newest.with_pack(
                 self._transactions.last_told, self._collected)))
+
+    def _awaits_bypassed(self) -> bool:
+        """A standby cannot limit its upstream's pack to what a bypassed copy has, so it runs the
+        pack later, unless something else has to wait for that."""
+        if not self._tables.in_force.follows or self.is_claimed():
+            return False
+        return self._lagging.end_of_bypassed() < max(self._packed, self._collected)
 
     def awaits_standby(self) -> bool:
         return self._due and self._standbys.delays_pack(self._packed)

@@ -5,7 +5,7 @@
     return     it must be prompt for a while, longer each time; or at once, if its copies are needed
 """
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from ....cluster.monitoring.machines import UNKNOWN, machine_names
 from ....cluster.monitoring.problems import joined
@@ -13,9 +13,12 @@ from ....cluster.nodes.node import Node, Peer
 from ...announcements import Announcements
 from ...members import Members
 from ...tables import Tables
+from ..copies.positions import Positions
+from .bypass_times import BypassTimes
 from .delay_probes import DelayProbes
 from .delays import HEALTHY, Cause
 from .exclusions import Exclusions
+from .planned_stops import PlannedStops
 from .slow_primary import SlowPrimary
 from .slow_storages import IN_DOUBT, SlowStorages
 from .slowness import Slowness, problems_of
@@ -29,10 +32,12 @@ class Bypass:
 
     def __init__(self, node: Node, members: Members, tables: Tables, announcements: Announcements,
                  probes: DelayProbes, exclusions: Exclusions, storages: SlowStorages,
-                 primary: SlowPrimary, may_act: Callable[[], bool]) -> None:
+                 primary: SlowPrimary, times: BypassTimes, stops: PlannedStops,
+                 positions: Positions, may_act: Callable[[], bool]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._announcements, self._probes, self._exclusions = announcements, probes, exclusions
         self._storages, self._primary, self._may_act = storages, primary, may_act
+        self._times, self._stops, self._positions = times, stops, positions
         self._obstacle = ''             # why the slow storages are not bypassed
         self._announced: dict[str, tuple[Slowness, float]] = {}     # by node id, with the time
         if probes.is_enabled():
@@ -40,6 +45,7 @@ class Bypass:
         for id in exclusions.bypassed():
             probes.of(id).presume_slow(node.now)
         probes.bypassed = announcements.bypassed = frozenset(exclusions.bypassed())
+        probes.may_sync = storages.is_allowed()
         probes.begin()
 
     @property
@@ -65,14 +71,22 @@ class Bypass:
     def review(self) -> None:
         if not self.is_enabled:
             return
+        is_allowed = self._storages.is_allowed()
+        self._probes.may_sync = is_allowed
         self._storages.note_usual_delays()
         machines = self._machines()
+        # First, because no storage is blamed while the primary suspects itself.
         self._primary.judge(machines)
         self._end_if_needed()
         newcomers = self._begin(machines)
+        # The notes leave before the table that outdates the newcomers, and are synced with it.
         self.exclusions_changed()
+        self._times.advance(self._exclusions.bypassed(), self._storages.stalling())
+        self._stops.warn_storages(self._storages.suspects() if is_allowed else ())
+        self._positions.poll(self._times.set_aside(), is_allowed)
         self._announcements.set_awaited(self._awaited())
         self._report(machines)
+        # Last, because a handover or the loss of a storage may end the term.
         if self._may_act() and not self._tables.pending:
             self._primary.advance(machines)
         for peer in newcomers:
@@ -80,6 +94,10 @@ class Bypass:
                 # As if it had failed: nobody waits for it again, and its votes and locks end.
                 self._probes.expect_loss(peer)
                 self._node.part(peer, 'it is bypassed, and will reconnect')
+
+    def stranded(self, reached: Collection[str]) -> None:
+        """Note that most applications reach these masters, and not this one; nothing: they do."""
+        self._primary.stranded(reached)
 
     def _machines(self) -> Mapping[str, str]:
         """Return the machine of each daemon; nothing while all are prompt, as nearly always."""
@@ -120,7 +138,11 @@ class Bypass:
         them out of each commit for which they are late."""
         if not self._obstacle:
             return frozenset()
-        return frozenset(id for id in self._tables.newest.out_of_date
+        ids = set(self._tables.newest.out_of_date)
+        if not self._storages.is_allowed():
+            # Commits then pay only for what a bypass has left.
+            ids.intersection_update(self._times.set_aside())
+        return frozenset(id for id in ids
                          if self._probes.of(id).is_slow(self._node.now)
                          and self._exclusions.held(id) is None)
 
@@ -151,7 +173,8 @@ class Bypass:
         exclusion = self._exclusions.held(id)
         found = Slowness(losses=delays.losses() if delays.is_flapping(now) else 0)
         if exclusion is not None and exclusion.is_bypass:
-            found = found._replace(bypassed_for=exclusion.quiet)
+            found = found._replace(bypassed_for=exclusion.quiet, aside=self._times.total(id),
+                                   behind=self._positions.seconds_behind(id))
         if not delays.stalls(now) or not delays.recent:     # or only the last primary has seen it
             return found
         cause = delays.cause(now)
@@ -165,7 +188,8 @@ class Bypass:
         node = self._node
         before, when = self._announced.get(id, (HEALTHY_NODE, 0.0))
         is_news = slowness.differs_from(before)
-        is_outdated = slowness.consequence != before.consequence or (
+        has_reported = before.behind is None and slowness.behind is not None
+        is_outdated = has_reported or slowness.consequence != before.consequence or (
             slowness != before and node.now - when >= REFRESH)
         if not (is_news or is_outdated):
             return

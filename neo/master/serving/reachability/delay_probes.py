@@ -62,9 +62,10 @@ class DelayProbes:
         self.others: dict[str, Delays] = {}     # by node id
         self.bypassed: Collection[str] = ()     # ids of the storages that get no commits
         self.asks_opinions = False              # of the peer masters
+        self.may_sync = True                    # probes may compete with commits for a disk
         self._probing: dict[str, Probing] = {}  # by node id
         self._reports: dict[str, MeasureDelay.Answer] = {}      # the last one of each node
-        self._addresses: dict[str, object] = {}     # likewise
+        self._machines: dict[str, str] = {}     # likewise
         self._asked_until = -inf                # by the primary, for an opinion
         self._due: float | None = None          # of the timer
         self._paused = 0.0                      # seconds by which that has come late
@@ -139,14 +140,16 @@ class DelayProbes:
         for id, peer in reached.items():
             if id not in self._probing and id == peer.id and peer.knows(MeasureDelay):
                 self._probing[id] = Probing(self, peer, now)
-                if self._addresses.get(id, peer.data.address) != peer.data.address:
+                machine = peer.data.topology if peer.kind == NodeKind.STORAGE else (
+                    peer.data.address[0])
+                if self._machines.get(id, machine) != machine:
                     self.others.pop(id, None)       # its new machine may be farther away
-                self._addresses[id] = peer.data.address
+                self._machines[id] = machine
                 self.of(id).connected(now)
         for id in self.others.keys() - reached.keys() - self._members.known.keys():
             del self.others[id]
             self._reports.pop(id, None)
-            self._addresses.pop(id, None)
+            self._machines.pop(id, None)
 
     def _read_locks(self, probing: Probing, delays: Delays) -> None:
         """Learn from the commits since the last call.  A slow one may only have been large, so it
@@ -173,7 +176,7 @@ class DelayProbes:
         if peer.kind != NodeKind.STORAGE or self._node.phase != ClusterState.RUNNING:
             return False
         is_full = peer.data.disk is not None and peer.data.disk.full
-        if not peer.data.settled or is_full or now < probing.next_sync:
+        if not (self.may_sync and peer.data.settled) or is_full or now < probing.next_sync:
             return False
         if delays.is_slow(now):
             return delays.charge(now) < CONFIRMED

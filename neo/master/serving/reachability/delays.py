@@ -30,6 +30,9 @@ FLAP_WINDOW = 300.0             # seconds within which lost connections add up
 FLAPS = 3                       # lost connections that make a node flap …
 STALLING_FLAPS = 2              # … or so many that have kept callers waiting
 STALL = 1.0                     # seconds of such a wait
+RECURRING = 3                   # separate stalls that make a node slow, if they take …
+RECURRING_SHARE = 0.2           # … this share of the time
+APART = 1.0                     # seconds of prompt answers that separate two stalls
 STABLE = 20.0                   # seconds for which a connection must last to end the flapping
 
 
@@ -68,6 +71,11 @@ class Loss(NamedTuple):
     has_stalled: bool
 
 
+class Stall(NamedTuple):
+    end: float
+    seconds: float
+
+
 class Delays:
     """The record of one node, across its connections."""
 
@@ -84,6 +92,7 @@ class Delays:
         # For the cause: all lateness, and how much of it the node itself has noticed.
         self._waited, self._paused, self._on_disk = Fading(), Fading(), Fading()
         self._losses: deque[Loss] = deque(maxlen=2 * FLAPS)
+        self._stalls: deque[Stall] = deque(maxlen=RECURRING)
         self._connected: float | None = None    # since when
         self._is_settled = True                 # a connection has lasted since the last loss
 
@@ -115,8 +124,24 @@ class Delays:
         self._is_slow = self.is_slow(now - late)
         faded = self.charge(now - late) - self.charge(now)      # nothing is forgiven during a stall
         self._charge.add(now, faded + min(late, LONGEST_STALL))
+        if late >= STALL and self._recurs(Stall(now, late)):
+            self._charge.add(now, MOST)
         if self.charge(now) >= SLOW:
             self._is_slow = True
+
+    def _recurs(self, stall: Stall) -> bool:
+        """Record a stall, and return whether such stalls keep returning.  Their charges alone would
+        fade in between, since each counts for LONGEST_STALL at most."""
+        stalls = self._stalls
+        if stalls and stall.end - stall.seconds - stalls[-1].end < APART:
+            stalls[-1] = Stall(stall.end, stalls[-1].seconds + stall.seconds)
+            return False
+        stalls.append(stall)
+        if len(stalls) < RECURRING:
+            return False
+        # The shortest one stands for all: one long pause between two hiccups is no pattern.
+        stalled = min(each.seconds for each in stalls) * (RECURRING - 1)
+        return stalled >= RECURRING_SHARE * (stall.end - stalls[0].end)
 
     def committed(self, now: float, seconds: float) -> None:
         """Learn the usual delay from a request that has waited for the disk."""

@@ -16,6 +16,7 @@ NOTE = 'bypassed storages'      # records of an id, and the seconds for which it
 class Exclusion:
     """What is remembered of a storage that was excluded in this term."""
     address: Any
+    machine: str
     quiet: float                # seconds for which it must be well again
     seen: float                 # when it was last unwell, or away
     is_bypass: bool             # it is slow; otherwise, applications cannot reach it
@@ -33,12 +34,19 @@ class Exclusions:
         """Continue the bypasses of the previous primary, except of these readable storages."""
         for (id,), (quiet,) in self._notes.records(NOTE, 1, 1):
             if self._storages.belongs(id) and id not in readers:
-                self._all[id] = Exclusion(
-                    self._address(id), min(quiet, limits.REACHABLE_FOR_MAX), self._node.now, True)
+                self._add(id, min(quiet, limits.REACHABLE_FOR_MAX), is_bypass=True)
 
-    def _address(self, id: str) -> Any:
+    def _add(self, id: str, quiet: float, is_bypass: bool) -> None:
         peer = self._members.storages.get(id)
-        return self._members.known[id].address if peer is None else peer.data.address
+        address = self._members.known[id].address if peer is None else peer.data.address
+        self._all[id] = Exclusion(address, self._members.machine_of(id), quiet, self._node.now,
+                                  is_bypass)
+
+    def _has_moved(self, peer: Peer, exclusion: Exclusion) -> bool:
+        """Another port may be reachable, but only another machine has another disk."""
+        if exclusion.is_bypass:
+            return bool(peer.data.topology != exclusion.machine)
+        return bool(peer.data.address != exclusion.address)
 
     def held(self, id: str) -> Exclusion | None:
         exclusion = self._all.get(id)
@@ -62,7 +70,7 @@ class Exclusions:
         quiet = limits.REACHABLE_FOR
         if before is not None and now - before.seen < 2 * limits.REACHABLE_FOR_MAX:
             quiet = min(2 * before.quiet, limits.REACHABLE_FOR_MAX)
-        self._all[id] = Exclusion(self._address(id), quiet, now, is_bypass)
+        self._add(id, quiet, is_bypass)
 
     def release(self, id: str) -> None:
         self._all[id].held = False
@@ -74,7 +82,7 @@ class Exclusions:
         for id, exclusion in list(self._all.items()):
             peer = self._members.storages.get(id)
             if not self._storages.belongs(id) and peer is None or (
-                    peer is not None and peer.data.address != exclusion.address):
+                    peer is not None and self._has_moved(peer, exclusion)):
                 del self._all[id]
             elif not exclusion.held:
                 continue

@@ -162,7 +162,10 @@ class Reachability:
         for peer in storages:
             peer.data.unreachable = self.bars(peer) and not self.checks.is_open(peer)
             self._report(peer.id, *self._describe_storage(peer, cut_off[peer], by_most))
-        self._report(self._node.id, *self._describe_primary(clients))
+        reach, text = self._describe_primary(clients)
+        self._report(self._node.id, reach, text)
+        reached = {client.master for client in self._stranded.values()}
+        self._bypass.stranded(reached if reach == Reach.BLOCKING else ())
         is_watching = self.checks.enabled or self._bypass.is_enabled
         if is_watching or self._complaints or self._stranded or self._exclusions.are_any_held():
             self._review_soon()

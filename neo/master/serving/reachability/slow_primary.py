@@ -1,7 +1,7 @@
 """A primary that finds itself slow hands over to a healthier master
 (docs/design/slow-machines.md)."""
 import logging
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from ....cluster.nodes.node import Node, Peer
 from ...leading.hand_over import HandOver
@@ -15,6 +15,7 @@ NOTE = 'slow primaries'         # records of a master id, and when it last began
 DISQUALIFIED = 86400.0          # seconds in which such a master is not chosen as a successor
 PAUSE = 600.0                   # seconds before its successor may hand over in turn
 RETRY = 60.0                    # seconds before it repeats a handover that has failed
+STRANDED_FOR = 5.0              # seconds without applications, after which it hands back
 
 NO_MASTER = 'no other master is known to be healthier'
 TOO_SOON = 'the last handover was too recent'
@@ -30,6 +31,8 @@ class SlowPrimary:
         self._is_cut_off = False        # its network is to blame
         self._is_acute = False          # it has not just recovered
         self._noted: float | None = None    # when the handover that is about to begin was noted
+        self._reached: Collection[str] = ()     # by applications that cannot reach this master …
+        self._stranded_at = 0.0                 # … since then
         self.cause: Cause | None = None     # None: this master is not slow
         self.seconds = 0.0              # of its recent delays
         self.obstacle = ''              # why it remains the primary although it is slow
@@ -71,22 +74,50 @@ class SlowPrimary:
         return list(found.values())
 
     def advance(self, machines: Mapping[str, str]) -> None:
-        """Hand over if this master is slow, and another one would do better."""
-        successor = None
-        if self.cause is not None:
-            self.obstacle = self._why_not_now()
-        if self.cause is not None and not self.obstacle:
-            successor = self._choose(machines)
-            self.obstacle = NO_MASTER if successor is None else ''
-        if successor is None or not self._is_acute:
+        """Hand over if this master is slow, or was a bad choice, and another would do better."""
+        reason = 'applications cannot reach this master'
+        successor = self._reachable_master()
+        if successor is None:
+            reason = 'this master is slow'
+            successor = self._healthier_master(machines)
+        if successor is None:
             self._noted = None
         elif self._noted is None:
             self._note()
         elif self._probes.has_reached_storage(self._noted):     # where the successor finds the note
             self._noted = None
-            self._node.log('this master is slow: handing over to %s',
-                           self._members.describe(successor.id), level=logging.WARNING)
+            self._node.log('%s: handing over to %s', reason, self._members.describe(successor.id),
+                           level=logging.WARNING)
             self._hand_over.give_to(successor)
+
+    def _healthier_master(self, machines: Mapping[str, str]) -> Peer | None:
+        if self.cause is None:
+            return None
+        self.obstacle = self._why_not_now()
+        if self.obstacle:
+            return None
+        successor = self._choose(machines)
+        if successor is None:
+            self.obstacle = NO_MASTER
+        return successor if self._is_acute else None
+
+    def stranded(self, reached: Collection[str]) -> None:
+        """Note which masters the applications reach instead of this one, if most of them do."""
+        if not self._reached:
+            self._stranded_at = self._node.now
+        self._reached = reached
+
+    def _reachable_master(self) -> Peer | None:
+        """Return the master that should take over from one that a slow primary has chosen in vain.
+        Applications talk to the primary alone, so nobody could know before whom they reach."""
+        if not self._reached or self._node.now - self._stranded_at < STRANDED_FOR:
+            return None
+        ages = self._handovers()
+        has_had_its_turn = ages.pop(self._node.id, PAUSE) < PAUSE and self._noted is None
+        if has_had_its_turn or min(ages.values(), default=PAUSE) >= PAUSE:
+            return None
+        reached = [peer for peer in self._hand_over.successors() if peer.id in self._reached]
+        return min(reached, key=lambda peer: peer.id in ages, default=None)
 
     def _handovers(self) -> dict[str, float]:
         """Return the seconds since each master last began to hand over, if that still counts.

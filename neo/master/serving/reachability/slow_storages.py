@@ -13,6 +13,7 @@ from ...storages import Storages, is_damaged
 from ...tables import Tables
 from .delay_probes import DelayProbes
 from .delays import HEALTHY, UNUSUAL
+from .planned_stops import PlannedStops
 
 POLICY = 'bypass-slow'          # note: a number if it is off
 USUAL = 'usual delays'          # note: records of a storage id and microseconds
@@ -43,9 +44,10 @@ class SlowStorages:
     """Of one term."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, storages: Storages,
-                 notes: Notes, probes: DelayProbes) -> None:
+                 notes: Notes, probes: DelayProbes, stops: PlannedStops) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._storages, self._notes, self._probes = storages, notes, probes
+        self._stops = stops
         # A storage may already be slow when this master meets it.
         self._noted = {id: microseconds / 1e6
                        for (id,), (microseconds,) in notes.records(USUAL, 1, 1)
@@ -62,6 +64,17 @@ class SlowStorages:
             self._notes.put_records(USUAL, [((id,), (int(seconds * 1e6),))
                                             for id, seconds in usual.items()])
 
+    def is_allowed(self) -> bool:
+        """Return whether the policy allows a bypass."""
+        return bypasses_slow(self._notes)
+
+    def suspects(self) -> list[str]:
+        """Return the storages that are late often enough to be bypassed within seconds."""
+        now = self._node.now
+        return [id for id, delays in self._probes.others.items()
+                if (delays.charge(now) >= HEALTHY / 2 or delays.stalls(now))
+                and id in self._tables.newest.storages()]
+
     def stalling(self) -> list[str]:
         """Return the storages that keep commits waiting, or would if they took part."""
         now = self._node.now
@@ -70,7 +83,7 @@ class SlowStorages:
 
     def why_not_continue(self, ids: Collection[str]) -> str:
         """Return why the cluster must not be without these storages, or ''."""
-        if not bypasses_slow(self._notes):
+        if not self.is_allowed():
             return TURNED_OFF
         if not all(peer.knows(MeasureDelay) for peer in self._members.reached().values()):
             return OLDER_RELEASE
@@ -83,7 +96,9 @@ class SlowStorages:
         if why := _why_needed(table, ids, intact):
             return why
         voters = [id for id in table.voters() if id not in ids]
-        return '' if agree(healthy | {self._node.id}, majority(voters)) else NO_QUORUM
+        if not agree(healthy | {self._node.id}, majority(voters)):
+            return NO_QUORUM
+        return self._stops.work_beside(ids)
 
     def why_not_begin(self, ids: Collection[str], machines: Mapping[str, str]) -> str:
         """Return why these storages cannot be bypassed now, or ''.  `machines` is by node id."""

@@ -1,7 +1,8 @@
 """What the operator is told about a slow or flapping node."""
 from typing import NamedTuple
 
-from ....cluster.monitoring.problems import BYPASSED, SLOW
+from ....cluster.formatting import duration
+from ....cluster.monitoring.problems import BYPASSED, SLOW, TOTAL_SECONDS
 from ....protocol.types import Figure, Problem
 from .delays import FLAP_WINDOW, Cause
 
@@ -16,6 +17,8 @@ class Slowness(NamedTuple):
     usual: float | None = None          # seconds that a commit took before
     losses: int = 0                     # of its connection, if it flaps
     bypassed_for: float | None = None   # seconds for which it must be well before it returns
+    behind: float | None = None         # seconds, if it is bypassed; None: unknown
+    aside: float = 0.0                  # seconds for which its bypasses have lasted in all
     consequence: str = ''               # a sentence that says why nothing is done about it
 
     def differs_from(self, other: 'Slowness') -> bool:
@@ -30,8 +33,21 @@ def problems_of(slowness: Slowness, machine: str) -> list[Problem]:
     if slowness.cause is not None or slowness.losses:
         found.append(_slow(slowness, machine))
     if slowness.bypassed_for is not None:
-        found.append(BYPASSED.problem(seconds=int(slowness.bypassed_for)))
+        found.append(_bypassed(slowness, int(slowness.bypassed_for)))
     return found
+
+
+def _bypassed(slowness: Slowness, quiet: int) -> Problem:
+    problem = BYPASSED.problem(seconds=quiet)
+    figures = {TOTAL_SECONDS: int(slowness.aside)}
+    lag = 'It has not reported yet how far it is behind'
+    if slowness.behind is not None:
+        figures['behind_seconds'] = int(slowness.behind)
+        lag = 'It is %s behind' % duration(int(slowness.behind))
+    text = '%s. %s, and was bypassed for %s in all' % (
+        problem.text, lag, duration(int(slowness.aside)))
+    more = [Figure(name, None, value) for name, value in figures.items()]
+    return problem._replace(text=text, figures=(*problem.figures, *more))
 
 
 def _slow(slowness: Slowness, machine: str) -> Problem:

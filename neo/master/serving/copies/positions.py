@@ -1,0 +1,91 @@
+"""Up to which tid the copies of each storage are complete on its disk, so that a forced start
+could use them (docs/design/slow-machines.md, "The copy stays usable")."""
+from collections.abc import Collection
+
+from ....cluster.ids import time_of
+from ....cluster.nodes.context import Context
+from ....cluster.nodes.node import Node, Peer
+from ....cluster.table.policies import KEEP_HISTORY, POLICIES
+from ....protocol.packets import ConfirmComplete, Error
+from ....protocol.types import MAX_TID
+from ...members import Members
+from ...tables import Tables
+from ..commit.tids import Transactions
+
+
+class Positions(Context):
+    """Of one term.  The context of ConfirmComplete."""
+
+    def __init__(self, node: Node, members: Members, tables: Tables,
+                 transactions: Transactions) -> None:
+        self._node = node
+        self._members = members
+        self._tables = tables
+        self._transactions = transactions
+        self._may_bypass = False
+        self._tids: dict[str, int] = {}             # by storage id
+        self._reporters: set[Peer] = set()          # a new process may have another disk
+        self._current_at: dict[str, float] = {}     # when each last lacked nothing
+        self._asked: set[Peer] = set()
+
+    def of(self, id: str) -> int | None:
+        """Return the last position that this storage has reported in this term."""
+        return self._tids.get(id)
+
+    def of_readable(self) -> int:
+        """Return the lowest position among the storages that a bypass may yet set aside."""
+        return min([self._tids.get(peer.id, 0) for peer in self._at_risk()], default=MAX_TID)
+
+    def seconds_behind(self, id: str) -> float | None:
+        """Return the age of the oldest commit that this storage may lack, if that is known."""
+        tid = self._tids.get(id)
+        if tid is None:
+            return None
+        if tid >= self._transactions.last_told:
+            return 0.0
+        # After a quiet night, the last commit that it has is much older than the first it lacks.
+        since = max(time_of(tid), self._current_at.get(id, 0.0))
+        return max(0.0, float(self._node.now - since))
+
+    def _at_risk(self) -> list[Peer]:
+        """Return the readable storages, if they can be bypassed while packs run by themselves.  A
+        full one can record nothing, and needs those packs."""
+        table = self._tables.in_force
+        packs = POLICIES[KEEP_HISTORY].active(table.policies) is not None and not table.follows
+        if not (self._may_bypass and table.replicas and packs):
+            return []
+        return [peer for peer in self._tables.present()
+                if peer.knows(ConfirmComplete) and peer.id not in table.out_of_date
+                and not (peer.data.disk and peer.data.disk.full)]
+
+    def poll(self, set_aside: Collection[str], may_bypass: bool) -> None:
+        """Ask the storages whose position matters, and may have changed."""
+        self._may_bypass = may_bypass
+        self._reporters.intersection_update(self._members.storages.values())
+        last = self._transactions.last_told
+        for id in self._tables.in_force.readers():
+            if id not in set_aside:
+                self._current_at[id] = self._node.now
+        peers = [peer for id, peer in self._members.storages.items() if id in set_aside]
+        for peer in *peers, *self._at_risk():
+            if peer in self._reporters and self._tids[peer.id] >= last:
+                self._current_at[peer.id] = self._node.now
+            elif self._may_ask(peer):
+                self._asked.add(peer)
+                self._node.ask(peer, ConfirmComplete(last), self)
+
+    def _may_ask(self, peer: Peer) -> bool:
+        """Without the committed table, it could take a copy for complete that is out of date."""
+        return bool(peer not in self._asked and peer.knows(ConfirmComplete) and peer.data.settled
+                    and peer.data.holds(self._tables.in_force))
+
+    def answered(self, node: Node, peer: Peer, answer: ConfirmComplete.Answer) -> None:
+        self._asked.discard(peer)
+        self._tids[peer.id] = min(answer.tid, self._transactions.last_told)
+        self._reporters.add(peer)
+
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
+        self._asked.discard(peer)
+
+    def lost(self, node: Node, peer: Peer) -> None:
+        self._asked.discard(peer)
