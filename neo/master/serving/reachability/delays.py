@@ -91,6 +91,7 @@ class Delays:
         self._busy_until = -inf
         # For the cause: all lateness, and how much of it the node itself has noticed.
         self._waited, self._paused, self._on_disk = Fading(), Fading(), Fading()
+        self._unreported = 0.0                  # lateness since its last answer, which will tell
         self._losses: deque[Loss] = deque(maxlen=2 * FLAPS)
         self._stalls: deque[Stall] = deque(maxlen=RECURRING)
         self._connected: float | None = None    # since when
@@ -106,6 +107,8 @@ class Delays:
         self._credit.add(now, excuses.worked)
         self._paused.add(now, excuses.paused)
         self._on_disk.add(now, excuses.on_disk)
+        self._waited.add(now, self._unreported)
+        self._unreported = 0.0
         allowance = self.allowance(now)
         if excuses.is_on_probation:
             allowance = max(allowance, AS_USUAL * (self.usual or 0.0))
@@ -139,8 +142,8 @@ class Delays:
         stalls.append(stall)
         if len(stalls) < RECURRING:
             return False
-        # The shortest one stands for all: one long pause between two hiccups is no pattern.
-        stalled = min(each.seconds for each in stalls) * (RECURRING - 1)
+        # Without the longest: one long pause between two hiccups is no pattern.
+        stalled = sum(sorted(each.seconds for each in stalls)[:-1])
         return stalled >= RECURRING_SHARE * (stall.end - stalls[0].end)
 
     def committed(self, now: float, seconds: float) -> None:
@@ -164,7 +167,7 @@ class Delays:
         late = waited - self._credit.read(now)      # a huge commit may silence a healthy disk
         self._losses.append(Loss(now, late >= STALL))
         if late >= STALL:
-            self._waited.add(now, late)
+            self._unreported += late
             self._add(now, waited, late)
 
     def presume_slow(self, now: float) -> None:

@@ -1,0 +1,263 @@
+"""A bypassed storage is still the second copy: nothing automatic makes it useless, the time without
+it is bounded, and planned stops come first (docs/design/slow-machines.md)."""
+from typing import Any
+
+import pytest
+
+from neo.cluster.monitoring import summary
+from neo.cluster.monitoring.may_stop import why_not_stop
+from neo.ctl import losses
+from neo.protocol.limits import HoldLimits, PackCadence
+from neo.protocol.packets import PrepareStop, SetBypassSlow, SetPolicy
+from neo.storage.orderly_stop import LONGEST, NO_PRIMARY
+
+from ..advice import advised
+from ..advice.following import Simulated
+from .clusters import letters
+from .sick_sites import Site
+
+
+def packing_site() -> Site:
+    """Return a site that keeps no history, and packs every second."""
+    site = Site()
+    sim = site.sim
+    sim.policies = sim.policies._replace(keep_history=0)
+    sim.amounts = sim.amounts._replace(holds=HoldLimits(reconnect=1),
+                                       packs=PackCadence(shortest=1, longest=1, tick=.2))
+    return site
+
+
+def bypass(site: Site, seconds: float = 2) -> Site:
+    site.sickness.slow_disk('S2', seconds)
+    assert site.becomes_bypassed('S2')
+    return site
+
+
+def table(site: Site) -> Any:
+    return site.sim.primary().tables.in_force
+
+
+def start_without_m3(site: Site) -> str:
+    """Lose the third machine for good, force a start, and return what neoctl says."""
+    site.sim.kill('M3', 'S3')
+    site.sickness.cure()
+    site.sim.run_for(10)
+    answer = Simulated(site.sim)('start', '--force')
+    assert site.sim.run_for(10, site.sim.running)
+    return answer
+
+
+# -- the copy stays usable ------------------------------------------------------------------------
+def test_packs_follow_the_bypassed_copy_and_leave_it_usable() -> None:
+    site = bypass(packing_site().start())
+    began = site.sim.primary().serving.transactions.last_told
+    assert site.sim.run_for(60, lambda: table(site).last_pack.tid > began)
+    site.sim.run_for(3)
+    end = min(site.sim.world.node('S2').cells.complete.values())
+    assert began < table(site).last_pack.tid <= end
+    assert 'are removed' in start_without_m3(site)
+    assert site.sim.primary().serving.transactions.last_told > began
+
+
+def test_a_copy_that_took_no_part_in_the_packed_commits_is_usable_at_once() -> None:
+    site = packing_site().start(is_loaded=False)
+    sim = site.sim
+    partition, = set(range(3)).difference(table(site).rows_of('S2'))
+    own = max(mark.tid for mark in sim.world.node('S2').engine.told())
+    while table(site).last_pack.tid <= own:
+        sim.wait(sim.commit('C1', **{'o%d' % partition: 1}))
+        sim.run_for(4)
+        own = max(mark.tid for mark in sim.world.node('S2').engine.told())
+    sim.kill('S2')
+    sim.run_for(.5)
+    sim.kill('S3')
+    sim.restart('S2')
+    start_without_m3(site)
+
+
+@pytest.mark.release
+def test_packs_wait_for_a_bypassed_copy_that_cannot_replicate_but_a_manual_one_does_not() -> None:
+    site = bypass(packing_site().start())
+    sim = site.sim
+    for other in 'S1', 'S3':
+        sim.world.network.cut(other, 'S2')
+    sim.run_for(20)
+    packed = table(site).packed
+    sim.run_for(20)
+    assert table(site).packed == packed
+    description = site.describe()
+    assert 'held back by the bypassed storage S2' in (
+        summary.policies(description)['keep-history']['status'])
+    bypassed, = [problem for node in description.nodes for problem in node.problems
+                 if problem.kind == 'bypassed']
+    assert {figure.name: figure.value for figure in bypassed.figures}['behind_seconds'] >= 30
+    assert 'the bypassed storage S2 may be unable' in losses.bypassed_copy(description)
+
+    def pack() -> Any:
+        yield sim.applications['C1'].client.order_pack(sim.applications['C1'].client.heard)
+    sim.wait(sim.do('C1', pack()))
+    assert table(site).last_pack.tid > packed
+
+
+@pytest.mark.release
+def test_a_tweak_keeps_the_bypassed_copy_until_another_is_readable() -> None:
+    site = bypass(Site(storages=4, partitions=4).start())
+    had = table(site).rows_of('S2')
+    for name in 'S1', 'S3', 'S4':
+        site.sim.world.node(name).fill_rate = 1
+    Simulated(site.sim)('tweak', 'S2')
+    for _ in range(20):
+        site.sim.run_for(1)
+        now = table(site)
+        assert all('S2' in now.rows[partition] or len(now.readable[partition]) > 1
+                   for partition in had)
+
+
+# -- the time is bounded --------------------------------------------------------------------------
+@pytest.mark.release
+def test_relapses_add_up_across_a_failover_and_the_rebuilt_copies_stay() -> None:
+    site = Site().start()
+    sim, disk = site.sim, site.sim.world.machines['S2']
+    site.neoctl.ask(SetPolicy('rebuild-after', 100))
+    single = 0
+    for second in range(300):
+        disk.sync_time = .002 if site.bypassed() else 2
+        if second == 70:
+            sim.world.machines['M1'].process.stop()
+        sim.run_for(1)
+        if sim.primary() and sim.primary().serving:
+            single += min(map(len, table(site).readable)) < 2
+    assert len(site.logged('bypassing')) > 2 and 90 < single < 115
+    disk.sync_time = 0
+    assert sim.run_for(300, lambda: letters(sim) <= {'U', '.'})
+    sim.run_for(30)
+    assert table(site).rebuild.stand_ins
+    assert 'once S2 has been healthy for a day' in (
+        summary.policies(site.describe())['rebuild-after']['status'])
+
+
+def test_the_warning_says_if_no_machine_can_take_the_copies() -> None:
+    site = Site(storages=2).start()
+    site.neoctl.ask(SetPolicy('rebuild-after', 900))
+    bypass(site).sim.run_for(20)
+    assert ('the copies of S2 cannot be rebuilt: every available machine already has a copy.'
+            ' Bypasses have left them one copy short for 20 s') in site.check()
+    assert len(site.logged('cannot be rebuilt')) == 1
+
+
+# -- planned stops --------------------------------------------------------------------------------
+def may_stop(site: Site, id: str, seconds: int = 30) -> bool:
+    for _ in range(seconds):
+        if why_not_stop(site.describe(), id) is None:
+            return True
+        site.sim.run_for(1)
+    return False
+
+
+def test_maintenance_of_another_machine_ends_a_bypass_and_may_stop_only_answers() -> None:
+    site = bypass(Site().start(), .5)
+    neoctl = Simulated(site.sim)
+    neoctl('maintenance', 'm2')
+    assert not may_stop(site, 'S3', 5)
+    answer = neoctl(*advised(neoctl.refused('may-stop', 'S3'), '`neoctl maintenance S3`'))
+    assert 'S2 was bypassed, and catches up now' in answer
+    assert may_stop(site, 'S3')
+    site.sim.run_for(15)
+    neoctl('maintenance', 'm2', '--end')
+    assert 'It is not bypassed, because S3 is in maintenance' in site.check()
+    neoctl('maintenance', 'S3', '--end')
+    assert site.becomes_bypassed('S2')
+
+
+@pytest.mark.release
+def test_a_drain_ends_a_bypass_only_until_the_storage_is_empty() -> None:
+    site = bypass(Site(storages=4, partitions=4).start(), .5)
+    Simulated(site.sim).run('drain', 'S3')
+    assert site.logged('no longer bypassed')
+    assert site.sim.run_for(60, lambda: not table(site).rows_of('S3'))
+    assert site.becomes_bypassed('S2')
+
+
+@pytest.mark.release
+def test_a_deploy_ends_a_bypass_for_as_long_as_it_asks() -> None:
+    site = bypass(Site().start(), .5)
+    site.sim.run_for(3)
+    assert not site.neoctl.ask(PrepareStop(('S2',))).obstacle
+    site.sim.run_for(3)
+    assert site.bypassed()
+    assert 'has not caught up' in site.neoctl.ask(PrepareStop(('S3',))).obstacle
+    assert may_stop(site, 'S3', 18)
+    assert not site.neoctl.ask(PrepareStop(('S3',))).obstacle
+    assert site.becomes_bypassed('S2', 40)
+
+
+def stop(site: Site, *names: str) -> float:
+    """Send SIGTERM, and return the seconds until all these processes have exited."""
+    world = site.sim.world
+    began = world.now
+    for name in names:
+        world.machines[name].process.stop()
+    assert site.sim.run_for(60, lambda: not any(map(world.node, names)))
+    return float(world.now - began)
+
+
+@pytest.mark.parametrize('names', [
+    ['S3'], pytest.param(['M1', 'S1'], marks=pytest.mark.release)], ids=' '.join)
+def test_a_storage_lets_the_bypassed_one_catch_up_before_it_stops(names: list[str]) -> None:
+    site = bypass(Site().start())
+    site.sim.run_for(10)
+    assert stop(site, *names) < LONGEST
+    assert site.logged('asked to stop: waiting 30 s at most, because S2')
+    assert site.rate(20) > 0
+
+
+@pytest.mark.release
+def test_a_stop_waits_only_so_long() -> None:
+    site = bypass(Site().start())
+    for other in 'S1', 'S3':
+        site.sim.world.network.cut(other, 'S2')
+    site.sim.run_for(3)
+    assert LONGEST <= stop(site, 'S3') < LONGEST + 1
+    assert site.logged('stopping although S2')
+    site.sim.kill('M1', 'M2', 'M3')
+    assert stop(site, 'S1') < NO_PRIMARY + 1
+
+
+@pytest.mark.release
+def test_the_sick_storage_and_a_second_signal_wait_for_nothing() -> None:
+    site = bypass(Site().start(), .5)
+    site.sim.run_for(3)
+    assert stop(site, 'S2') < 1.1
+    site.sim.world.machines['S3'].process.stop()
+    site.sim.run_for(1)
+    assert site.sim.world.node('S3') and stop(site, 'S3') < .1
+
+
+# -- what else makes a machine slow ---------------------------------------------------------------
+@pytest.mark.release
+def test_without_the_policy_commits_do_not_wait_for_a_storage_that_is_out_of_date() -> None:
+    site = Site().start()
+    site.neoctl.ask(SetBypassSlow(False))
+    site.sickness.slow_disk('S2', 7)
+    site.sim.run_for(30)
+    assert site.rate(60) > .85
+
+
+def test_short_stalls_that_keep_returning_are_named_lastingly_and_bypassed() -> None:
+    site = Site().start()
+    site.sickness.flap(['M2', 'S2'], down=2.5, up=7.5)
+    site.sim.run_for(30)
+    for _ in range(10):
+        assert 'S2: slow on m2' in site.check() and site.rate(3) > .9
+    site.recovers()
+
+
+@pytest.mark.release
+def test_applications_that_cannot_reach_the_successor_get_another_primary() -> None:
+    site = Site().start()
+    for client in 'C1', 'C2':
+        site.sim.world.network.cut('M2', client)
+    site.sickness.stutter('M1')
+    site.sim.run_for(70)
+    assert 'slow: handing over to M2' in site.logged('handing over')[0]
+    assert site.sim.primary().id != 'M2' and site.rate() > 0
