@@ -31,6 +31,7 @@ class Swaps:
         """Swap the disk of a machine on which no storage runs."""
         machine, hidden = self.sim.world.machines[name], self.hidden.setdefault(name, [])
         disk = hidden.pop() if back and hidden else Disk(Random(self.rnd.random()))
+        disk.pruned = machine.disk.pruned       # the oracles' notes outlive the disk
         hidden.append(machine.disk)
         machine.disk = disk
         disk.full = False

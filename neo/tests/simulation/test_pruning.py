@@ -1,9 +1,13 @@
 """Packs remove the metadata of emptied transactions, and cost what has changed."""
+from random import Random
 from typing import Any
 
 import pytest
 
 from neo.protocol.packets import Prune, SetPackMetadata, Truncate
+from neo.simulation.past import Past
+from neo.simulation.pruning import put_back
+from neo.simulation.rebuilds import Swaps
 from neo.simulation.simulation import Simulation
 from neo.storage.pack_bases import SCAN, WRITTEN
 from neo.storage.pruning_candidates import MOST, Candidates
@@ -55,6 +59,18 @@ def caught_up(sim):
 def holders(sim, oid):
     ids = sim.primary().tables.in_force.readable[oid % PARTITIONS]
     return [name for name in sim.storage_names if sim.world.node(name).id in ids]
+
+
+def test_the_oracles_remember_what_was_pruned_on_a_replaced_disk(sim):
+    packed(sim)
+    pruned = sim.past().pruned
+    swaps = Swaps(sim, Random(1))
+    sim.kill(*sim.storage_names)
+    for name in sim.storage_names:
+        swaps.swap(name)
+    past = Past()
+    put_back(past, [disk(sim, name) for name in sim.storage_names])
+    assert pruned and past.pruned == pruned
 
 
 def test_emptied_transactions_are_gone_when_the_pack_returns(sim):
