@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
+from ..client.core.holds import Hold
 from ..client.exception import NEOStorageError, NoObject, NoRevision
 from ..protocol.limits import HoldLimits, PackCadence
 from .application import REFERRED, load
@@ -99,7 +100,8 @@ class Retention:
         reader = Reader(application, client.last_tid, client.history, world.now, world.now,
                         client.last_tid >= self._sim.primary().tables.newest.packed)
         client.holds.connections = lambda: [
-            reader.tid for reader in self._readers if reader.application is application]
+            Hold(reader.tid, reader) for reader in self._readers
+            if reader.application is application]
         self._readers.append(reader)
         for _ in range(rnd.choice([1, 3, 12])):
             yield .5

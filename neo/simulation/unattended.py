@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Any
 
+from ..client.core.holds import Hold
 from ..client.exception import NEOStorageError
 from ..cluster.formatting import duration
 from ..cluster.ids import time_of
@@ -79,7 +80,8 @@ class Sparse(Workers):
         """Keep a snapshot open for so long.  Then it must still be readable."""
         client, world = application.client, self.sim.world
         tid = client.last_tid
-        client.holds.connections = lambda: [tid]
+        hold = Hold(tid, object())
+        client.holds.connections = lambda: [hold]
         yield seconds
         try:
             for oid in self.bank.oids:

@@ -1,8 +1,8 @@
 """The history that this client needs, and automatic packs must keep (docs/design/policies.md)."""
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from math import inf
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 from weakref import ref
 
 from ...cluster.ids import tid_text
@@ -15,7 +15,6 @@ from .primary_requests import PrimaryRequest, Requester
 AFTER_FAILURE = 10.0            # seconds for which a failed transaction holds packs back
 SUSPECT_AFTER = 60.0            # seconds after which a snapshot's owner may be garbage
 SEARCH_PAUSE = 600.0            # seconds between two searches for such garbage
-FAILED = 'failed'
 
 
 class Holder(Member, Protocol):
@@ -26,12 +25,21 @@ class Holder(Member, Protocol):
     def next_snapshot(self) -> int: ...
 
 
+class Hold(NamedTuple):
+    """Equal holds share one age.  So the `owner` of a new snapshot must differ from that of any
+    earlier one: a quiet database, a truncation or a historical connection repeats a tid."""
+    tid: int
+    owner: Hashable
+    has_failed: bool = False    # its transaction can only be aborted
+
+
 class Snapshot:
     """Holds the history at `tid`, which may be raised at any time, until it is released or is no
     longer referenced.  Neither needs a lock."""
 
     def __init__(self, tid: int) -> None:
         self.tid = tid
+        self.owner = object()   # `self` would be kept alive, and its id is reused
 
     def release(self) -> None:
         self.tid = MAX_TID
@@ -44,20 +52,19 @@ class Snapshot:
 
 
 class Holds:
-    """A core passes these on to the one that replaces it.  `connections()` returns the tids at
-    which the application's open connections read, except those of `failed_connections()`, whose
-    commit has failed.  `free_garbage()` has Python free unreferenced connections soon."""
+    """A core passes these on to the one that replaces it.  `connections()` returns the holds of
+    the application's open connections.  `free_garbage()` has Python free unreferenced connections
+    soon."""
 
     def __init__(self) -> None:
-        self.connections: Callable[[], Iterable[int]] = tuple
-        self.failed_connections: Callable[[], Iterable[int]] = tuple
+        self.connections: Callable[[], Iterable[Hold]] = tuple
         self.free_garbage: Callable[[], None] = lambda: None
         self._searched = -inf
         self.standing: dict[int, HoldHistory] = {}      # by kind: repeated to each primary
         self.turn = TakeTurn(0, None)                   # likewise, while this client packs
         self._snapshots: list[ref[Snapshot]] = []
-        self._since: dict[tuple[int, Any], float] = {}  # when each first held a pack back
-        self._expired: set[tuple[int, Any]] = set()
+        self._since: dict[Hold, float] = {}             # when each first held a pack back
+        self._expired: set[Hold] = set()
 
     def inherit(self, parent: 'Holds') -> None:
         """After a fork: the inherited connections must not start a new limit in each child."""
@@ -73,29 +80,30 @@ class Holds:
 
     def oldest(self, client: Holder, wanted: int, limit: int) -> OldestSnapshot.Answer:
         # The next tid is read first: a connection that begins meanwhile does not read below it.
-        found = [(client.next_snapshot(), None), *[(tid, None) for tid in self.connections()],
-                 *[(tid, FAILED) for tid in self.failed_connections()],
-                 *[(snapshot.tid, id(snapshot)) for snapshot in self._open()]]
+        # It can return to an earlier value, but only on another timeline.
+        found = [Hold(client.next_snapshot(), client.history)]
+        found += self.connections()
+        found += [Hold(snapshot.tid, snapshot.owner) for snapshot in self._open()]
         self._since = {hold: self._since.get(hold, client.now) for hold in found
-                       if hold[0] < wanted or hold in self._since}
+                       if hold.tid < wanted or hold in self._since}
         self._search_garbage(client.now)
         expired = {hold for hold, since in self._since.items()
-                   if client.now - since >= (AFTER_FAILURE if hold[1] == FAILED else limit)}
-        for tid in sorted({tid for tid, owner in expired - self._expired if owner != FAILED}):
+                   if client.now - since >= (AFTER_FAILURE if hold.has_failed else limit)}
+        for tid in sorted({hold.tid for hold in expired - self._expired if not hold.has_failed}):
             client.log('the snapshot at %s has held back packs for %d s, and is no longer'
                        ' protected: close idle connections, or abort their transactions',
                        tid_text(tid), limit, level=logging.WARNING)
         self._expired = expired
         since = min([at for hold, at in self._since.items() if hold not in expired],
                     default=client.now)
-        oldest = min([hold[0] for hold in found if hold not in expired], default=MAX_TID)
+        oldest = min([hold.tid for hold in found if hold not in expired], default=MAX_TID)
         return OldestSnapshot.Answer(oldest, max(0, int(client.now - since)))
 
     def _search_garbage(self, now: float) -> None:
         """A connection is part of reference cycles, which a quiet process may never free.  The
         search pauses the application, so each snapshot causes at most one."""
         has_new_suspect = any(self._searched < since + SUSPECT_AFTER <= now
-                              for (_, owner), since in self._since.items() if owner != FAILED)
+                              for hold, since in self._since.items() if not hold.has_failed)
         if has_new_suspect and now - self._searched >= SEARCH_PAUSE:
             self._searched = now
             self.free_garbage()

@@ -7,10 +7,10 @@ adapter keeps an instance forever if its connection is dropped without being clo
 """
 import gc
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from functools import partial
 from types import FrameType
-from typing import Any
+from typing import Any, NamedTuple
 from weakref import ref
 
 from transaction._transaction import Status
@@ -21,8 +21,16 @@ from ZODB.utils import u64
 from ...cluster.ids import tid_text
 from ...cluster.table.partition_table import PartitionTable
 from ...cluster.table.policies import removes_history
+from ..core.holds import Hold
 from ..exception import SnapshotExpired
 from .timeline_change import find_adapter
+
+
+class Reading(NamedTuple):
+    """An open connection, which passes `start` to `loadBefore`.  See Hold for the other fields."""
+    start: bytes
+    owner: Hashable
+    has_failed: bool
 
 
 class OpenConnections:
@@ -79,6 +87,8 @@ class OpenConnections:
             # The snapshot outlives its transactions.  Only the caller tells their end from `close`.
             if sys._getframe(1).f_code.co_name != 'afterCompletion':
                 self._historical.pop(key, None)
+                instance._neo_owner = object()      # ZODB's pool may open it again
+        instance._neo_owner = object()
         began()
         instance.poll_invalidations, instance.afterCompletion = began, ended
         self._guard_blobs(instance, lambda: before)
@@ -94,23 +104,25 @@ class OpenConnections:
             if hasattr(instance, name):
                 setattr(instance, name, partial(guarded, getattr(instance, name)))
 
-    def _starts(self) -> list[tuple[bytes, bool]]:
-        """Return what each open connection passes to `loadBefore`, and whether its commit has
-        failed."""
-        starts = [(start, _has_failed(instance))
-                  for instance in list(getattr(self.adapter, '_instances', ()))
-                  if (start := instance._start) is not vars(instance).get('_neo_ended')
-                  and not _is_orphan(instance)]
+    def _readings(self) -> list[Reading]:
+        readings = []
+        for instance in list(getattr(self.adapter, '_instances', ())):
+            start = instance._start
+            if start is not vars(instance).get('_neo_ended') and not _is_orphan(instance):
+                # Each transaction has a `start` object of its own, even if the value is the same.
+                # The owner refers to that object, so that its id cannot be reused.
+                owner = id(start), start
+                readings.append(Reading(start, owner, _has_failed(instance)))
         for key, weak in list(self._historical.items()):
             if (instance := weak()) is None:
                 self._historical.pop(key, None)
             else:
-                starts.append((instance._before, False))
-        return starts
+                readings.append(Reading(instance._before, instance._neo_owner, False))
+        return readings
 
-    def tids(self, failed: bool = False) -> list[int]:
-        return [max(0, u64(start) - 1) for start, has_failed in self._starts()
-                if has_failed == failed]
+    def holds(self) -> list[Hold]:
+        return [Hold(max(0, u64(reading.start) - 1), reading.owner, reading.has_failed)
+                for reading in self._readings()]
 
     def check(self, start: bytes) -> None:
         """After a failed load: raise SnapshotExpired if `start` is a connection's snapshot, and an
@@ -120,7 +132,7 @@ class OpenConnections:
             return
         if u64(start) > table.packed:
             return
-        starts = [known for known, _ in self._starts()]
+        starts = [reading.start for reading in self._readings()]
         starts += [instance._start for instance in list(getattr(self.adapter, '_instances', ()))]
         if any(start is known for known in starts):
             raise SnapshotExpired(

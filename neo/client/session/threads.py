@@ -71,8 +71,7 @@ class ThreadAccess(Access):
             return files.verified() if isinstance(files, Certificates) else None
 
         core.certificate_for = certificate_for
-        core.holds.connections = self.connections.tids
-        core.holds.failed_connections = lambda: self.connections.tids(failed=True)
+        core.holds.connections = self.connections.holds
         core.holds.free_garbage = lambda: self.later(free_garbage)
         threads = ThreadedNode(core, StorageClosed, ClientReplaced, Reentered, self._log, news,
                                tell, certificates=protection, free=core.free)

@@ -549,7 +549,7 @@ def test_an_abandoned_retry_does_not_hold_up_packs(site):
 
     def has_no_snapshot():
         gc.collect()
-        return not site.storage.internals.access.connections.tids()
+        return not site.storage.internals.access.connections.holds()
     site.pool.submit(abandon).result()
     assert site.count('granted') == 1
     site.connection.close()

@@ -78,3 +78,19 @@ def test_a_quiet_process_frees_a_lost_connection(db: Any, monkeypatch: pytest.Mo
     monkeypatch.setattr(holds, 'SUSPECT_AFTER', 0)
     wait_for(lambda: not is_held(db), 'the end of the hold')
     wait_for(lambda: finalized, 'the commit of a finalizer')
+
+
+def test_each_snapshot_of_a_connection_has_an_age_of_its_own(db: Any) -> None:
+    def held() -> set[holds.Hold]:
+        return set(db.storage.internals.access.connections.holds())
+    current = db.open(TransactionManager())
+    past = db.open(TransactionManager(), at=db.lastTransaction())
+    first = held()
+    assert len(first) == 2 and len({hold.tid for hold in first}) == 1
+    past.transaction_manager.begin()    # its snapshot outlives its transactions
+    assert held() == first
+    current.transaction_manager.begin()
+    assert len(held() & first) == 1
+    past.close()
+    assert db.open(TransactionManager(), at=db.lastTransaction()) is past
+    assert held().isdisjoint(first)
