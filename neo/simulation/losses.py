@@ -4,13 +4,16 @@ Once a table names the reference copy (`neoctl check PARTITION:STORAGE`), anothe
 partition loses a record that the reference has.  The cluster must eventually restore the record to
 all copies, whatever moves, dies or is corrupted meanwhile.
 
-A loss may be forgotten: checks do not wait for a storage that is down, and a new primary does not
-know which copies were not compared.  The simulation then restores the record at the end.
+A loss may be forgotten: checks do not wait for a storage that is down, a new primary does not know
+which copies were not compared, and a comparison may have passed the record before it was lost.  The
+simulation then restores the record at the end.  After that, later checks must find a forgotten
+loss, as long as a copy has the record.
 """
 from collections.abc import Collection
 from random import Random
 from typing import Any
 
+from ..cluster.table.partition_table import PartitionTable
 from ..master.node import Master
 from ..protocol.types import CellState, Dispute
 from .checks import Checks
@@ -63,6 +66,8 @@ class Losses:
                 if (dispute.right is not None and self.checks.named.get(partition) == dispute.right
                         and partition not in self._open and self.rnd.random() < CHANCE):
                     self._lose(master, dispute, dispute.right)
+        else:
+            self._put_back_last_copies(table)
 
     def _close(self, partition: int, ids: list[str]) -> None:
         """Close the loss, because the partition no longer has to be compared."""
@@ -119,10 +124,21 @@ class Losses:
 
     def put_back(self) -> None:
         """Restore the records whose loss the cluster has forgotten."""
-        table, disks = self.sim.world.in_force, self._disks()
         for loss in self._forgotten:
-            for id in self._lacking(loss, table.rows[loss.row]):
-                disks[id].put_record(loss.record)
+            self._restore(loss, self.sim.world.in_force)
+
+    def _put_back_last_copies(self, table: PartitionTable) -> None:
+        """Restore the forgotten records that no check can find any more.  A tweak rightly removes a
+        surplus copy that was found equal, even if the remaining one has lost a record since."""
+        for loss in self._forgotten:
+            readable = table.readable[loss.row]
+            if len(self._lacking(loss, readable)) == len(readable):
+                self._restore(loss, table)
+
+    def _restore(self, loss: Loss, table: PartitionTable) -> None:
+        disks = self._disks()
+        for id in self._lacking(loss, table.rows[loss.row]):
+            disks[id].put_record(loss.record)
 
     def left(self) -> list[tuple[str, int, int]]:
         """Return `[(storage id, tid, oid)]` for records missing from readable copies."""

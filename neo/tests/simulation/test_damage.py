@@ -3,6 +3,8 @@ from collections.abc import Generator
 from random import Random
 from typing import Any
 
+from neo.protocol.packets import SetReplicas, Tweak
+from neo.protocol.types import MAX_TID, CellState, Dispute
 from neo.simulation.application import Work
 from neo.simulation.checks import Checks
 from neo.simulation.damage import Damage
@@ -47,9 +49,8 @@ def test_nobody_doubts_what_a_pack_has_left_as_it_was_broken() -> None:
     assert not sim.neoctl.conditions() and not sim.judge()
 
 
-def lose(master: Any = None) -> Losses:
-    """One disk loses records while the operator names the other one as right, again and again."""
-    sim = Simulation(storages=2, replicas=1, partitions=3,
+def with_keepsakes(partitions: int, master: Any = None) -> Any:
+    sim = Simulation(storages=2, replicas=1, partitions=partitions,
                      nodes={'master': master} if master else {}).start()
 
     def keep() -> Generator[Any, Any, Any]:
@@ -58,6 +59,12 @@ def lose(master: Any = None) -> Losses:
     for _ in range(5):
         sim.wait(sim.do('C1', keep()))
     sim.run_for(1)
+    return sim
+
+
+def lose(master: Any = None) -> Losses:
+    """One disk loses records while the operator names the other one as right, again and again."""
+    sim = with_keepsakes(3, master)
     checks = Checks(sim, Random(1), Random(1))
     losses = Losses(sim, Random(1), checks)
     losses.begin()
@@ -72,6 +79,22 @@ def test_what_was_lost_without_a_trace_comes_back_from_the_copy_that_is_right() 
     losses = lose()
     assert not losses.left() and not losses.sim.judge()
     assert not losses.sim.world.counts['losses forgotten']
+
+
+def test_a_loss_after_the_comparison_with_a_surplus_copy_is_put_back() -> None:
+    sim = with_keepsakes(1)
+    primary, neoctl = sim.primary(), Neoctl(sim)
+    losses = Losses(sim, Random(1), Checks(sim, Random(1)))
+    neoctl.ask(SetReplicas(0))
+    neoctl.ask(Tweak((), False))
+    cells = primary.tables.newest.rows[0]
+    surplus, = [id for id in cells if cells[id] == CellState.FEEDING]
+    assert sim.run_for(9, lambda: primary.serving.departures.was_compared(0, surplus))
+    losses._lose(primary, Dispute(0, surplus, 0, MAX_TID), surplus)
+    losses.end()
+    assert losses.left()
+    assert sim.run_for(9, lambda: surplus not in primary.tables.in_force.rows[0])
+    assert not losses.left()
 
 
 def test_what_does_not_come_back_is_noticed() -> None:
