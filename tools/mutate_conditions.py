@@ -1,5 +1,6 @@
 """tools/mutate --conditions: force each condition of a module to be true and to be false, move
-each boundary (`<` to `<=`, and back), and drop each call whose result is unused, except logging.
+each boundary (`<` to `<=`, and back), swap `all` and `any`, and drop each call whose result is
+unused, except logging.
 
 tools/conditions.toml lists the modules that may have no survivors, and their tests.  Any other
 module can be named, and gets the tests of its package.  No file is changed: a module is
@@ -32,6 +33,7 @@ SWITCH = '__condition__'        # the name of `Switch` in a rewritten module
 SILENCE = 120                   # seconds without a finished test, after which a fork is killed
 SLOWER, SPARE = 10, 1.0         # a test loops if it takes 10 times its usual CPU time, plus 1 s
 MOVED = {ast.Lt: ast.LtE, ast.LtE: ast.Lt, ast.Gt: ast.GtE, ast.GtE: ast.Gt}
+SWAPPED = {'all': 'any', 'any': 'all'}
 LOGGING = re.compile(r'(.*\.)?_?log|LOGGER\.\w+')       # functions whose calls are not dropped
 
 Mutant = tuple[str, str]        # its file and its name
@@ -74,6 +76,8 @@ class Rewriter(ast.NodeTransformer):
             node.ifs = [Condition(test, {True, False}) for test in node.ifs]
         elif isinstance(node, ast.Expr) and is_droppable(node.value):
             return self._make_optional(node)
+        elif is_quantifier(node):
+            return self._make_swappable(node)
         elif isinstance(node, Condition):
             return self._wrap(node.test, node.values)
         elif isinstance(node, (ast.BoolOp, ast.Compare)) or (
@@ -92,6 +96,8 @@ class Rewriter(ast.NodeTransformer):
             values = values - {neutral}
         elif isinstance(node, ast.Compare) and has_boundary(node):
             self._wrap_operands(node, text)
+        elif is_quantifier(node):
+            node = self._make_swappable(node)
         else:
             self.generic_visit(node)
         if not values:
@@ -122,6 +128,13 @@ class Rewriter(ast.NodeTransformer):
         is_kept = call_switch('decide', ast.Constant(True), (None, (self._file, name)))
         return ast.copy_location(ast.If(is_kept, [node], []), node)
 
+    def _make_swappable(self, node: Any) -> Any:
+        name = self._unique('%s -> %s' % (ast.unparse(node), SWAPPED[node.func.id]))
+        self.lines[name] = node.lineno
+        self.generic_visit(node)
+        node.func = call_switch('quantifier', node.func, (self._file, name))
+        return node
+
     def _unique(self, code: str) -> str:
         text = '%s: %s' % ('.'.join(self._scope), code)
         self._seen[text] += 1
@@ -132,6 +145,10 @@ def has_boundary(node: ast.Compare) -> bool:
     """A chain with `is` or `in` does not count: an `Operand` cannot take part in those."""
     others = {type(comparison) for comparison in node.ops} - {ast.Eq, ast.NotEq}
     return bool(others) and others.issubset(MOVED)
+
+
+def is_quantifier(node: ast.AST) -> bool:
+    return isinstance(node, ast.Call) and ast.unparse(node.func) in SWAPPED
 
 
 def is_droppable(node: ast.expr) -> bool:
@@ -196,6 +213,14 @@ class Switch:
             return not true
         self.reached.add(names[true])
         return value
+
+    def quantifier(self, written: Any, mutant: Mutant) -> Any:
+        """Return `all` or `any`.  The mutant counts as reached even if both would agree: finding
+        that out would evaluate items that `written` skips."""
+        if mutant == self.active:
+            return any if written is all else all
+        self.reached.add(mutant)
+        return written
 
     def operand(self, value: Any, mutant: Mutant | None) -> 'Operand':
         return Operand(self, value, mutant)

@@ -126,6 +126,24 @@ def test_each_boundary_of_a_chain_needs_a_test(tmp_path: Path) -> None:
         'is_large: size >= 5 -> size > 5  (NOT NOTICED)']
 
 
+QUANTIFIERS = '''
+def is_intact(copies):
+    return all(copies)
+
+def is_lost(copies):
+    if any(1 / copy for copy in copies):
+        return False
+    return True
+'''
+
+
+def test_all_and_any_need_a_test_that_tells_them_apart(tmp_path: Path) -> None:
+    """The division fails if an item is evaluated after the result is decided."""
+    test = 'assert is_intact([1]) and not is_intact([0]) and is_lost([]) and not is_lost([1, 0])'
+    assert survivors(tmp_path, QUANTIFIERS, test) == [
+        'is_intact: all(copies) -> any  (NOT NOTICED)']
+
+
 CALLS = '''
 def save(done, log):
     log('saving')
