@@ -122,6 +122,23 @@ def test_a_term_is_promised_once():
     assert talk.asks_for_term(third, 6)
 
 
+def test_nothing_remains_of_another_cluster_than_that_of_the_primary():
+    """Its table has the higher key, so it would win if this master became the primary."""
+    talk = Masters(Store())
+    identity = b's' * 16
+    stray = talk.storage(identity=identity, id='S7', cluster_id=b'x' * 16, history=b'y' * 16)
+    other = table('S7', 'S8', term=9)
+    members = (Member('S7', identity, '', ('10.0.0.7', 1234), True),
+               Member('S8', b't' * 16, '', ('10.0.0.8', 1234), True))
+    talk.wait(2 * CANVASS_DELAY_MAX)
+    _, request_id = stray.last(Canvass)
+    stray.say(Canvass.Answer(3, False, b'x' * 16, other, other, members), request_id)
+    assert talk.node.tables.storages() == ('S7', 'S8')
+    talk.reign(talk.caller(SECOND))
+    assert not stray.open
+    assert not {'S7', 'S8'} & {*talk.node.tables.storages(), *talk.node.members.known}
+
+
 def test_a_promise_is_kept_by_who_starts_again():
     store = Store()
     talk = Masters(store)

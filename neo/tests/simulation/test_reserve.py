@@ -82,6 +82,13 @@ def test_it_is_spared_while_the_missing_copies_are_being_made() -> None:
     assert 'S2 stays pending' in site.neoctl.refused(AddStorages(()))
 
 
+def test_it_is_spared_while_only_some_partitions_lack_a_copy() -> None:
+    site = with_reserve(3)
+    site.lose('S1')
+    assert {len(ids) for ids in site.table.readable} == {1, 2}
+    assert 'S2 stays pending' in site.neoctl.refused(AddStorages(()))
+
+
 def test_a_replaced_storage_that_stays_away_is_not_mentioned() -> None:
     site = returned(Site(2, is_alone=False))
     site.lose('S2')
