@@ -57,7 +57,8 @@ def test_a_reader_of_the_past_does_not_inherit_the_hold_of_a_freed_one() -> None
     snapshot = Snapshot(10)
     c.client.holds.add(snapshot)
     expire(c, 10)
+    address = id(snapshot)
     del snapshot
-    snapshot = Snapshot(10)             # CPython reuses the address
-    c.client.holds.add(snapshot)
+    candidates = [Snapshot(10) for _ in range(10_000)]      # CPython soon reuses the address
+    c.client.holds.add(min(candidates, key=lambda candidate: abs(id(candidate) - address)))
     assert oldest(c, 20) == 10
