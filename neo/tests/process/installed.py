@@ -66,6 +66,12 @@ class Machine:
         assert process.wait(TIMEOUT) == 0, process.log()
         return json.loads(process.log().splitlines()[-1])
 
+    def pid_of(self, service: str) -> int:
+        process = self.start('supervisor.supervisorctl', '-c', '/etc/supervisord.conf', 'pid',
+                             'neo:' + service)
+        assert process.wait(TIMEOUT) == 0, process.log()
+        return int(process.log())
+
     def read(self, name: str) -> str:
         return (self.root / 'etc/neo' / name).read_text()
 

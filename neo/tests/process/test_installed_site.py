@@ -1,10 +1,12 @@
 """Slips against three installed machines.  They share one test, because installing takes long."""
 import json
+import os
 import shutil
 import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from datetime import datetime, timezone
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +21,7 @@ from ...setup.deploy import target, withdrawal
 from ..daemons import wait_for
 from ..needs import need, need_package
 from ..network import Network, NoNetwork
+from ..sick_machines import cycle
 from .installed import Machine
 
 OUT = Path('neo-cluster')
@@ -64,6 +67,23 @@ def test_slips(machines: list[Machine]) -> None:
     check_another_database(machines[0])
     check_a_removal(machines[0], machines[2])
     check_a_change_of_the_ca(machines)
+
+
+@pytest.mark.release
+def test_a_restart_ends_the_bypass_of_another_machine(machines: list[Machine]) -> None:
+    restarted, observer, sick = machines
+
+    def summary() -> str:
+        return observer.neoctl('print', 'summary')
+    wait_for(lambda: 'any 1 machine' in summary(), 'all copies are up to date')
+    pid = sick.pid_of('neo-storage')
+    with cycle(partial(os.kill, pid, signal.SIGSTOP), .9,
+               partial(os.kill, pid, signal.SIGCONT), .1):
+        wait_for(lambda: 'bypassed: it gets no' in summary(), 'the bypass', 90)
+        (OUT / 'settings/neo.conf').write_text('[storage]\nfill-rate = 100M\n')
+        run('init', '--renew')
+        output = restarted.neoctl('install', bundle(OUT, restarted), '--restart', '-y')
+    assert 'was bypassed, and has not caught up' in output
 
 
 def check_a_renewed_old_copy(machine: Machine) -> None:

@@ -1,5 +1,6 @@
 """Real daemons on a sick machine are named and bypassed; busy ones on a hard disk are not."""
 import os
+import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -69,6 +70,27 @@ def test_a_slow_disk_is_bypassed_until_it_is_cured(tmp_path: Path, seconds: floa
         wait_for(lambda: 'cause is its disk' in health.check(cluster.describe())[1], 'the cause')
         disk.set(0)
         returns(cluster)
+
+
+@pytest.mark.release
+def test_a_bypass_outlasts_a_restart_and_yields_to_the_stop_of_another_storage(
+        tmp_path: Path) -> None:
+    disk = SlowDisk(tmp_path, 'storage2')
+    with site(spawn=disk.spawn) as (cluster, editor):
+        other, sick, _ = cluster.storages
+        id = id_of(cluster, sick)
+        disk.set(1)
+        is_bypassed(cluster, editor, id, ' behind')
+        sick.terminate()
+        assert sick.wait() == 0
+        sick.start('-b', '127.0.0.1:0')         # on another port
+        wait_for(lambda: sick.log().count('following M1') > 2, 'it has rejoined')
+        is_bypassed(cluster, editor, id, ' behind')
+        other.signal(signal.SIGTERM)
+        assert other.wait(40) == 0 and 'asked to stop: waiting' in other.log()
+        commits = len(editor.durations)
+        wait_for(lambda: len(editor.durations) > commits + 2, 'commits go on')
+        disk.set(0)
 
 
 @pytest.mark.release

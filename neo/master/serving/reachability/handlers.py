@@ -32,6 +32,8 @@ def measure_delay(master: MasterWithServing, peer: Peer, packet: MeasureDelay,
 def storage_stops(master: MasterWithServing, peer: Peer, packet: StorageStops,
                   request_id: int) -> None:
     master.delays.expect_loss(peer)
+    if master.serving is not None:
+        master.serving.planned_stops.stops_now(peer)
 
 
 @handles(PrepareStop, sender=(NodeKind.ADMIN, NodeKind.STORAGE))

@@ -27,28 +27,35 @@ class PlannedStops:
         self._times = times
         self._began = node.now
         self._expected: dict[str, float] = {}       # by storage: until when
+        self._stopped: dict[str, Peer] = {}         # by id: the last connection that said so
         self._warned: dict[Peer, bool] = {}         # the last AskBeforeStop of each storage
 
     def work_beside(self, ids: Collection[str]) -> str:
-        """Describe planned work on a machine other than that of these storages, or return ''."""
+        """Describe planned work that needs the copies of these storages, or return ''."""
         table = self._tables.newest
         work = {window.node: '%s is in maintenance' for window in table.maintenance}
         work |= {id: '%s is being drained' for id in table.leaving if table.rows_of(id)}
         work |= {id: '%s is about to stop' for id in self._stopping()}
-        if not work:
-            return ''
-        machines = machine_names(self._announcements.describe_daemons())
-        sick = {machines.get(id, id) for id in ids}
-        for id, text in work.items():
-            if id in machines and machines[id] not in sick:
-                return text % id
+        for sick in ids:
+            for id in self._needing(sick, work):
+                return work[id] % id
         return ''
 
     def bypassed_beside(self, ids: Collection[str]) -> list[str]:
         """Return the storages that have to catch up because of work on these nodes."""
+        return [id for id in self._times.set_aside() if self._needing(id, ids)]
+
+    def _needing(self, sick: str, ids: Collection[str]) -> list[str]:
+        """Return the nodes among `ids` that cannot stop while this storage is bypassed: those on
+        other machines, and one beside it that has the same partitions, unless both stop."""
+        if not ids:
+            return []
         machines = machine_names(self._announcements.describe_daemons())
-        return [id for id in self._times.set_aside()
-                if any(machines.get(other) != machines.get(id) for other in ids)]
+        elsewhere = {id for id, machine in machines.items() if machine != machines.get(sick)}
+        partners = set()
+        if sick not in ids:
+            partners = {id for cells in self._tables.newest.rows if sick in cells for id in cells}
+        return [id for id in ids if id in elsewhere or id in partners]
 
     def _stopping(self) -> list[str]:
         return [id for id, until in self._expected.items() if self._node.now < until]
@@ -69,24 +76,32 @@ class PlannedStops:
                     self._members.describe(id), rows_text(sorted(needed)))
         return ''
 
+    def stops_now(self, storage: Peer) -> None:
+        """Note that this storage exits on request, so that nobody waits for it."""
+        self._stopped[storage.id] = storage
+
     def _may_catch_up(self, id: str) -> bool:
         """Return whether it is connected, or was just now: a sick storage often reconnects."""
-        if id in self._members.storages:
-            return True
+        peer = self._members.storages.get(id)
+        if peer is not None:
+            return peer is not self._stopped.get(id)
         heard: float = self._members.last_heard.get(id, self._began)
+        if id in self._stopped and self._stopped[id].heard >= heard:
+            return False
         return bool(self._node.now - heard < RETURNS_WITHIN)
 
     def warn_storages(self, suspects: Collection[str]) -> None:
         """Notify each storage whether to ask before it stops.  `suspects` may soon be bypassed:
         a warning that came only with the bypass could cross a stop on its way."""
-        set_aside = self._times.set_aside()
-        machine_of = self._members.machine_of
-        warned = {}
-        for id, peer in self._members.storages.items():
-            if not (peer.data.settled and peer.knows(AskBeforeStop)):
-                continue
-            unwell = set_aside if id in suspects else [*set_aside, *suspects]
-            warned[peer] = any(machine_of(other) != machine_of(id) for other in unwell)
-            if warned[peer] != self._warned.get(peer):
-                self._node.send(peer, AskBeforeStop(warned[peer]))
+        storages = self._members.storages
+        needing = set()
+        for sick in self._times.set_aside():
+            needing.update(self._needing(sick, storages.keys() - {sick}))
+        for sick in suspects:
+            needing.update(self._needing(sick, storages.keys() - suspects))
+        warned = {peer: id in needing for id, peer in storages.items()
+                  if peer.data.settled and peer.knows(AskBeforeStop)}
+        for peer, is_needed in warned.items():
+            if is_needed != self._warned.get(peer):
+                self._node.send(peer, AskBeforeStop(is_needed))
         self._warned = warned
