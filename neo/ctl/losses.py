@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from ..cluster.durations import period_words
 from ..cluster.monitoring import health
 from ..cluster.monitoring.summary import Nothing, state_of
-from ..cluster.table.partition_table import UNTIL_CAUGHT_UP, PartitionTable
+from ..cluster.table.facts import endangered_text
+from ..cluster.table.partition_table import PartitionTable
 from ..cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES, removes_history
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeState, Policies
@@ -33,11 +34,13 @@ def replicas(options: Namespace, table: PartitionTable) -> Iterator[str]:
 
 def bypassed_copy(description: DescribeCluster.Answer) -> str:
     """Describe what a pack or a truncation costs during a bypass, or return ''."""
-    if description.table is None:
-        return ''
-    needed = table_of(description).needed_out_of_date()
-    ids = [id for id in health.bypassed(description) if id in needed]
-    return UNTIL_CAUGHT_UP % ('the bypassed storage ' + ', '.join(ids)) if ids else ''
+    ids = _needed_bypassed(description) if description.table else []
+    return endangered_text('the bypassed storage ' + ', '.join(ids)) if ids else ''
+
+
+def _needed_bypassed(description: DescribeCluster.Answer) -> list[str]:
+    set_aside = {*description.set_aside, *health.bypassed(description)}
+    return [id for id in table_of(description).needed_out_of_date() if id in set_aside]
 
 
 def drop(options: Namespace, description: DescribeCluster.Answer) -> str:
@@ -46,8 +49,8 @@ def drop(options: Namespace, description: DescribeCluster.Answer) -> str:
     if partitions and not options.cancel and (options.now or options.node not in running):
         text = 'the copies of %s on %s would be given up without being replicated' % (
             count(len(partitions), 'partition'), options.node)
-        if options.node in health.bypassed(description) and bypassed_copy(description):
-            text += '. It is bypassed, but could still replace a copy that is lost'
+        if options.node in _needed_bypassed(description):
+            text += '. It was bypassed, but could still replace a copy that is lost'
         return text
     return ''
 

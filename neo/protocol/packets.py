@@ -881,6 +881,8 @@ class DescribeCluster:
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
         pack_awaits_standby: New(Bool, False, since=4)
+        # Storages that are bypassed, or have not caught up since.
+        set_aside: New(List(StorageId, MAX_NODES), (), since=NEO_2_7)
         awaits_start: FromText(Bool, 'reason', older_texts.awaits_start)
         used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
         staging: New(Optional(Staging), None, since=NEO_2_5)
@@ -943,6 +945,8 @@ class DescribeIds:
         protocols: New(List(NodeProtocol), (), since=4)     # of everyone who is connected
         jobs: New(List(JobProblem, 8), (), since=4)
         pack_awaits_standby: New(Bool, False, since=4)
+        # Storages that are bypassed, or have not caught up since.
+        set_aside: New(List(StorageId, MAX_NODES), (), since=NEO_2_7)
         used: New(Count, 0, since=NEO_2_5)      # bytes on all connected storages; 0: unknown
         staging: New(Optional(Staging), None, since=NEO_2_5)
         bypass_slow: New(Optional(Bool), None, since=NEO_2_6)

@@ -194,6 +194,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
         if peer.kind == NodeKind.MASTER:
             if peer is self.master:
                 self.master = self.term = None
+                self.orderly_stop.primary_lost()
                 self.stop_serving('the connection to the master was lost')
             peer.data.lost(self, 'the connection was lost: %s' % reason)
         elif peer.kind == NodeKind.CLIENT:

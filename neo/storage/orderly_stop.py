@@ -11,7 +11,7 @@ from .base import StorageBase
 TIMER = 'orderly stop'
 POLL = 0.25                     # seconds between two questions
 LONGEST = 30.0                  # seconds: service managers kill the process after 60
-NO_PRIMARY = 8.0                # seconds without an answer: enough for a failover
+NO_PRIMARY = 4.0                # seconds without an answer: enough for a handover
 
 
 class OrderlyStop(Context):
@@ -21,7 +21,7 @@ class OrderlyStop(Context):
         self._node = node
         self.must_ask = False           # as the last primary has said
         self._began: float | None = None
-        self._answered = 0.0            # when the primary last did
+        self._answered = 0.0            # when the primary last did, or was lost
         self._asked: Peer | None = None
         self._obstacle = ''
 
@@ -31,14 +31,26 @@ class OrderlyStop(Context):
             self._announce()
             return False
         self._began = self._node.now
-        self._answered = self._node.now
+        if self._node.master is not None:
+            self._answered = self._node.now
         self._poll(self._node)
         return True
+
+    def primary_lost(self) -> None:
+        if self._began is None:
+            self._answered = self._node.now
+
+    def _is_waiting_useless(self) -> bool:
+        node = self._node
+        if node.now - self._answered >= NO_PRIMARY:
+            return True
+        # No bypass begins without a primary, and the table shows whether one has begun.
+        return node.master is None and not (node.table and node.table.needed_out_of_date())
 
     def _poll(self, _: Node) -> None:
         node = self._node
         assert self._began is not None
-        if node.now - self._began >= LONGEST or node.now - self._answered >= NO_PRIMARY:
+        if node.now - self._began >= LONGEST or self._is_waiting_useless():
             if self._obstacle:
                 node.log('stopping although %s. The cluster waits until this storage returns',
                          self._obstacle, level=logging.WARNING)

@@ -204,7 +204,7 @@ class Links:
     def grace(self, id):
         """Return for how many seconds a transaction waits for it that could do without."""
         link = self.connected_to(id)
-        return limits.SILENCE_TOLD if link is not None and link.is_awaited else limits.BLIND_GRACE
+        return limits.PEER_TIMEOUT if link is not None and link.is_awaited else limits.BLIND_GRACE
 
     def is_late(self, client, id):
         """Nobody waits for it again until it has shown that it has done all it was told so far."""

@@ -9,7 +9,7 @@ from contextlib import closing, contextmanager, nullcontext, suppress
 from ...cluster.durations import period_words
 from ...cluster.formatting import size_text
 from ...cluster.ids import tid_at, tid_text, time_of, utc
-from ...cluster.table.partition_table import UNTIL_CAUGHT_UP
+from ...cluster.table.facts import endangered_text
 from ...cluster.table.timelines import binding, is_removed
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...protocol.packets import TakeTurn
@@ -68,7 +68,7 @@ class Packer:
                 if warns and (loss := self.loss(seconds, 'pack with days=%s')):
                     self._log(logging.WARNING, loss)
                 if warns and (ids := self._history.table().needed_out_of_date()):
-                    self._log(logging.WARNING, 'pack: ' + UNTIL_CAUGHT_UP % (
+                    self._log(logging.WARNING, 'pack: ' + endangered_text(
                         'the out-of-date storage ' + ', '.join(ids)))
                 return self._run(seconds, referencesf, gc, dry_run)
 

@@ -5,8 +5,7 @@ from ..formatting import rows_text
 from ..ids import node_order
 from ..nodes.quorum import agree, half, majority
 from ..table.partition_table import PartitionTable
-from .health import MASTER, STORAGE, is_serving, why_not_serving
-from .problems import TOTAL_SECONDS
+from .health import MASTER, STORAGE, bypassed, is_serving, why_not_serving
 from .summary import is_damaged
 
 
@@ -60,11 +59,11 @@ def _why_needed(description: DescribeCluster.Answer, id: str, running: set[str])
 def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id: str,
                   partitions: list[int]) -> str:
     """Return how to get a bypassed copy of these partitions back, or ''.  Maintenance does not end
-    the bypass under a primary that reports no total."""
+    the bypass under an older primary, which reports nothing as `set_aside`."""
     for node in description.nodes:
-        reports_total = any(figure.name == TOTAL_SECONDS
-                            for problem in node.problems for figure in problem.figures)
-        if reports_total and any(node.id in table.rows[partition] for partition in partitions):
-            return ('. %s is bypassed: it catches up after `neoctl maintenance %s`'
-                    % (node.id, id))
+        has_copy = any(node.id in table.rows[partition] for partition in partitions)
+        if has_copy and node.id in description.set_aside and node.state == NodeState.RUNNING:
+            if node.id not in bypassed(description):
+                return '. %s was bypassed, and is catching up' % node.id
+            return '. %s is bypassed: it catches up after `neoctl maintenance %s`' % (node.id, id)
     return ''

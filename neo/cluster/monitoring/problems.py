@@ -47,7 +47,6 @@ BYPASSED = _declare(Kind(
     'bypassed',
     'bypassed: it gets no commits until it has been well for at least %(seconds)d s',
     is_measured=True))
-TOTAL_SECONDS = 'total_seconds'         # a figure of BYPASSED, since NEO 2.7
 REFUSED = _declare(Kind('refused certificate'))
 NO_VOTE = _declare(Kind('no vote'))
 BLOCKS_OTHERS = _declare(Kind('blocking transaction'))

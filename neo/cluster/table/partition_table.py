@@ -30,8 +30,6 @@ def read_only_text(table):
 def _fields_of(table, **changes):
     """Return the fields of this Table, or PartitionTable, by name, with these changes."""
     return {name: getattr(table, name) for name in Table._fields} | changes
-UNTIL_CAUGHT_UP = ('%s may be unable to replace a lost copy, even in a forced start, until it has'
-                   ' caught up')
 
 
 class PartitionTable:

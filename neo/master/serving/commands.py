@@ -95,6 +95,7 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
                           serving.completeness.reason if serving else Incomplete.NO),
         staging=serving.staging.read() if serving else None,
         bypass_slow=bypasses_slow(master.notes) if serving else None,
+        set_aside=tuple(serving.bypass_times.set_aside()) if serving else (),
         pack_awaits_standby=bool(serving and serving.packing.awaits_standby())))
 
 

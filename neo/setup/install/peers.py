@@ -14,7 +14,7 @@ from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...protocol.packets import DescribeCluster, PrepareStop
 from ...protocol.types import ClusterState, NodeInfo, NodeKind
-from ...runtime.ask import NoAnswer, ask
+from ...runtime.ask import NoAnswer, Unsupported, ask
 from ...runtime.network.host_addresses import Address
 from ...runtime.security.tls import Certificates, Session
 from ..bundles.bundle import Bundle
@@ -135,8 +135,12 @@ class Peers:
         if not ids:
             return ''
         for admin in self.admins():
-            with suppress(NoAnswer):
+            try:
                 return str(ask(admin, PrepareStop(ids), TIMEOUT, self.certificates).obstacle)
+            except Unsupported:
+                break
+            except NoAnswer:
+                continue
         return ''
 
     def master_on(self, host: str) -> str | None:

@@ -38,6 +38,7 @@ FILL, SOURCES, PACKING = 'fill', 'fill sources', 'fill packing'     # timers
 # While no client could wait for it, a commit takes so many bytes of pages, or so many by the
 # engine's worst case, which is mostly per record.  Each costs less then.
 QUIET_PAGES, QUIET_WORST = 8 * limits.MiB, 128 * limits.MiB
+SMALL_PAGE = 64 * 1024          # bytes
 WAIT = 0.5                      # seconds until a source is looked for again
 
 
@@ -55,6 +56,7 @@ class Filling:
         self._early: list[Fill] = []        # requests whose table is not known here yet
         self.jobs: list[Job] = []           # the one that wrote last is at the end
         self._written_at: float | None = None   # a page whose cost shows in the next turn
+        self._was_small = False             # that page
         self._until = 0.0                   # no page is written before
         self._uncommitted = 0               # bytes of pages, at most
         self.written = 0                    # bytes of all pages
@@ -259,7 +261,9 @@ class Filling:
             self._until = 0.0           # the pause is over
         else:
             busy, self._written_at = node.now - self._written_at, None
-            if node.has_active_clients():
+            # If a small page seems to take long, the turn has waited for the commits of others.
+            is_cost_known = not (self._was_small and busy > limits.DELAY_FLOOR)
+            if node.has_active_clients() and is_cost_known:
                 self._until = max(self._until, node.now + pause_after(busy, node.background_share))
         self.advance(node)
 
@@ -284,6 +288,7 @@ class Filling:
             return
         self._commit(node, size)
         self._written_at = node.now
+        self._was_small = size < SMALL_PAGE
         self._until = node.now + (size / node.fill_rate if node.fill_rate else 0.0)
         node.set_timer(FILL, node.now)
         self._progress.bytes += size

@@ -16,8 +16,12 @@ from ...configuration.conf_syntax import UsageError
 from ...procedures import certificates
 from ...scripts import neoctl
 from ...setup.bundles import init, sites
+from ...setup.bundles.bundle import read_bundle
 from ...setup.bundles.changeover import Changeover
+from ...setup.bundles.config_files import ETC, tls_paths
 from ...setup.deploy import target, withdrawal
+from ...setup.install.peers import Peers
+from ...setup.install.restarts import nodes_of, obstacle
 from ..daemons import wait_for
 from ..needs import need, need_package
 from ..network import Network, NoNetwork
@@ -76,14 +80,16 @@ def test_a_restart_ends_the_bypass_of_another_machine(machines: list[Machine]) -
     def summary() -> str:
         return observer.neoctl('print', 'summary')
     wait_for(lambda: 'any 1 machine' in summary(), 'all copies are up to date')
-    pid = sick.pid_of('neo-storage')
+    pid = sick.pid_of('storage_1')
     with cycle(partial(os.kill, pid, signal.SIGSTOP), .9,
                partial(os.kill, pid, signal.SIGCONT), .1):
         wait_for(lambda: 'bypassed: it gets no' in summary(), 'the bypass', 90)
-        (OUT / 'settings/neo.conf').write_text('[storage]\nfill-rate = 100M\n')
-        run('init', '--renew')
-        output = restarted.neoctl('install', bundle(OUT, restarted), '--restart', '-y')
-    assert 'was bypassed, and has not caught up' in output
+        # `install --restart` would build an environment, which needs a package index.
+        peers = Peers(read_bundle(str(bundle(OUT, restarted))), tls_paths(ETC, 'node'), '.')
+        nodes = nodes_of(peers.describe(), restarted.host)
+        assert 'was bypassed, and has not caught up' in peers.prepare_stop(nodes)
+        wait_for(lambda: not peers.prepare_stop(nodes), 'it has caught up', 60)
+        assert obstacle(peers.describe(), nodes, may_pause=False) is None
 
 
 def check_a_renewed_old_copy(machine: Machine) -> None:

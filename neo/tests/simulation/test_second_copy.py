@@ -1,5 +1,7 @@
 """A bypassed storage is still the second copy: nothing automatic makes it useless, the time without
 it is bounded, and planned stops come first (docs/design/slow-machines.md)."""
+from contextlib import closing
+from random import Random
 from typing import Any
 
 import pytest
@@ -9,6 +11,8 @@ from neo.cluster.monitoring.may_stop import why_not_stop
 from neo.ctl import losses
 from neo.protocol.limits import HoldLimits, PackCadence
 from neo.protocol.packets import PrepareStop, SetBypassSlow, SetPolicy
+from neo.simulation.sickness import Sickness
+from neo.simulation.two_sites import START, TwoSites
 from neo.storage.orderly_stop import LONGEST, NO_PRIMARY
 
 from ..advice import advised
@@ -97,6 +101,49 @@ def test_packs_wait_for_a_bypassed_copy_that_cannot_replicate_but_a_manual_one_d
         yield sim.applications['C1'].client.order_pack(sim.applications['C1'].client.heard)
     sim.wait(sim.do('C1', pack()))
     assert table(site).last_pack.tid > packed
+    sim.run_for(15)
+    assert 'It cannot replace a lost copy until it has caught up' in site.check()
+    Simulated(sim)('maintenance', 'S3')
+    sim.run_for(3)
+    assert not site.bypassed() and losses.bypassed_copy(site.describe())
+
+
+class SickStandby(TwoSites):
+    def _configure(self, sim: Any, name: str) -> None:
+        sim.verifies_addresses = sim.measures_delays = name == 'b'
+        for storage in sim.storage_names:
+            sim.world.machines[storage].topology = 'm' + storage[1:]
+
+
+@pytest.mark.release
+def test_a_standby_follows_but_packs_only_once_its_bypassed_copy_has_caught_up() -> None:
+    with closing(SickStandby(1, batch=1000, storages=3, replicas=1, partitions=3, masters=1,
+                             stateful=())) as sites:
+        active, standby = sites.a, sites.b
+        active.writes = True
+        standby.order(START)
+        sites.run_for(10)
+        Sickness(standby.sim, Random(1)).slow_disk('S2b', 2)
+        primary = standby.sim.primary()
+        assert sites.run_for(60, lambda: primary.announcements.bypassed)
+        for other in 'S1b', 'S3b':
+            standby.world.network.cut(other, 'S2b')
+        sites.run_for(10)
+        tid = active.tids[-1]
+
+        def pack(collected: int) -> Any:
+            yield active.client.order_pack(tid, collected)
+        active.do(pack(0))
+        sites.run_for(10)
+        standby.world.reset('S2b')
+        active.do(pack(active.tids[-1]))
+        sites.run_for(10)
+        recent = active.tids[-1]
+        sites.run_for(10)
+        assert primary.tables.in_force.packed == tid > primary.tables.in_force.last_pack.tid
+        assert primary.serving.standby.last_shown >= recent
+        standby.world.network.mend_all()
+        assert sites.run_for(90, lambda: primary.tables.in_force.last_pack.tid == tid)
 
 
 @pytest.mark.release
@@ -205,7 +252,7 @@ def stop(site: Site, *names: str) -> float:
     ['S3'], pytest.param(['M1', 'S1'], marks=pytest.mark.release)], ids=' '.join)
 def test_a_storage_lets_the_bypassed_one_catch_up_before_it_stops(names: list[str]) -> None:
     site = bypass(Site().start())
-    site.sim.run_for(10)
+    site.sim.run_for(30)
     assert stop(site, *names) < LONGEST
     assert site.logged('asked to stop: waiting 30 s at most, because S2')
     assert site.rate(20) > 0
@@ -221,6 +268,16 @@ def test_a_stop_waits_only_so_long() -> None:
     assert site.logged('stopping although S2')
     site.sim.kill('M1', 'M2', 'M3')
     assert stop(site, 'S1') < NO_PRIMARY + 1
+
+
+@pytest.mark.release
+def test_nothing_waits_for_a_bypassed_storage_that_is_down() -> None:
+    site = bypass(Site().start(), .5)
+    site.sim.kill('S2')
+    site.sim.run_for(20)
+    neoctl = Simulated(site.sim)
+    assert 'catches up' not in neoctl.refused('may-stop', 'S3') + neoctl('maintenance', 'S3')
+    assert stop(site, 'S3') < .1
 
 
 @pytest.mark.release

@@ -96,7 +96,7 @@ class Rebuilding:
             return 'away'
         if id not in self._tables.in_force.out_of_date:
             return None
-        if id in self._bypass_times.set_aside():
+        if id in self._bypass_times.set_aside() and not _is_full(peer):
             return BYPASSED
         return 'unreachable' if peer.data.unreachable else 'full' if _is_full(peer) else None
 

@@ -32,18 +32,20 @@ REVIEW = 'review kept cells'    # timer
 # What the others commit is replicated afterwards.
 ROUTING_GRACE = 2.0
 TRAIL = 'trail'                 # timer
-TRAIL_INTERVAL = 3.0            # seconds between two requests to a bypassed storage
+TRAIL_INTERVAL = 3.0            # seconds between two requests to a bypassed storage …
+TRAIL_TIMEOUT = 60.0            # … or so many, if it has not finished the last one
 
 
 class Cell:
     """An out-of-date cell of a storage in its current session."""
 
-    __slots__ = 'upto', 'since', 'missed'
+    __slots__ = 'upto', 'since', 'missed', 'busy_until'
 
     def __init__(self, missed: int) -> None:
         self.upto: int | None = None    # replication was requested up to this tid; None: not yet
         self.since: int | None = 0      # it must still be requested from this tid; None: it was
         self.missed = missed            # the last transaction that was committed without it
+        self.busy_until = 0.0           # if bypassed, it gets no further request before
 
 
 class Replication:
@@ -183,15 +185,17 @@ class Replication:
 
     def _order_all(self, peer: Peer) -> None:
         """Request one range for all cells of a bypassed storage.  It misses every commit, and could
-        not keep up with a transfer for each commit and partition."""
+        not keep up with a transfer for each commit and partition.  Nor may requests pile up: each
+        takes a slow disk several fsyncs, however little it asks for."""
         cells = {partition: cell for partition, cell in self._cells[peer].items()
-                 if (partition, peer.id) not in self._new}
+                 if (partition, peer.id) not in self._new and cell.busy_until <= self._node.now}
         told = self._transactions.last_told
         starts = [min(cell.since, told) for cell in cells.values() if cell.since is not None]
         if starts:
             for partition, cell in cells.items():
                 self._ready.pop((partition, peer.id), None)
                 cell.upto = told
+                cell.busy_until = self._node.now + TRAIL_TIMEOUT
                 if self._transactions.are_over(cell.missed):
                     cell.since, cell.missed = None, min(cell.missed, told)
                 else:
@@ -259,8 +263,10 @@ class Replication:
         cells = self._cells.get(peer, {})
         for partition in partitions:
             cell = cells.get(partition)
-            if cell is not None and cell.upto == upto and cell.missed <= upto:
-                self._ready[partition, peer.id] = None
+            if cell is not None and cell.upto == upto:
+                cell.busy_until = 0.0
+                if cell.missed <= upto:
+                    self._ready[partition, peer.id] = None
         self._write()
 
     def settle(self) -> None:

@@ -99,10 +99,10 @@ class AutomaticPacks:
         self._term.set_timer(TICK, node.now + (
             cadence.tick if self._follows_growth(kept) or node.now >= self._due_at
             else cadence.shortest), self._tick)
-        self._settled = min(self._seen, self._lagging.confirmed())
-        self._seen = self._transactions.last_told
+        self._settled, self._seen = self._seen, self._transactions.last_told
         self._limited.warn(kept)
-        wanted, packed = min(self.wanted(kept), self._settled), self._tables.in_force.packed
+        wanted = min(self.wanted(kept), self._settled, self._lagging.confirmed())
+        packed = self._tables.in_force.packed
         if wanted <= packed:
             self._held_by(None)
         elif self._should_ask(kept):

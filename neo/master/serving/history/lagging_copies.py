@@ -8,11 +8,12 @@ from typing import NamedTuple
 
 from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import HoldLimits
-from ....protocol.types import MAX_TID
 from ...members import Members
 from ...tables import Tables
 from ..copies.positions import Positions
 from .holds import Hold, Holds
+
+MAY_FLAP = 300.0                # seconds in which an absent storage may yet return to be bypassed
 
 
 class Progress(NamedTuple):
@@ -46,40 +47,51 @@ class LaggingCopies:
         return self._positions.of_readable()
 
     def holds(self, kept: int) -> list[Hold]:
-        """Return the holds, including those beyond their limit, which comes on top of the `kept`
-        seconds of keep-history."""
+        """Return the holds on automatic packs, including those beyond their limit, which comes on
+        top of the `kept` seconds of keep-history."""
         if self._tables.in_force.follows:
             return []
-        holds = self._of_bypassed()
-        limit = self._limits.storage
-        for id, (estimate, since) in self._behind.items():
+        return [hold for hold, _ in self._holds_and_absences(kept)]
+
+    def _holds_and_absences(self, kept: int) -> list[tuple[Hold, float]]:
+        """Return each hold, and the seconds for which its storage has been unable to replicate."""
+        now, limit = self._holds.now(), self._limits.storage
+        set_aside = self._set_aside()
+        found = []
+        for id in self._tables.newest.out_of_date:
+            estimate, since = self._behind.get(id, Progress(0, now))
             peer = self._members.storages.get(id)
-            if peer is not None and (id in self._set_aside() or not peer.data.unreachable):
-                self._behind[id] = Progress(estimate, self._holds.now())
-            elif self._is_needed(id):
+            is_present = peer is not None and (id in set_aside or not peer.data.unreachable)
+            if is_present and id in self._behind:
+                self._behind[id] = Progress(estimate, now)
+            if id not in self._tables.newest.needed_out_of_date():
+                continue
+            tid = self._positions.of(id)
+            if is_present and id in set_aside:
+                # No limit: the cluster itself has decided to do without this copy.
+                found.append((Hold('the bypassed storage ' + id, tid or 0), 0.0))
+            elif not is_present:
                 holder = 'the %s storage %s' % ('absent' if peer is None else 'unreachable', id)
-                tid = self._positions.of(id)
-                holds.append(Hold(holder, estimate if tid is None else tid,
-                                  since + kept + limit, limit))
-        return holds
-
-    def _of_bypassed(self) -> list[Hold]:
-        """These have no limit: the cluster itself has set the copy aside."""
-        return [Hold('the bypassed storage ' + id, self._positions.of(id) or 0)
-                for id in self._set_aside()
-                if id in self._members.storages and self._is_needed(id)]
-
-    def _is_needed(self, id: str) -> bool:
-        return id in self._tables.newest.needed_out_of_date()
+                hold = Hold(holder, estimate if tid is None else tid, since + kept + limit, limit)
+                found.append((hold, 0.0 if id in set_aside else now - since))
+        return found
 
     def lacking(self, tid: int) -> str:
-        """Describe a copy that a collection up to this tid would make unusable, or return ''."""
+        """Describe a copy that a bypass has set aside, or may soon, and that lacks transactions up
+        to this tid.  Otherwise return ''."""
         kept = POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
-        for hold in self.holds(kept):
-            if hold.tid < tid and hold.until > self._holds.now():
+        for hold, absent in self._holds_and_absences(kept):
+            if hold.tid < tid and hold.until > self._holds.now() and absent < MAY_FLAP:
                 return hold.holder
-        return 'the storages' if self.confirmed() < tid else ''
+        return ''
 
-    def end_of_bypassed(self) -> int:
-        """Return the tid up to which all bypassed copies that are needed are complete."""
-        return min([hold.tid for hold in self._of_bypassed()], default=MAX_TID)
+    def is_set_aside_below(self, tid: int) -> bool:
+        """Like `lacking`, but only during a bypass and the catch-up after it."""
+        return bool(self._set_aside() and self.lacking(tid))
+
+    def unconfirmed(self, tid: int) -> str:
+        """Like `lacking`, but the readable copies must have confirmed this tid too."""
+        self._positions.request(tid)
+        if self.confirmed() < tid:
+            return 'the storages'
+        return self.lacking(tid)

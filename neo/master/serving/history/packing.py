@@ -115,6 +115,8 @@ class Packing:
             raise Refused(ErrorCode.NOT_READY,
                           'waiting for the pack of ' + self._members.describe(rival.id))
         elif collected < self._collected or not (self._is_automatic or self.is_over()):
+            if peer.data.name != WORKER:
+                self.yields()
             raise Refused(ErrorCode.NOT_READY, 'waiting for the storages to finish an earlier pack')
 
     def order(self, peer: Peer, request_id: int, packet: OrderPack) -> None:
@@ -211,11 +213,10 @@ class Packing:
                 self._transactions.last_told, self._collected)))
 
     def _awaits_bypassed(self) -> bool:
-        """A standby cannot limit its upstream's pack to what a bypassed copy has, so it runs the
-        pack later, unless something else has to wait for that."""
-        if not self._tables.in_force.follows or self.is_claimed():
-            return False
-        return self._lagging.end_of_bypassed() < max(self._packed, self._collected)
+        """Return whether the pack would pass a bypassed copy, as one of an upstream cluster may.
+        It proceeds if a command is waiting for it."""
+        return not self.is_claimed() and self._lagging.is_set_aside_below(
+            max(self._packed, self._collected))
 
     def awaits_standby(self) -> bool:
         return self._due and self._standbys.delays_pack(self._packed)

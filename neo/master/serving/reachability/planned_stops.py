@@ -36,6 +36,9 @@ class PlannedStops:
         work = {window.node: '%s is in maintenance' for window in table.maintenance}
         work |= {id: '%s is being drained' for id in table.leaving if table.rows_of(id)}
         work |= {id: '%s is about to stop' for id in self._stopping()}
+        # A node that has stopped already counts among the missing copies and voters.
+        running = {*self._members.reached(), self._node.id}
+        work = {id: text for id, text in work.items() if id in running or id in ids}
         for sick in ids:
             for id in self._needing(sick, work):
                 return work[id] % id
@@ -43,7 +46,8 @@ class PlannedStops:
 
     def bypassed_beside(self, ids: Collection[str]) -> list[str]:
         """Return the storages that have to catch up because of work on these nodes."""
-        return [id for id in self._times.set_aside() if self._needing(id, ids)]
+        return [id for id in self._times.set_aside()
+                if self._may_catch_up(id) and self._needing(id, ids)]
 
     def _needing(self, sick: str, ids: Collection[str]) -> list[str]:
         """Return the nodes among `ids` that cannot stop while this storage is bypassed: those on
@@ -95,7 +99,7 @@ class PlannedStops:
         a warning that came only with the bypass could cross a stop on its way."""
         storages = self._members.storages
         needing = set()
-        for sick in self._times.set_aside():
+        for sick in filter(self._may_catch_up, self._times.set_aside()):
             needing.update(self._needing(sick, storages.keys() - {sick}))
         for sick in suspects:
             needing.update(self._needing(sick, storages.keys() - suspects))

@@ -1,8 +1,9 @@
 """What the operator is told about a slow or flapping node."""
+from math import inf
 from typing import NamedTuple
 
 from ....cluster.formatting import duration
-from ....cluster.monitoring.problems import BYPASSED, SLOW, TOTAL_SECONDS
+from ....cluster.monitoring.problems import BYPASSED, SLOW
 from ....protocol.types import Figure, Problem
 from .delays import FLAP_WINDOW, Cause
 
@@ -39,9 +40,11 @@ def problems_of(slowness: Slowness, machine: str) -> list[Problem]:
 
 def _bypassed(slowness: Slowness, quiet: int) -> Problem:
     problem = BYPASSED.problem(seconds=quiet)
-    figures = {TOTAL_SECONDS: int(slowness.aside)}
+    figures = {'total_seconds': int(slowness.aside)}
     lag = 'It has not reported yet how far it is behind'
-    if slowness.behind is not None:
+    if slowness.behind == inf:
+        lag = 'It cannot replace a lost copy until it has caught up'
+    elif slowness.behind is not None:
         figures['behind_seconds'] = int(slowness.behind)
         lag = 'It is %s behind' % duration(int(slowness.behind))
     text = '%s. %s, and was bypassed for %s in all' % (

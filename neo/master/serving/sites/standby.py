@@ -320,7 +320,8 @@ class Standby:
         # What applications see, and a takeover keeps, must not wait for the previous pack.
         is_urgent = pack.tid > table.packed or packet.upstream.whole != table.whole
         if (pack != NO_PACK and not is_urgent or kept < last) and not self._packing.is_over():
-            self._packing.yields()
+            if kept < last:             # following cannot continue without this truncation
+                self._packing.yields()
             raise Refused(ErrorCode.NOT_READY, 'a pack is running here: neoctl print pack')
 
     def _show(self) -> None:
