@@ -284,10 +284,10 @@ def test_nothing_waits_for_a_bypassed_storage_that_is_down() -> None:
 def test_the_sick_storage_and_a_second_signal_wait_for_nothing() -> None:
     site = bypass(Site().start(), .5)
     site.sim.run_for(3)
-    assert stop(site, 'S2') < 1.1
     site.sim.world.machines['S3'].process.stop()
-    site.sim.run_for(1)
+    site.sim.run_for(.5)
     assert site.sim.world.node('S3') and stop(site, 'S3') < .1
+    assert stop(site, 'S2') < 1.1
 
 
 # -- what else makes a machine slow ---------------------------------------------------------------
