@@ -2,6 +2,7 @@
 
     boot        without faults, or with them from the beginning
     disturb     workloads run while things go wrong: nothing false may ever be said
+    lose        in some seeds with a bypass, another machine is lost forever
     heal        no faults any more: within bounded time every client commits again
     recover     in some seeds machines were slow, and may be bypassed: they return
     fill        all cells are up to date, and those that were only kept for that are gone
@@ -83,6 +84,7 @@ class Run(Scenario):
         try:
             self._boot()
             self._disturb()
+            self._lose_a_machine()
             self._heal()
             self._recover()
             self._fill()
@@ -169,12 +171,14 @@ class Run(Scenario):
             self.faults.begin()
         for damage in self.damage:
             damage.begin()
-        if self.rebuilds is not None:
+        if self.rebuilds is not None and self.plot is None:     # its absences would end the bypass
             self.rebuilds.begin()
         if self.upgrade is not None:
             self.upgrade.begin()
         if self.sickness is None:
             self._pass(self.seconds, EVENTS)
+        elif self.plot is not None:
+            self.plot.play()
         else:
             self.sickness.begin(self.seconds)
             self._pass(self.seconds, SICK_EVENTS)
@@ -195,6 +199,17 @@ class Run(Scenario):
             self.operator.end_master_changes()
             self.workers.hang = self.workers.hang and not self.workers.hang_voted
         self._check()
+
+    def _lose_a_machine(self):
+        if self.plot is None or not self.plot.loses_a_machine:
+            return
+        runs = self.plot.lose_machine()
+        self._check()
+        if not runs:
+            raise Failed                # the loss was excused, and nothing is left to judge
+        if self.collecting is not None:
+            # ZODB forgets all objects on a new timeline, so nobody links the lost ones again.
+            self.collecting.trees.removed.clear()
 
     def _heal(self):
         """Everybody commits again.  A client may lose every race for the same few objects: if it

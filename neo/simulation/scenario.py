@@ -20,7 +20,8 @@ from .master_changes import MasterChanges, is_chosen
 from .old_disk import OldDisk
 from .operator import Operator
 from .packs import Packer
-from .retention import choose_retention
+from .plots import NO_PLOT, REBUILD_AFTER, BypassOracles, Plot, choose_plot, cluster_for_plot
+from .retention import Retention, choose_retention
 from .rebuilds import Rebuilds
 from .saved_caches import SavedCaches
 from .sickness import Sickness
@@ -42,6 +43,7 @@ REFERENCES = .5                 # of those in which copies are compared
 REBUILDING = .4                 # of those with replicas
 MOVING = .5                     # of those in which disks are damaged, if nothing else is in the way
 OFTEN, SELDOM = .5, 3.0         # seconds between two orders then, on average, and afterwards
+JOBS = {'loss': .8, 'relapse': .2, 'work': .3, 'stop': .4}      # of each plot have automatic packs
 RETRYING = .6                   # of those without planted bugs
 AIMED = .25                     # of all seeds
 UPGRADED = .2                   # of all seeds
@@ -54,12 +56,14 @@ class Scenario:
     disturbed.  Where the faults are `aimed` (None: the seed decides), they are those of Ambush, and
     the cluster is one in which they matter.  If the operator `truncates`, it does so often.
     If the cluster `prunes` (None: the seed decides), packs remove transaction metadata.  Likewise
-    the operator `changes_masters`.  Machines get `sick` only on request: that takes long."""
+    the operator `changes_masters`.  Machines get `sick` only on request: that takes long.
+    Most such runs follow a `plot` (None: the seed decides), which is one of plots.py."""
 
     def __init__(self, seed: int, show: Callable[[str], None] | None = None,
                  seconds: float | None = None, faults: bool = True, aimed: bool | None = None,
                  truncates: bool = False, prunes: bool | None = None,
-                 changes_masters: bool | None = None, sick: bool = False, **overrides: Any) -> None:
+                 changes_masters: bool | None = None, sick: bool = False, plot: str | None = None,
+                 **overrides: Any) -> None:
         self.seed = seed
         rnd = self.rnd = Random('run %s' % seed)
         options = choose_cluster(rnd)
@@ -72,6 +76,10 @@ class Scenario:
         if sick:
             options['storages'] = max(options['storages'], 3)
             options['replicas'] = max(options['replicas'], 1)
+        plot = (plot or choose_plot(seed)) if sick and faults and not aimed else NO_PLOT
+        plotting = Random('plot %s' % seed)
+        if plot != NO_PLOT:
+            options = cluster_for_plot(options, plotting)
         options |= {'run': choose_run(seed)} | overrides
 
         def maybe(chance: float) -> bool:
@@ -88,6 +96,10 @@ class Scenario:
         sim.world.restart_after_exit = 1.0
         sim.verifies_addresses = not options.get('nodes')       # planted bugs lie elsewhere
         sim.use_readers(*choose_readers(Random('readers %s' % seed), sim.storage_names))
+        self.plot: Plot | None = None
+        if plot != NO_PLOT:
+            self._prepare_plot(plot, plotting)
+            return
         versions = Random('versions %s' % seed)
         is_mixed = self._choose_versions(versions)
         if not (is_mixed or options.get('nodes')) and versions.random() < FINALIZED_SHARE:
@@ -170,7 +182,55 @@ class Scenario:
         self.workers.think = max(self.workers.think, 2.0)
         self.workers.threads = 1
         self.faults.pause = rnd.choice([3, 10, 30])
+        BypassOracles(self.sim)
         return Sickness(self.sim, rnd)
+
+    def _prepare_plot(self, kind: str, rnd: Random) -> None:
+        """Choose the jobs that run beside a plot.  Whatever would prevent a bypass or excuse a lost
+        copy is left out: older releases, damaged or old disks, truncations and drops."""
+        sim = self.sim
+        sim.measures_delays = True
+        if rnd.random() < FINALIZED_SHARE:
+            sim.cluster_version = FINALIZED
+        sim.world.slice_rows = rnd.choice([10, SLICE])
+        sim.world.network.mean_delay = rnd.choice([.0002, .001, .005])
+        self.early = self.stops = False
+        self.disturbed = True
+        self.old = self.backup = self.operator = self.upgrade = self.checks = None
+        self.damage = ()
+        self.faults = Faults(sim, Random('faults %s' % self.seed))
+        self.faults.pause = rnd.choice([15, 60, 1000])
+        self.calm = Calm(sim.world)
+        self.workers = Workers(sim, self.calm, rnd)
+        self.workers.threads = 1
+        self.workers.think = 1.0
+        self.workers.hang = False
+        self._choose_jobs(kind, rnd)
+        self.sickness = Sickness(sim, Random('sickness %s' % self.seed))
+        self.plot = Plot(kind, sim, rnd, self.sickness, BypassOracles(sim), self.workers,
+                         self.faults)
+        sim.on_application = self.workers.give
+
+    def _choose_jobs(self, kind: str, rnd: Random) -> None:
+        sim = self.sim
+        share = JOBS[kind]
+        self.packer = self.retention = self.collecting = self.rebuilds = None
+        if rnd.random() < share:
+            self.retention = Retention(sim, Random('retention %s' % self.seed))
+            # With the usual limit, a slow reconnection would excuse most packs.
+            holds = sim.amounts.holds._replace(storage=rnd.choice([3, 60, 60, 60]))
+            sim.amounts = sim.amounts._replace(holds=holds)
+            if rnd.random() < COLLECTING:
+                self.collecting = Collecting(sim, self.calm, Random('collecting %s' % self.seed))
+                self.collecting.join(self.workers)
+            choose_workers(sim, self.seed, self.collecting)
+        elif rnd.random() < share:
+            self.packer = Packer(sim, self.calm, rnd)
+        sim.policies = sim.policies._replace(prunes=rnd.random() < PRUNES)
+        if rnd.random() < share / 4:
+            check_continuously(sim, rnd)
+        if period := rnd.choice(REBUILD_AFTER[kind]):
+            self.rebuilds = Rebuilds(sim, rnd, period)
 
     def _choose_collecting(self, rnd: Random, aimed: bool) -> Collecting | None:
         """Not where the past changes, nor where it is read so slowly that commits are faster."""

@@ -6,6 +6,7 @@ from typing import Any
 from ..protocol.packets import Lock
 
 RETRANSMISSION = 0.2            # seconds after which TCP first repeats a lost packet
+RELAPSE_LOOK = .25              # seconds after which a relapsing disk follows its load
 LONGEST_HOLD = 300.0            # seconds after its cure in which a storage of these runs returns
 
 
@@ -61,6 +62,26 @@ class Sickness:
                 self._world.disturb(name)
         self._cycle(lambda: change(network.cut), down, lambda: change(network.mend), up)
 
+    def relapse(self, name: str, seconds: float) -> None:
+        """Let a disk be slow only while commits use it, as one that has spent its IOPS.  It passes
+        each probation."""
+        machine, generation = self._world.machines[name], self._generation
+
+        def follow_load(was_bypassed: bool) -> None:
+            if generation != self._generation:
+                return
+            primary = self._sim.primary()
+            is_bypassed = was_bypassed
+            if primary is not None:
+                is_bypassed = machine.disk.id() in primary.announcements.bypassed
+            if is_bypassed and not was_bypassed:
+                self._world.counts['bypasses of a relapsing disk'] += 1
+            machine.sync_time = 0.0 if is_bypassed else seconds
+            self._world.scheduler.after(RELAPSE_LOOK, follow_load, is_bypassed)
+        self._note('relapsing disk', name)
+        self.slow_disk(name, seconds)
+        follow_load(False)
+
     def _cycle(self, begin: Callable[[], object], bad: float, end: Callable[[], object],
                good: float) -> None:
         generation = self._generation
@@ -93,8 +114,7 @@ class Sickness:
         if primary is not None and rnd.random() < .25:
             name = primary.name
         kind = rnd.choice(['slow disk', 'stutter', 'packet loss', 'flapping'])
-        self._world.counts['fault: ' + kind] += 1
-        self._world.trace.note('FAULT %s on %s' % (kind, name))
+        self._note(kind, name)
         if kind == 'slow disk':
             self.slow_disk(name, rnd.choice([.3, 2, 7]))
         elif kind == 'stutter':
@@ -103,6 +123,27 @@ class Sickness:
             self.lose_packets([name], rnd.choice([.1, .2, .3]))
         else:
             self.flap([name], rnd.choice([3, 10]), rnd.choice([3, 10]))
+
+    def afflict(self, name: str) -> None:
+        """Make this storage sick in a way that usually leads to a bypass."""
+        rnd = self._rnd
+        kind, = rnd.choices(['slow disk', 'stutter', 'packet loss', 'flapping', 'short stalls'],
+                            [4, 4, 1, 1, 1])
+        self._note(kind, name)
+        if kind == 'slow disk':
+            self.slow_disk(name, rnd.choice([.5, 1, 2]))
+        elif kind == 'stutter':
+            self.stutter(name, rnd.choice([.5, 1.8]))
+        elif kind == 'packet loss':
+            self.lose_packets([name], .3)
+        elif kind == 'flapping':
+            self.flap([name], 7, 3)
+        else:
+            self.flap([name], 3, 7)     # too short for a connection to time out
+
+    def _note(self, kind: str, name: str) -> None:
+        self._world.counts['fault: ' + kind] += 1
+        self._world.trace.note('FAULT %s on %s' % (kind, name))
 
     def has_subsided(self) -> bool:
         """Return whether the primary has no reason left to exclude a node, or to hand over."""

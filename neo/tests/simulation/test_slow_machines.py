@@ -290,5 +290,5 @@ def test_a_slow_primary_stays_if_no_other_may_do_better(why: str) -> None:
     pytest.param(seed, marks=() if seed == 20 else pytest.mark.release)
     for seed in (6, 13, 19, 20, 32, 33, 34)])
 def test_random_runs_with_sick_machines(seed: int) -> None:
-    result = Run(seed, aimed=False, sick=True)()
+    result = Run(seed, aimed=False, sick=True, plot='none')()
     assert not result.violations
