@@ -21,6 +21,7 @@ class MissingCopies:
     def __init__(self, sim: Any) -> None:
         self._sim, self._world = sim, sim.world
         self.relapsing: str | None = None       # id of a storage, while no person moves partitions
+        self.once_bypassed: set[str] = set()
         self._behind: set[str] = set()          # were bypassed, and have not caught up yet
         # Seconds by storage id: with one copy fewer, and of those, bypassed without any rebuild.
         self._missing = defaultdict[str, float](float)
@@ -33,6 +34,7 @@ class MissingCopies:
         table = primary.tables.in_force
         bypassed = primary.announcements.bypassed
         period = table.policies.rebuild_after
+        self.once_bypassed.update(bypassed)
         self._behind = {*self._behind, *bypassed}.intersection(table.out_of_date)
         for terms in self._terms.values():
             terms.add(table.term)

@@ -17,6 +17,7 @@ from .bypass_watch import BypassWatch, storage_machines
 from .commands import Commands
 from .missing_copies import MissingCopies
 from .planned_work import PlannedWork, stop_bypassed_storage, stop_other_storage
+from .rebuilds import Rebuilds
 from .second_failure import SecondFailure
 from .set_aside import SetAside
 from .sickness import Sickness
@@ -48,10 +49,12 @@ def cluster_for_plot(options: dict[str, Any], rnd: Random) -> dict[str, Any]:
 class BypassOracles:
     """The oracles that only watch.  Every run with sick machines has them."""
 
-    def __init__(self, sim: Any) -> None:
+    def __init__(self, sim: Any, rebuilds: Rebuilds | None) -> None:
         self.watch = BypassWatch(sim)
         self.missing_copies = MissingCopies(sim)
         self.watch.observers += [self.missing_copies, PlannedWork(sim)]
+        if rebuilds is not None:
+            rebuilds.once_bypassed = self.missing_copies.once_bypassed
 
 
 class Plot:
@@ -65,7 +68,7 @@ class Plot:
         self._workers, self._faults = workers, faults
         self._commands = Commands(sim)
         self._set_aside = SetAside(sim)
-        self._failure = SecondFailure(sim, rnd, self._set_aside, self._commands)
+        self.failure = SecondFailure(sim, rnd, self._set_aside, self._commands)
         self._sick = ''                 # id of the storage
         self._last_event = 0
         if kind == 'loss':
@@ -73,7 +76,7 @@ class Plot:
 
     @property
     def loses_a_machine(self) -> bool:
-        return bool(self._failure.victim)
+        return bool(self.failure.victim)
 
     def play(self) -> None:
         """Return after the cure, or at the moment for `lose_machine`."""
@@ -157,7 +160,7 @@ class Plot:
         else:
             self._wait(self._rnd.uniform(0, 8))
             self._approach_catch_up()
-        if self._poll(10, lambda: self._failure.choose_victim(self._workers.ready_tid)):
+        if self._poll(10, lambda: self.failure.choose_victim(self._workers.ready_tid)):
             self._world.counts['second failures in: ' + moment] += 1
 
     def _approach_catch_up(self) -> None:
@@ -185,10 +188,10 @@ class Plot:
 
     def lose_machine(self) -> bool:
         """Strike, once all other faults have ended.  Return whether the run can continue."""
-        self._failure.strike()
+        self.failure.strike()
         self._world.run_for(self._rnd.choice([0, 1, 6]))
         self._sickness.cure()
-        return self._failure.recover()
+        return self.failure.recover()
 
     # -- relapse --------------------------------------------------------------------------------
     def _relapse(self) -> None:

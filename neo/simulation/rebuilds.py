@@ -1,6 +1,6 @@
 """Runs with a short `rebuild-after`: maintenance is announced, disks are swapped for empty ones and
 back, and an oracle compares each automatic change with doing nothing."""
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from random import Random
 from typing import Any
 
@@ -48,6 +48,7 @@ class Rebuilds:
         self.period = period or rnd.choice(PERIODS)
         self.swaps = Swaps(sim, rnd)
         self.active = False
+        self.once_bypassed: Collection[str] = ()    # ids: their stand-ins stay for a day
         self._kinds = [self._announce, self._take_away, *[self._swap_disk] * (2 * swaps)]
         self._name = 'O5' + sim.storage_names[0].removeprefix('S1')     # one for each site
         self._request: SetMaintenance | None = None
@@ -108,7 +109,9 @@ class Rebuilds:
         """Return what must not remain once all machines run, if anything does."""
         table = master.tables.newest
         absent = [id for id in master.members.added() if id not in master.members.storages]
-        return any(table.rebuild) and table.rebuild or table.maintenance or (
+        surplus = [cell for cell in table.rebuild.stand_ins
+                   if table.rows[cell.row].keys().isdisjoint(self.once_bypassed)]
+        return (surplus or table.rebuild.replacements) and table.rebuild or table.maintenance or (
             self.swaps.hidden and absent)
 
     def _complaints(self, before: PartitionTable, after: Any) -> Iterator[str]:

@@ -429,6 +429,8 @@ class Run(Scenario):
             self.past = self.sim.past()
         except BrokenData as error:
             self._check(['a readable copy is corrupt in the end: %s' % error])
+        if self.plot is not None:
+            self.plot.failure.widen_cuts(self.past)
         self._check(oracles.judge(self.sim.history, self.past, self.workers.workloads))
         if self.collecting is not None:
             self._check(self.collecting.complaints(self.past))

@@ -182,7 +182,7 @@ class Scenario:
         self.workers.think = max(self.workers.think, 2.0)
         self.workers.threads = 1
         self.faults.pause = rnd.choice([3, 10, 30])
-        BypassOracles(self.sim)
+        BypassOracles(self.sim, self.rebuilds)
         return Sickness(self.sim, rnd)
 
     def _prepare_plot(self, kind: str, rnd: Random) -> None:
@@ -207,8 +207,8 @@ class Scenario:
         self.workers.hang = False
         self._choose_jobs(kind, rnd)
         self.sickness = Sickness(sim, Random('sickness %s' % self.seed))
-        self.plot = Plot(kind, sim, rnd, self.sickness, BypassOracles(sim), self.workers,
-                         self.faults)
+        oracles = BypassOracles(sim, self.rebuilds)
+        self.plot = Plot(kind, sim, rnd, self.sickness, oracles, self.workers, self.faults)
         sim.on_application = self.workers.give
 
     def _choose_jobs(self, kind: str, rnd: Random) -> None:

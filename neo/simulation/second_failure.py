@@ -12,6 +12,7 @@ from ..protocol.packets import DropStorage, ForceStart
 from ..protocol.types import MAX_TID
 from .bypass_watch import storage_machines
 from .commands import Commands
+from .past import Past
 from .set_aside import SetAside
 
 NOTICE = 15.0                   # seconds in which the survivors find each other after the cure
@@ -25,6 +26,7 @@ class SecondFailure:
         self._set_aside, self._commands = set_aside, commands
         self.victim = ''                # id of the storage
         self._survivors: list[str] = []
+        self._last_heard = 0            # the highest tid that a client knew of before the force
 
     def choose_victim(self, lowest: int) -> bool:
         """Choose a storage whose loss the cluster must survive now, and return whether there is
@@ -84,6 +86,7 @@ class SecondFailure:
             return False
         acknowledged = [attempt.tid for attempt in self._sim.history.attempts
                         if attempt.told is not None]
+        self._last_heard = max(filter(None, self._sim.history.told()))
         failure = self._commands.insist(ForceStart())
         if failure is not None:
             world.violation('%s is lost, and the bypassed copy does not replace it: %s'
@@ -97,6 +100,11 @@ class SecondFailure:
             world.violation('the forced start has removed %d, although the bypassed copy had'
                             ' everything up to %d' % (min(lost), kept))
         return True
+
+    def widen_cuts(self, past: Past) -> None:
+        """Let the oracles know of all that the forced start has removed.  Its cut ends at the last
+        tid that the survivors knew of, and clients may have heard of later ones."""
+        past.cuts = tuple(cut._replace(last=max(cut.last, self._last_heard)) for cut in past.cuts)
 
     def _newest_table(self) -> PartitionTable:
         """Return the table from which the survivors start: it need not have been committed."""
