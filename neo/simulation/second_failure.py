@@ -12,7 +12,6 @@ from ..protocol.packets import DropStorage, ForceStart
 from ..protocol.types import MAX_TID
 from .bypass_watch import storage_machines
 from .commands import Commands
-from .past import Past
 from .set_aside import SetAside
 
 NOTICE = 15.0                   # seconds in which the survivors find each other after the cure
@@ -101,7 +100,7 @@ class SecondFailure:
                             ' everything up to %d' % (min(lost), kept))
         return True
 
-    def widen_cuts(self, past: Past) -> None:
+    def widen_cuts(self, past: Any) -> None:
         """Let the oracles know of all that the forced start has removed.  Its cut ends at the last
         tid that the survivors knew of, and clients may have heard of later ones."""
         past.cuts = tuple(cut._replace(last=max(cut.last, self._last_heard)) for cut in past.cuts)
