@@ -77,8 +77,12 @@ class Roster:
 
     def admin_left(self, peer: Peer) -> None:
         """Forget an admin node whose successor is already there: its lost connection was noticed
-        late, or a new container was started first."""
-        self._newcomers.pop(peer.id, None)
+        late, a new container was started first, or its greeting has outlived it."""
+        was_new = self._newcomers.pop(peer.id, None) is not None
+        place = self._places.get(peer.id)
+        if was_new and any(self._places.get(id) == place for id in self._members.admins):
+            self._places.pop(peer.id, None)
+            return
         for id, since in self._newcomers.items():
             if since >= max(peer.since, peer.heard - OVERLAP) and self._predecessor(
                     self._places[id], [peer.id]):

@@ -56,3 +56,13 @@ def test_a_dead_admin_node_does_not_move_with_the_primary() -> None:
     note = first.notes._notes['roster']._replace(term=0)
     second.step(1e9, events.Received(1, KeepNotes((note,)), 0))
     assert second.roster.absent() == ['A1'] and second.roster.label('A1') == 'db1'
+
+
+def test_the_late_greeting_of_a_dead_admin_node_leaves_no_trace() -> None:
+    master = joined('db1', (A, 'db2', '10.0.0.2', ''))
+    master.step(1e9, events.Accepted(2, ('10.0.0.2', 40001)))
+    master.step(1e9, events.Received(2, Identify(
+        A, None, b'2' * 16, 'test', None, None, 0, '', Address('db2', 1), 1e9, '', ''), 1))
+    assert len(master.members.admins) == 2
+    master.step(1e9, events.Closed(2, 'closed by the other side'))
+    assert not master.roster.absent()
