@@ -1,7 +1,7 @@
 """What readers see of each engine."""
 import struct
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +18,7 @@ from neo.storage.engine.interface import SMALL, EngineError
 from neo.storage.engine.mysql.mysql_server import Server, parse
 from neo.storage.engine.snapshot_reads import LONGEST_CHAIN
 
+from ..daemons import wait_for
 from .conftest import ALL
 from .reader import reader
 from .samples import add, clean, lock, record
@@ -217,6 +218,32 @@ def test_mysql_reconnects_but_only_serves_beside_its_storage(mariadb: Any) -> No
         admin.execute('DROP TABLE large')
         with pytest.raises(EngineError, match='large'):
             reads.one(1, 2)
+
+
+def test_mysql_pauses_after_a_failure_to_connect(mariadb: Any) -> None:
+    server = mariadb()
+    database = server.new_database()
+    name = parse(database).name
+    server.execute('CREATE USER limited@localhost WITH MAX_USER_CONNECTIONS 2',
+                   'GRANT ALL ON %s.* TO limited@localhost' % name)
+    engine = open_engine('MySQL', database.replace('root@', 'limited@'))
+    with closing(engine), closing(engine.snapshot_reads()) as reads:
+        add(engine, 1, 1, records=[record(1)])
+        engine.commit()
+        server.execute('ALTER USER limited@localhost WITH MAX_USER_CONNECTIONS 1',
+                       'KILL %d' % reads._server.execute('SELECT CONNECTION_ID()').fetchone())
+
+        def read() -> Any:
+            with suppress(EngineError):
+                return reads.one(1, 2)
+
+        def connections() -> int:
+            return int(server.execute("SHOW STATUS LIKE 'Connections'")[0][1])
+        before = connections()
+        assert not any(read() for _ in range(100))
+        assert connections() - before < 10
+        server.execute('ALTER USER limited@localhost WITH MAX_USER_CONNECTIONS 2')
+        assert wait_for(read, 'a connection') == [row(1, 1)]
 
 
 @pytest.mark.parametrize('oid, tid', [(0x1235, 0x5679), (0x1234, 0x5678)])

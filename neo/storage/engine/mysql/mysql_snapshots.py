@@ -2,6 +2,7 @@
 
 Each statement is a transaction of its own: it sees the last commit, and takes no row locks.
 """
+import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -11,7 +12,7 @@ from ..interface import EngineError
 from ..snapshot_reads import End, Row, SnapshotReads, followed
 from ..sql.sql_packs import OBJECTS
 from .mysql_dialect import BY_OID
-from .mysql_server import PART, Address, Server
+from .mysql_server import PART, RETRY, Address, Server
 
 assert LARGEST_READ <= PART, 'ONE reads a single part'
 _LAST = f'{BY_OID} WHERE oid = %s AND tid < %%s ORDER BY oid DESC, tid DESC LIMIT 1'
@@ -39,6 +40,8 @@ class MysqlSnapshots(SnapshotReads):
         self._address, self._lock = address, (lock, holder)
         self._server: Server | None = Server(address)
         self._is_closed = False
+        self._failure = ''              # of the last attempt to connect
+        self._connect_at = 0.0
 
     def one(self, oid: int, before: int) -> list[Row]:
         rows = self._ask(ONE, (*self._lock, *self._lock, oid, before))
@@ -63,7 +66,7 @@ class MysqlSnapshots(SnapshotReads):
             raise EngineError('the database is closed')
         while True:
             is_new = self._server is None
-            server = self._server = self._server or Server(self._address)
+            server = self._server = self._server or self._connect()
             try:
                 return list(server.execute(statement, values))
             except server.Error as error:
@@ -71,6 +74,17 @@ class MysqlSnapshots(SnapshotReads):
                 self._server = None
                 if is_new:
                     raise server.explain(error) from error
+
+    def _connect(self) -> Server:
+        """Pause after a failure: an attempt can take far longer than asking the storage."""
+        if time.monotonic() < self._connect_at:
+            raise EngineError(self._failure)
+        try:
+            return Server(self._address)
+        except EngineError as error:
+            self._failure = str(error)
+            self._connect_at = time.monotonic() + RETRY
+            raise
 
     def close(self) -> None:
         self._is_closed = True
