@@ -32,7 +32,7 @@ from ..protocol import limits
 from ..protocol.packets import ClusterStateChanged
 from ..protocol.types import NO_POLICIES, ClusterState, NodeKind
 from ..protocol.versions import OLDEST
-from . import admission, disconnections, refused_nodes, site_watchers
+from . import admission, disconnections, locked_storages, refused_nodes, site_watchers
 from . import handlers as master_handlers
 from .acknowledged import SHARE, Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
@@ -407,6 +407,11 @@ class Master(MasterWithServing):
             self.begin_again('%s: %s' % (self.members.describe(peer.id), reason))
 
     def _look_at_pending(self):
+        if self.tables.pending and any(map(locked_storages.is_locked,
+                                           self.members.storages.values())):
+            # It is left behind if that is possible.  Otherwise a recovery would only stop reads.
+            self.set_timer(PENDING, self.now + limits.PENDING_TIME)
+            return
         alone = self.tables.only_waits_for()
         for peer in alone:
             self.part(peer, 'no answer to a new partition table')
@@ -535,6 +540,6 @@ class Master(MasterWithServing):
     handlers = handler_table(
         master_handlers, site_watchers, vitals, leading_handlers, starting_handlers, commands,
         blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
-        retirement, resume, refused_nodes,
+        retirement, resume, refused_nodes, locked_storages,
         reachability_handlers, reports, settings_handlers, facts, finalize, placeholders,
         sites_handlers, seeding, staging)

@@ -321,6 +321,9 @@ STAND_DELAY_MAX = 5.0
 CANVASS_DELAY = 0.2
 CANVASS_DELAY_MAX = 1.0
 CANDIDATE_TIME = 5.0            # a candidate that is not elected after so long lets others stand
+# A storage notices a lock on its database after 1 s, and then reports it at this interval.  So the
+# cluster continues without it as soon as without a silent one.
+DATABASE_LOCK_REPORT = SILENCE_TOLD - 1.0
 PENDING_TIME = 5.0              # a table is not in force: of several masters, the primary recovers
 ABSENT_GRACE = 3.0              # a cluster that could start waits so long for who is away
 SHARE_ACKNOWLEDGED = 1.0        # peer masters learn of a commit within this

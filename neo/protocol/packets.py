@@ -1492,6 +1492,12 @@ class DiskFull:
     data has other copies."""
 
 
+@packet(code=630, route='storage -> master', since=NEO_2_7)
+class DatabaseLocked:
+    """Another program still keeps the sender from writing to its database.  The cluster should
+    continue without the sender if its data has copies on storages that can write."""
+
+
 @packet(code=340, route='storage -> master')
 class DiskUseChanged:
     """The sender's disk use.  Sent before it grants a term, and after noticeable changes."""

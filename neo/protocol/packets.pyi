@@ -868,6 +868,8 @@ class Check(_Packet):
 
 class DiskFull(_Packet): ...
 
+class DatabaseLocked(_Packet): ...
+
 class DiskUseChanged(_Packet):
     space: DiskUse
 

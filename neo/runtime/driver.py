@@ -59,6 +59,7 @@ class Driver:
         self._streams = {}              # fd -> Connection, of those with NEO's protocol
         self._events = deque()          # to be given to the node in the next turn …
         self._was_cut = False           # … by itself, as the last one had no time for it
+        self._coming = deque()          # (now, event): the rest of this turn
         self._backlog = {}              # number -> Stream with packets that are decoded later
         self._unflushed = {}            # number -> Stream
         self._waiting = {}              # Stream -> bytes that its peer has not read yet …
@@ -171,6 +172,20 @@ class Driver:
                 connection.flush()
                 self._unflushed[connection.number] = connection
 
+    def interrupt_turn(self, stand_in):
+        """From within a call of the node: give further turns to `stand_in`, beginning with the rest
+        of this one.  Return the node."""
+        self._events.extendleft([event for _, event in reversed(self._coming)])
+        self._coming.clear()
+        node, self.node = self.node, stand_in
+        return node
+
+    def continue_turn(self, node, held):
+        """End `interrupt_turn`.  The node gets the `held` events next."""
+        self.node = node
+        self._events.extendleft(reversed(held))
+        self._was_cut = bool(self._events)
+
     def _happened(self, ready, now):
         happened = []
         if self._events:
@@ -201,11 +216,14 @@ class Driver:
     def _in_time(self, happened):
         """Gives it to the node, as far as there is time in this turn."""
         end = clock.now() + limits.TURN_TIME
-        for place, (now, event) in enumerate(happened, 1):
+        coming = self._coming = deque(happened)
+        while coming:
+            now, event = coming.popleft()
             yield now, event
-            if clock.now() >= end and place < len(happened):
-                self._put_off([event for _, event in happened[place:]], event)
-                return
+            if coming and clock.now() >= end:
+                left = [event for _, event in coming]
+                coming.clear()
+                self._put_off(left, event)
 
     def _put_off(self, left, last):
         """There was no time for these events, after the `last` one.  Where many packets of one

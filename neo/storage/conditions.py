@@ -77,6 +77,8 @@ class Conditions:
     def broken(self, error):
         """Something in the database is broken (a BrokenData): returns what to answer."""
         message, damage = str(error), self._damage
+        if self._node.is_blocked:       # it cannot be recorded now, and will be met again
+            return Refused(ErrorCode.BROKEN_DATA, message)
         is_named = error.position in damage.places
         if not is_named:
             damage.found(error.position)        # maybe there is room for it by now

@@ -1,4 +1,6 @@
 """The storage: its connections, and in which phase it is."""
+from functools import partial
+
 from ..cluster.monitoring import vitals
 from ..cluster.nodes.node import handler_table
 from ..cluster.table.cluster_version import TOO_OLD, is_too_old
@@ -18,6 +20,7 @@ from .commit.transactions import Transactions
 from .conditions import Conditions
 from .engine.interface import FEWEST_ROWS, LARGE_COMMIT, BrokenData
 from .full_disk import SPACE, Space
+from .locked_database import DEFERRED, StandIn
 from .masters import Masters, remembered
 from .pack_rewrites import EARLY
 from .pack_slices import PACK, PackSlices
@@ -67,6 +70,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
         self.last_announced = 0         # number of the last client announced in this term
         self.draining = False           # the cluster is about to stop: no transactions begin
         self.drain_request = None       # request id of Drain, until it is answered
+        self.committing = None          # the Batch that waits for the engine's commit
 
         # Each part gets the earlier parts that it needs, and reaches later ones by a callback.
         self.masters = Masters(masters, () if resets_masters else remembered(self, masters))
@@ -111,11 +115,13 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             scanned=lambda: self.throttle.seconds + self.scans.seconds)
         self.orderly_stop = orderly_stop.OrderlyStop(self)
 
+        self.stand_in = StandIn(self)
+
         self._timers = {
             SPACE: self._watch_space, LEFTOVERS: self.cleanup.next_pass, REPAIR: self.repair.timer,
             BLIND: self.blind.timer, UNCLAIMED: self.reservations.expire, BULK: self.bulk.timer,
             SILENCE: self.silence.check, digests.COMPARED: self.compared.timer,
-            LEASE: self._expire_leases}
+            LEASE: self._expire_leases, DEFERRED: self.stand_in.call_deferred}
         self._slices = {PREPARE: self.preparing.slice, LEFTOVERS: self.cleanup.slice,
                         PACK: self.packing.slice, PRUNE: self.pruner.slice, BULK: self.bulk.slice,
                         EARLY: self.packing.rewrites.early_slice}
@@ -197,9 +203,16 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
                 self.stop_serving('the connection to the master was lost')
             peer.data.lost(self, 'the connection was lost: %s' % reason)
         elif peer.kind == NodeKind.CLIENT:
-            serve_clients.disconnected(self, peer)
+            if peer.data.peer is peer:  # else its admission was not complete
+                serve_clients.disconnected(self, peer)
         elif peer.kind == NodeKind.STORAGE:
             self.links.lost(self, peer, reason)
+
+    def drop(self, peer, reason):
+        if self.is_blocked and peer.identified:
+            self.stand_in.defer(partial(self.drop, peer, reason))
+        else:
+            super().drop(peer, reason)
 
     def follows(self, peer):
         return peer is self.master
@@ -271,7 +284,10 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self.confirmations.answer()
         if self.workload.is_watched:
             self.workload.turn_ends()
-        return super().ready()
+        batch = super().ready()
+        if batch.commit:
+            self.committing = batch
+        return batch
 
     def before_end(self):
         return self.orderly_stop.begin()
@@ -296,6 +312,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self.stopwatch.commit()
         else:
             self.readers.commit(self.stopwatch.commit)
+        self.committing = None
 
     def _watch_space(self):
         self.space.refresh()

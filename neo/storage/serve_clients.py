@@ -1,4 +1,6 @@
 """What a storage does for clients: who may come, and their transactions."""
+from functools import partial
+
 from ..cluster.nodes.misdirection import ANOTHER_NODE
 from ..cluster.nodes.node import Refused, check_announced, handles
 from ..cluster.nodes.roles import may_send_commands
@@ -6,7 +8,7 @@ from ..protocol import limits
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Abort, Conflict, GaveWay, GiveWay, Identify, MayBeAhead,
                                 ReservationEnded, Reserve, Reserved, StartLease, Store, Vote)
-from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
+from ..protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind, NodeState
 from .base import Client
 from .commit import validation
 from .commit.transaction import OPEN, RESERVED, RETRY, SUCCESSOR, VOTER, VOTING, WRITER
@@ -55,20 +57,39 @@ def admit(node, peer, packet, request_id):
         return False
     if client.identity != packet.identity:
         raise Refused(ErrorCode.NOT_READY, '%s is the id of another client' % packet.id)
+    peer.data, state = client, node.state
+    node.accept(peer, CLIENT, client.id)
+    if node.is_blocked:
+        # It can read at once.  The transactions of an earlier connection cannot be ended yet.
+        node.readers.admitted(client)
+        node.stand_in.defer(partial(attach_late, node, client, peer))
+    else:
+        attach(node, client, peer)
+    node.answer(peer, request_id, Identify.Answer(
+        node.id, client.id, state.cluster_id, state.history, node.term, node.session, 0,
+        state.partitions, node.readers.socket_name))
+    if not node.is_blocked:
+        node.reservations.admitted(client, peer)
+    return True
+
+
+def attach(node, client, peer):
     if client.peer is not None:
         # It has lost its former connection, and this node has not heard of that yet.
         former = client.peer
         node.close(former)
         disconnected(node, former)
-    client.peer, peer.data = peer, client
-    state = node.state
-    node.accept(peer, CLIENT, client.id)
+    client.peer = peer
     node.readers.admitted(client)       # before the client can connect to one
-    node.answer(peer, request_id, Identify.Answer(
-        node.id, client.id, state.cluster_id, state.history, node.term, node.session, 0,
-        state.partitions, node.readers.socket_name))
-    node.reservations.admitted(client, peer)
-    return True
+
+
+def attach_late(node, client, peer):
+    """Complete the admission of a client that has connected while the database was locked."""
+    if node.clients.get(client.id) is not client:
+        node.close(peer)
+    elif peer.connection in node.peers:
+        attach(node, client, peer)
+        node.reservations.admitted(client, peer)
 
 
 def admit_waiting(node):
@@ -79,6 +100,12 @@ def admit_waiting(node):
         except Refused as refusal:
             refuse(node, peer, request_id, refusal)
             node.waiting.pop(connection, None)
+
+
+def announce_all(node, infos):
+    for info in infos:
+        if info.kind == CLIENT and info.state == NodeState.RUNNING:
+            announced(node, info.id, info.identity)
 
 
 def announced(node, id, identity):

@@ -16,7 +16,7 @@ from ..protocol.packets import (BackupKept, Canvass, ClusterStateChanged, Confir
                                 RequestTerm, ReserveOids, Settle, TableChanged, TableInForce,
                                 Unlock, WhatBecameOf, WriteTable)
 from ..protocol.types import (MAX_OID, MAX_TID, Backup, ClusterState, Departure, ErrorCode,
-                              NodeKind, NodeState, RowTid, TableKey)
+                              NodeKind, RowTid, TableKey)
 from . import serve_clients, truncation
 from .base import StorageBase
 from .commit import validation
@@ -371,10 +371,9 @@ def end_draining(node):
 def nodes_changed(node, peer, packet, request_id):
     if node.term is None:
         return                          # they are announced again later
+    serve_clients.announce_all(node, packet.nodes)
     for info in packet.nodes:
-        if info.kind == NodeKind.CLIENT and info.state == NodeState.RUNNING:
-            serve_clients.announced(node, info.id, info.identity)
-        elif info.kind == NodeKind.STORAGE:
+        if info.kind == NodeKind.STORAGE:
             node.links.announced(node, info)
     for id in packet.removed:
         if id[0] == LETTERS[NodeKind.CLIENT]:

@@ -70,6 +70,10 @@ COPIES_DIFFER = _declare(Kind(
 CERTIFICATE = _declare(Kind('certificate'))
 FULL = _declare(Kind('full'))
 NEARLY_FULL = _declare(Kind('nearly full'))
+DATABASE_LOCKED = _declare(Kind(
+    'locked database',
+    'another program has locked the database, so commits wait: let it finish, or stop it.'
+    ' Dump with --single-transaction'))
 CORRUPT = _declare(Kind('corrupt data', is_damage=True))
 DAMAGED_INDEX = _declare(Kind(
     'damaged index',

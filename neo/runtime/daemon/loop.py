@@ -29,6 +29,10 @@ REOPEN = signal.SIGHUP, signal.SIGUSR1
 NO_RESOURCES = errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM
 
 
+class Interrupted(BaseException):
+    """Ends the loop from within a turn that cannot be completed, after it was told to stop."""
+
+
 class Loop(Driver):
     """`log` is a neo.runtime.system.logs.Log."""
 
@@ -42,6 +46,7 @@ class Loop(Driver):
         self._logs = log
         self._listeners = {}            # socket -> function(number, socket): a Stream
         self._stopping = False
+        self.is_told_to_stop = False    # remains true
         self._reopening = False
 
     def listen(self, host, port, make=None):
@@ -77,7 +82,7 @@ class Loop(Driver):
 
     def stop(self):
         """Make `run` return 0, as SIGTERM does; for any thread."""
-        self._stopping = True
+        self._stopping = self.is_told_to_stop = True
         self.waker.wake()
 
     def close(self):
@@ -104,6 +109,9 @@ class Loop(Driver):
                 if self._stopping and self.exit is None:
                     self._stopping = False
                     self._stop()
+        except Interrupted as interrupted:
+            self._write(logging.INFO, str(interrupted))
+            return 0
         except (EngineError, StateError) as error:
             # The disk or the server of a database, and no defect: it says all that operators need.
             self._write(logging.DEBUG, traceback.format_exc())
@@ -231,7 +239,7 @@ class Loop(Driver):
 
     def _signalled(self, number, frame):
         if number in STOP:
-            self._stopping = True
+            self._stopping = self.is_told_to_stop = True
         else:
             self._reopening = True
 

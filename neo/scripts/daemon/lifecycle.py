@@ -10,6 +10,7 @@ from ...configuration import advertising
 from ...configuration.options import ADMIN, JSON, UsageError, defaults_of, one_line, read
 from ...master.leading.state import StateError
 from ...protocol.types import NodeKind, Protection
+from ...runtime.daemon.database_lock import LockWaiter
 from ...runtime.daemon.loop import Loop
 from ...runtime.daemon.meter import Meter
 from ...runtime.daemon.service_manager import ServiceManager
@@ -104,6 +105,7 @@ def _serve(options, make, listen, readers, secured):
         manager = ServiceManager(loop, node)
         if hasattr(node, 'engine'):
             node.engine.gets_on = manager.gets_on
+            LockWaiter(loop, node).attach()
         return loop.run(node, lambda: _release(node, manager, supervisor))
     finally:
         if supervisor is not None:

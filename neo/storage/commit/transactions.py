@@ -403,9 +403,24 @@ class Transactions:
         `before` has to show it, or None."""
         if self.locks.held:
             for txn in self.locks.writers(oid):
-                if txn.tid is not None and txn.first < before:
+                if txn.ttid in self.locked and txn.first < before:
                     return txn.ttid
         return min(self.settled, default=None) if self.settled else None
+
+    def conceal_only(self, ttids):
+        """Let reads wait for these transactions only, until `conceal_all`."""
+        self._concealed = self.locked, self.settled
+        self.locked = {ttid: tid for ttid, tid in self.locked.items() if ttid in ttids}
+        self.settled = self.settled & ttids
+
+    def reveal(self, ttid):
+        """Let no read wait for this one either, whose `unlock` has to wait."""
+        self.locked.pop(ttid, None)
+        self.settled.discard(ttid)
+
+    def conceal_all(self):
+        self.locked, self.settled = self._concealed
+        del self._concealed
 
     def locked_below(self, stop):
         """The ttid of one with any tid below `stop`, or None."""

@@ -116,6 +116,13 @@ class Engine(ABC):
     trims_log = False       # set it to have the next commit release the space of a long log
     pack_lacks = 0          # bytes for which a pack has found no space; its caller resets this
 
+    def outlast_locks(self, wait):
+        """Return whether another program can lock this database against writes.  If so, a call that
+        meets such a lock from now on calls `wait(committed, attempt)`, and then continues.  `wait`
+        calls `attempt()` until that returns True.  Until then it must not use this engine, but may
+        read the last commit from the Engine `committed`."""
+        return False
+
     def _points_to_deletion(self, oid, tid, data_tid):
         """Return whether the missing target of this undo was a deletion, rather than lost data."""
         pack = self.unmarked_pack

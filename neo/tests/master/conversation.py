@@ -1,12 +1,13 @@
 """A master and the conversation with it: what tests of its steps are written in."""
 import random
 
+from neo.cluster.monitoring.problems import DATABASE_LOCKED, joined
 from neo.cluster.nodes import events
 from neo.master.node import Master
-from neo.protocol.packets import (Digest, DigestRows, Error, Finish, Identify, Lock, NodesChanged,
-                                  RequestTerm, Settle, TakeTtids, WriteTable)
+from neo.protocol.packets import (ConditionChanged, Digest, DigestRows, Error, Finish, Identify,
+                                  Lock, NodesChanged, RequestTerm, Settle, TakeTtids, WriteTable)
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, Copies, ErrorCode, Member,
-                                NodeKind, Table)
+                                NodeKind, Protection, Table)
 from neo.protocol.versions import PRESENT
 
 from ..script import driven
@@ -143,6 +144,13 @@ def running(storages=1, clock=0.0, version=PRESENT, **options):
     for storage in there:
         storage.reply(Settle, 0)
     return talk, there
+
+
+def report_lock(storage, is_locked=True):
+    """It reports that another program has locked its database, or no longer."""
+    found = [DATABASE_LOCKED.problem()] * is_locked
+    storage.say(ConditionChanged(joined(found), (), (), Protection.UNKNOWN, None, False, None,
+                                 found))
 
 
 def begin(client):

@@ -9,7 +9,7 @@ from neo.protocol.limits import CANVASS_DELAY_MAX, PENDING_TIME
 from neo.protocol.packets import DiskFull, SetReplicas, Settle
 from neo.protocol.types import ClusterState
 
-from .conversation import grant, table, write_all
+from .conversation import grant, report_lock, table, write_all
 from .test_blocking_clients import pass_time
 from .test_masters import MEMBERS, Masters, canvassed
 
@@ -51,6 +51,18 @@ def test_a_table_that_nobody_keeps(written: bool) -> None:
     assert (talk.node.phase == ClusterState.RUNNING) == written
     assert written or any('no answer to a new partition table from S1 (' in line
                           for line in talk.logged)
+
+
+def test_a_table_waits_for_a_locked_database() -> None:
+    """A recovery could not end either, and would stop reads."""
+    talk, storages = primary()
+    report_lock(storages[0])
+    talk.admin().say(SetReplicas(1))
+    pass_time(talk, PENDING_TIME + 1)
+    assert talk.node.phase == ClusterState.RUNNING
+    report_lock(storages[0], False)
+    pass_time(talk, PENDING_TIME)
+    assert talk.node.phase != ClusterState.RUNNING
 
 
 def test_a_storage_that_does_not_hear_that_it_is_left_behind() -> None:

@@ -7,6 +7,8 @@ process ends, and the next one finds what was committed (docs/design/databases.m
 import logging
 import time
 from contextlib import closing
+from copy import copy
+from functools import partial
 from hashlib import sha256
 from json import dumps
 
@@ -21,7 +23,8 @@ from ..sql import schema
 from ..sql.sql import SqlEngine
 from . import half_loaded, mysql_probe, mysql_snapshots, mysql_space
 from .mysql_dialect import COMMENT, MysqlDialect
-from .mysql_server import LOCK_TIMEOUT, PART, ROWS, Server, describe, parse
+from .mysql_locks import Retry
+from .mysql_server import IMPATIENT, LOCK_TIMEOUT, PART, ROWS, Server, describe, parse
 from .mysql_settings import check_kind, check_settings
 from .recent import Recent
 
@@ -120,6 +123,41 @@ class MysqlEngine(SqlEngine):
     def _harmless(self, error):
         return False
 
+    # -- locks of other programs --------------------------------------------------------------
+    def outlast_locks(self, wait):
+        self._server.execute(IMPATIENT)
+        self._server.on_locked = partial(self._outlast_lock, wait)
+        return True
+
+    def _outlast_lock(self, wait, last):
+        server = self._server
+        on_locked, server.on_locked = server.on_locked, None
+        try:
+            retry = Retry(server, schema.TABLES, last)
+            committed = self._as_committed()
+            wait(committed, partial(committed._attempt, retry))
+        except EngineError:
+            server.close()              # nobody may continue without the transaction
+            raise
+        finally:
+            server.on_locked = on_locked
+        return retry.result()
+
+    def _as_committed(self):
+        """Return an engine for reads, on the same connection, which has no open transaction."""
+        committed = copy(self)
+        SqlEngine.__init__(committed)
+        committed._changed, committed._recent = False, Recent()
+        committed._read_state()
+        # A transaction that was dropped since the last commit must not reappear.
+        committed._hidden.ranges.update(self._hidden.ranges)
+        return committed
+
+    def _attempt(self, retry):
+        if self._locks.number is not None:      # the lock may be that of a dump being loaded
+            self._server.execute(IS_CURRENT, (self._locks.number,))
+        return retry.attempt()
+
     # -- statements -------------------------------------------------------------------------
     def _execute(self, statement, values=()):
         return self._server.execute(statement.text, statement.of(values))
@@ -171,6 +209,7 @@ class MysqlEngine(SqlEngine):
 
     def _end(self):
         self._server.execute('COMMIT')
+        self._server.writes.clear()
 
     def _replaced(self, pending, keys):
         """With one question for many."""
@@ -292,6 +331,8 @@ class MysqlEngine(SqlEngine):
         """The server hears that somebody is here, too."""
         self._check_current()
         self._server.execute('DO 0')
+        if not self._changed:
+            self._server.writes.clear()
         self._space.maintain()
         return super().space()
 

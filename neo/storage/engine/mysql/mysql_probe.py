@@ -9,7 +9,7 @@ from collections.abc import Callable
 from ....protocol.limits import MiB
 from ..interface import EngineError
 from .mysql_dialect import COMMENT
-from .mysql_server import FULL, Address, Server, is_full
+from .mysql_server import FULL, IMPATIENT, Address, Server, is_full
 
 TABLE = 'probe'
 ENGINES = {'MariaDB': 'MyISAM', 'MySQL': 'CSV'}
@@ -34,6 +34,7 @@ def probe(address: Address, answered: Callable[[], None], size: int) -> int:
     except EngineError as error:
         raise NotConnected(str(error)) from error
     try:
+        server.execute(IMPATIENT)
         # Otherwise a server without that engine uses InnoDB.
         server.execute("SET SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION'")
         if server.execute('SELECT @@log_bin').fetchone()[0]:

@@ -44,6 +44,9 @@ ABSENT = {1040, 1053, 2002, 2003, 2005, 2006, 2013}
 TLS_ERROR = 2026
 NO_TLS = 'SSL is required, but the server does not support it'
 DENIED = {1044, 1142}                   # the second one if a right for tables is missing
+# A statement has waited too long for a lock, was in a deadlock, or was to wait for no time (MySQL).
+LOCKED = {1205, 1213, 3024}
+IMPATIENT = 'SET SESSION lock_wait_timeout = 1'
 # Errors of a full disk: the first one if there is no space for the undo log.  Others tell it with
 # the words of the system.
 FULL, SYSTEM_FULL = {14, 1021, 1114}, os.strerror(errno.ENOSPC)
@@ -64,6 +67,10 @@ SETTINGS = {            # the query, as in ?driver=pymysql&durable=no, and what 
     'probe': ('yes', 'no'), 'ssl-ca': None, 'ssl-cert': None, 'ssl-key': None}
 
 Address = namedtuple('Address', 'user password name socket host port settings')
+
+
+class TablesLocked(EngineError):
+    """Another program has locked the tables."""
 
 
 def parse(database):
@@ -126,6 +133,10 @@ def _code(error):
 
 def is_full(error):
     return _code(error) in FULL or SYSTEM_FULL in str(error)
+
+
+def is_locked(error):
+    return isinstance(error, TablesLocked) or _code(error) in LOCKED
 
 
 def _options(address, driver, timeout):
@@ -228,7 +239,10 @@ def _ask_pymysql(connection, text, count):
 class Server:
     """Connect, and wait up to `wait` seconds for a server that is not there yet.  `Error` is what
     the driver raises, `kind` MariaDB or MySQL, `packet` the bytes that it takes at once, `timeout`
-    the seconds that it may be silent.  `answered()` is called whenever it has answered."""
+    the seconds that it may be silent.  `answered()` is called whenever it has answered.
+
+    If there is an `on_locked(last)`, it is called when a statement has given up on a lock.  It
+    repeats the `writes`, and returns `last()`."""
 
     def __init__(self, address, wait=0, answered=lambda: None):
         self.name, self.wait = describe(address), wait
@@ -239,6 +253,8 @@ class Server:
         self.Error = driver.Error
         self._ask = _ask_mysqldb if driver.__name__ == 'MySQLdb' else _ask_pymysql
         self._texts, self._size, self.packet = [], 0, LEAST_PACKET
+        self.writes = []                # (text, values) of the open transaction
+        self.on_locked = None
         self._connection = self._connect(_options(address, driver, self.timeout),
                                          time.monotonic() + wait)
         try:
@@ -298,7 +314,7 @@ class Server:
 
     def explain(self, error):
         """The EngineError for what the driver or the system has raised."""
-        return EngineError('%s: %s%s%s' % (
+        return (TablesLocked if is_locked(error) else EngineError)('%s: %s%s%s' % (
             self.name, error.args[-1] if error.args else error,
             ' (it must exist, and the user needs all privileges on it)' * (_code(error) in DENIED),
             ' (the disk of the server is full)' * is_full(error)))
@@ -308,18 +324,33 @@ class Server:
         """What waits, then this.  Returns its Rows."""
         if self._connection is None:
             raise EngineError('%s is closed' % self.name)
-        self.write(text, values)
-        return self._send()
+        self._queue(text, values)
+        return self._send(text, values)
 
-    def _send(self):
+    def _send(self, last='DO 0', values=()):
         texts = self._texts
         self._texts, self._size = [], 0
-        rows = self._ask(self._connection, '; '.join(texts).encode('ascii'), len(texts))
+        try:
+            rows = self._ask(self._connection, '; '.join(texts).encode('ascii'), len(texts))
+        except self.Error as error:
+            if self.on_locked is None or not is_locked(error):
+                raise
+            return self.on_locked(lambda: self.execute(last, values))
         self._answered()
         return Rows(rows)
 
     def write(self, text, values=()):
         """Later, but before anything that is executed."""
+        self._queue(text, values)
+        self.writes.append((text, values))
+
+    def take_writes(self):
+        """Return the `writes`, and forget them, whether or not they were sent."""
+        writes, self.writes = self.writes, []
+        self._texts, self._size = [], 0
+        return writes
+
+    def _queue(self, text, values):
         text = _bind(text, values)
         if len(text) >= self.packet:
             raise EngineError('%s: cannot send %d MB in one packet: raise max_allowed_packet on'

@@ -18,8 +18,9 @@ from ..interface import FEWEST_ROWS, EngineError, Space
 from ..reserved_space import FILE_ROW, WORST_ROW
 from . import mysql_probe
 from .mysql_dialect import COMMENT
+from .mysql_locks import patiently
 from .mysql_probe import NotConnected, probe
-from .mysql_server import Address, Server
+from .mysql_server import IMPATIENT, Address, Server
 
 LOGGER = logging.getLogger(__name__)
 
@@ -356,13 +357,15 @@ def space_of(server: Server, address: Address, answered: Callable[[], None]) -> 
     disk = partial(_local, directory) if is_here else _reported(server)
     _drop_substitutes(server)
     found = server.execute(SIZE).fetchone()
-    size, execute = found[0] or 0 if found else 0, partial(_execute, address)
+    size = found[0] or 0 if found else 0
+    execute = partial(patiently, server, _execute, address)
     if disk is not None:
         return ServerReserve(name, disk, size, execute)
     why = '--database does not have ?probe=yes'
     if address.settings.get('probe') == 'yes':
         try:
-            return ProbedReserve(name, partial(probe, address, answered), size, execute)
+            return ProbedReserve(name, partial(patiently, server, probe, address, answered), size,
+                                 execute)
         except EngineError as error:
             why = str(error)
     LOGGER.warning('the free disk space on %s is unknown (%s). Monitor it: this storage exits'
@@ -374,6 +377,7 @@ def _execute(address: Address, *statements: str) -> Any:
     """Execute the statements on a separate connection."""
     server = Server(address)
     try:
+        server.execute(IMPATIENT)
         return [server.execute(statement) for statement in statements][-1]
     except server.Error as error:
         raise server.explain(error) from error

@@ -1,0 +1,55 @@
+"""A storage whose database is locked is left behind once others with its data prove that they can
+write.  A sign of life is not enough: their databases may be on the same server, and a storage
+notices a lock only when it writes."""
+from typing import Any
+
+from ..cluster.monitoring.problems import DATABASE_LOCKED
+from ..cluster.nodes.context import Context
+from ..cluster.nodes.node import Node, Peer, handles
+from ..protocol import limits
+from ..protocol.packets import DatabaseLocked, Error, MeasureDelay, Ping
+from ..protocol.types import NodeKind
+from .disconnections import can_leave_behind
+from .serving.parts import MasterWithServing
+
+
+def is_locked(storage: Peer) -> bool:
+    return any(problem.kind == DATABASE_LOCKED.name for problem in storage.data.problems)
+
+
+class WriteTest(Context):
+
+    def __init__(self, master: MasterWithServing, locked: Peer) -> None:
+        self._master, self._locked = master, locked
+        self._deadline = master.now + limits.DATABASE_LOCK_REPORT
+        self._writing: set[str] = set()
+
+    def answered(self, node: Node, peer: Peer, answer: Any) -> None:
+        master, locked = self._master, self._locked
+        # A storage that has waited for the same lock must not displace the other when that ends.
+        if master.now > self._deadline or is_locked(peer):
+            return
+        self._writing.add(peer.id)
+        is_waiting = master.members.joined.get(locked.id) is locked and is_locked(locked)
+        if is_waiting and can_leave_behind(master, locked, self._writing):
+            master.part(locked, 'its database is locked, and other storages have copies of its'
+                        ' partitions')
+
+    def refused(self, node: Node, peer: Peer, error: Error) -> None:
+        pass
+
+
+@handles(DatabaseLocked, sender=NodeKind.STORAGE)
+def database_locked(master: MasterWithServing, peer: Peer, packet: DatabaseLocked,
+                    request_id: int) -> None:
+    if not can_leave_behind(master, peer):
+        return
+    test = WriteTest(master, peer)
+    for other in master.members.storages.values():
+        if other is peer or is_locked(other):
+            continue
+        is_full = other.data.disk is not None and other.data.disk.full
+        if other.knows(MeasureDelay) and not is_full:
+            master.ask(other, MeasureDelay(syncs=True, is_suspect=False), test)
+        else:
+            master.ask(other, Ping(), test)

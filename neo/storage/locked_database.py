@@ -1,0 +1,254 @@
+"""What a storage does while another program has locked its database against writes
+(docs/design/databases.md, "A locked database").
+
+The engine is then in the middle of a call, and the storage in the middle of a turn.  So a stand-in
+receives the events.  It passes on those that need only the last commit and change no transaction,
+and holds back the others, in their order.
+"""
+import logging
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from ..cluster.monitoring.problems import DATABASE_LOCKED
+from ..cluster.nodes import events
+from ..cluster.nodes.node import Node, Peer
+from ..protocol import limits
+from ..protocol.packets import (ClusterStateChanged, ConfirmTerm, DatabaseLocked, Error,
+                                FindEarlier, Identify, ListObjects, ListRecords, ListSerials,
+                                ListTransactions, Load, LoadSome, Measure, NodesChanged,
+                                ObjectHistory, Ping, Store, TellActivity, TellVitals, Unlock, Vote)
+from ..protocol.types import ClusterState, ErrorCode, NodeKind, Severity
+from . import serve_clients
+from .engine.interface import Engine
+from .readers.shared import Admitted, Left
+
+DEFERRED = 'deferred'           # timer: the next call that had to wait for the database
+# Of clients.
+READS: tuple[Any, ...] = (Load, LoadSome, ObjectHistory, FindEarlier, ListTransactions, ListRecords,
+                          ListObjects, ListSerials, Measure)
+# Of masters.  MeasureDelay waits, so that its answer still means that the storage can write.
+QUESTIONS: tuple[Any, ...] = ConfirmTerm, TellActivity, TellVitals
+# These promise nothing about what is not yet committed.
+ANSWERS = {packet.Answer for packet in (*READS, *QUESTIONS, Identify, Ping)}
+NOT_FOUND = ErrorCode.NO_OBJECT, ErrorCode.NO_REVISION
+MOST_EVENTS = 100_000           # that are held back; the storage then falls silent
+MOST_BYTES = limits.MAX_FRAME   # of the writes that are held back; further ones are refused
+RECORD_OVERHEAD = 200           # bytes of memory, beside the data
+
+
+class AlreadyServed(Exception):
+    """Ends the handler of a read that met the lock, because the stand-in has taken that read."""
+
+
+class StandIn:
+    """Is driven in place of the storage `node`, from `begin` to `end`."""
+
+    background = ()
+    decides_late = True
+
+    def __init__(self, node: Any) -> None:
+        self._node = node
+        self.serves = False             # else it must not be driven, and the storage is silent
+        self._held: list[Any] = []
+        self._bytes = 0
+        self._report_at = 0.0
+        self._reading: tuple[Peer, Any, int] | None = None      # the read that is being handled
+        self._has_taken_read = False
+        self._deferred: deque[Callable[[], None]] = deque()
+        self._engine: Engine = node.engine
+        self._batch = events.Batch()    # of the interrupted turn
+
+    @property
+    def id(self) -> Any:
+        return self._node.id
+
+    # -- before a lock --------------------------------------------------------------------------
+    def watch_reads(self) -> None:
+        """Note which read is being handled: it carries buffered writes, so it may meet the lock."""
+        codes = {packet.code for packet in READS}
+        handlers = self._node.handlers = dict(self._node.handlers)
+        for (code, kind, phase), handler in handlers.items():
+            if code in codes and kind == NodeKind.CLIENT:
+                handlers[code, kind, phase] = partial(self._read, handler)
+
+    def _read(self, handler: Callable[..., None], node: Any, peer: Peer, packet: Any,
+              request_id: int) -> None:
+        self._reading = peer, packet, request_id
+        try:
+            handler(node, peer, packet, request_id)
+        except AlreadyServed:
+            pass
+        finally:
+            self._reading = None
+
+    # -- the beginning and the end --------------------------------------------------------------
+    def begin(self, now: float, committed: Engine) -> None:
+        """Take over.  `committed` reads the last commit."""
+        node = self._node
+        node.now = now
+        node.is_blocked = True
+        node.engine = committed
+        self._batch = node.batch
+        node.batch = events.Batch()
+        # No client can know of a transaction whose lock is not committed here.
+        node.transactions.conceal_only({it.ttid for it in committed.locked()})
+        node.conditions.report(DATABASE_LOCKED.name, [DATABASE_LOCKED.problem(Severity.CRITICAL)])
+        self._report_at = now + limits.DATABASE_LOCK_REPORT
+        self.serves = self._may_be_needed()
+        self._has_taken_read = False
+        if not self.serves:
+            return
+        for batch in node.committing, self._batch:
+            if batch is not None:
+                self._release_answers(batch)
+        for ttid in list(node.parked):
+            serve_clients.unpark(node, ttid)
+        if self._reading is not None:
+            node.take_later(*self._reading)
+            self._has_taken_read = True
+
+    def _may_be_needed(self) -> bool:
+        """An older primary continues without a storage only if that is silent."""
+        node = self._node
+        if node.phase != ClusterState.RUNNING or node.master is None or not node.readable:
+            return False
+        return node.master.knows(DatabaseLocked) or (node.id,) in node.table.readable
+
+    def _release_answers(self, batch: events.Batch) -> None:
+        """Send the answers that wait for the commit only because they share its turn."""
+        self._node.batch.effects += filter(_needs_no_commit, batch.effects)
+        batch.effects[:] = [effect for effect in batch.effects if not _needs_no_commit(effect)]
+
+    def report(self, now: float) -> None:
+        """Remind the primary, which continues without this storage once others can."""
+        node = self._node
+        node.now = now
+        if now >= self._report_at:
+            self._report_at = now + limits.DATABASE_LOCK_REPORT
+            node.send(node.master, DatabaseLocked())
+
+    def end(self, now: float) -> list[Any]:
+        """Let the interrupted turn continue, and return the events that were held back."""
+        node = self._node
+        node.now = now
+        node.is_blocked = False
+        node.engine = self._engine
+        node.transactions.conceal_all()
+        self._batch.effects += node.batch.effects
+        node.batch = self._batch
+        self._batch = events.Batch()
+        node.conditions.report(DATABASE_LOCKED.name, [])
+        held = self._held
+        self._held = []
+        self._bytes = 0
+        return held
+
+    def end_read(self) -> None:
+        """Call this last, from within the engine."""
+        if self._has_taken_read:
+            raise AlreadyServed
+
+    def defer(self, function: Callable[[], None]) -> None:
+        """Call `function` once the events that were held back so far are handled."""
+        self._deferred.append(function)
+        self._held.append(events.TimerFired(DEFERRED))
+
+    def call_deferred(self) -> None:
+        self._deferred.popleft()()
+
+    # -- as a node ------------------------------------------------------------------------------
+    def step(self, now: float, event: Any) -> None:
+        node = self._node
+        node.now = now
+        if self.serves and self._is_harmless(event):
+            node.step(now, event)
+        elif self.serves and type(event) is events.Received:
+            self._hold_packet(event)
+        else:
+            self._hold(event)
+
+    def ready(self) -> events.Batch:
+        batch: events.Batch = Node.ready(self._node)
+        return batch
+
+    def commit(self) -> None:
+        raise AssertionError('the database is locked')
+
+    def _is_harmless(self, event: Any) -> bool:
+        kind = type(event)
+        if kind in (events.Accepted, events.Progress):
+            return True
+        peer = self._node.peers.get(getattr(event, 'connection', None))
+        if peer is None:
+            return False                # a timer, or a connection that is still held back
+        packet = getattr(event, 'packet', None)
+        if not peer.identified:
+            is_storage = type(packet) is Identify and packet.kind != NodeKind.CLIENT
+            return not (peer.outgoing or is_storage)
+        if type(packet) is Ping:
+            return True
+        if peer.kind == NodeKind.CLIENT:
+            # Background scans are paced by timers.
+            return type(packet) in READS and not getattr(packet, 'background', False)
+        return peer.kind == NodeKind.MASTER and type(packet) in QUESTIONS
+
+    def _hold_packet(self, event: Any) -> None:
+        node, packet = self._node, event.packet
+        peer = node.peers.get(event.connection)
+        if peer is node.master:
+            self._preview(packet)
+        elif type(packet) in (Store, Vote) and peer is not None:
+            if self._bytes >= MOST_BYTES:
+                node.send(peer, Error(ErrorCode.RETRY, 'its database is locked, and too many'
+                                      ' writes are waiting'), event.request_id)
+                return
+            self._bytes += _size(packet)
+        self._hold(event)
+
+    def _preview(self, packet: Any) -> None:
+        """Take from a packet of the primary what reads depend on.  It is handled again later."""
+        node = self._node
+        if type(packet) is Unlock:
+            node.transactions.reveal(packet.ttid)
+            serve_clients.unpark(node, packet.ttid)
+        elif type(packet) is NodesChanged:
+            # Clients that leave are removed only afterwards.
+            if len(node.clients) + len(packet.nodes) <= limits.MAX_ANNOUNCED:
+                serve_clients.announce_all(node, packet.nodes)
+                serve_clients.admit_waiting(node)
+        elif type(packet) is ClusterStateChanged and packet.state != ClusterState.RUNNING:
+            self._fall_silent('the cluster is not running')
+
+    def _hold(self, event: Any) -> None:
+        self._held.append(event)
+        if not self.serves:
+            return
+        if type(event) is events.Closed and event.connection == self._node.master.connection:
+            self._fall_silent('the connection to the master was lost')
+        elif len(self._held) >= MOST_EVENTS:
+            self._fall_silent('too many requests are waiting')
+
+    def _fall_silent(self, reason: str) -> None:
+        self.serves = False
+        self._node.log('serving nothing until the database is unlocked: %s', reason,
+                       level=logging.WARNING)
+
+
+def _needs_no_commit(effect: Any) -> bool:
+    kind = type(effect)
+    if kind is events.Send:
+        packet = effect.packet
+        return type(packet) in ANSWERS or type(packet) is Error and packet.error in NOT_FOUND
+    if kind is events.Publish:
+        return type(effect.change) in (Admitted, Left)
+    return kind in (events.Raise, events.Later)
+
+
+def _size(packet: Any) -> int:
+    size = RECORD_OVERHEAD * (len(packet.records) + len(packet.checks))
+    size += sum([len(record.data or b'') for record in packet.records])
+    for it in packet.transactions if type(packet) is Vote else ():
+        size += len(it.user) + len(it.description) + len(it.extension) + 8 * len(it.oids)
+    return size

@@ -1,0 +1,116 @@
+"""What a storage does while its commit waits for a lock on the database."""
+from collections.abc import Iterator
+from contextlib import contextmanager
+from copy import deepcopy
+from typing import Any
+
+import pytest
+
+from ...cluster.nodes import events
+from ...cluster.nodes.turn import carry_out
+from ...protocol import limits
+from ...protocol.packets import (ConfirmTerm, DatabaseLocked, Identify, Load, Lock, MeasureDelay,
+                                 Store, Vote)
+from ...protocol.types import MAX_ID, Cell, CellState, ErrorCode
+from ...protocol.versions import NEO_2_6
+from ...storage.locked_database import MOST_BYTES, MOST_EVENTS
+from .script import ROWS, TTID, record, table
+
+
+@contextmanager
+def locked(script: Any, *others: Any) -> Iterator[Any]:
+    """Object 1 has tid 100, and the commit of its tid 300 waits, in a turn with `others`."""
+    node, stand_in = script.node, script.node.stand_in
+    script.a.voted(TTID + 9, record(1, 100))
+    node.commit()
+    committed = deepcopy(script.engine)
+    for event in events.Received(script.m.connection, Lock(TTID + 9, 300, 300, ROWS), 99), *others:
+        node.step(script.now, event)
+    batch = node.ready()
+    stand_in.begin(script.now, committed)
+    script.node = stand_in
+    script.step()
+    yield stand_in
+    assert not script.m.answer_to(99)
+    script.node = node
+    held = stand_in.end(script.now)
+    carry_out(batch, node.commit, script._do)
+    assert type(script.m.answer_to(99)) is Lock.Answer
+    script.step(*held)
+
+
+@pytest.fixture
+def script(script: Any) -> Any:
+    script.commit(script.a, script.m, TTID, 100, record(1), record(2))
+    return script
+
+
+def test_reads_continue_and_writes_wait(script: Any) -> None:
+    with locked(script):
+        vote = script.b.vote(TTID + 1, record(2, 100))
+        probe = script.m.say(MeasureDelay(False, False))
+        assert script.b.load(1, MAX_ID).tid == 100
+        assert script.m.ask(ConfirmTerm(1)).values() == (True,)
+        assert not script.b.answer_to(vote) and not script.m.answer_to(probe)
+    assert type(script.b.answer_to(vote)) is Vote.Answer and script.m.answer_to(probe)
+    assert script.b.load(1, MAX_ID) is None     # until it is unlocked
+
+
+def test_reads_of_the_same_turn_are_answered(script: Any) -> None:
+    reads = [events.Received(script.b.connection, Load(oid, MAX_ID), oid) for oid in (1, 2, 3)]
+    with locked(script, *reads):
+        assert script.b.answer_to(1).tid == script.b.answer_to(2).tid == 100
+        assert script.b.answer_to(3).error == ErrorCode.NO_OBJECT
+    assert script.b.quiet()
+
+
+def test_an_earlier_commit_is_shown_once_it_is_acknowledged(script: Any) -> None:
+    script.b.voted(TTID + 1, record(2, 100))
+    script.m.lock(TTID + 1, 200)
+    with locked(script):
+        load = script.b.say(Load(2, 201))
+        assert not script.b.answer_to(load)
+        script.m.unlock(TTID + 1)
+        assert script.b.answer_to(load).tid == 200
+    script.m.unlock(TTID + 9)
+    assert script.nothing_left()
+
+
+def test_clients_come_and_go(script: Any) -> None:
+    script.b.store(TTID + 1, record(2, 100))
+    with locked(script):
+        script.announce('C3', 'C4')
+        again, new, gone = map(script.knock, ('C2', 'C3', 'C4'))
+        for client in again, new, gone:
+            assert client.take(Identify.Answer) and client.load(2).tid == 100
+        script.announce(removed=('C4',))
+        vote = again.vote(TTID + 2, record(2, 100))
+    assert type(again.answer_to(vote)) is Vote.Answer
+    assert new.open and not gone.open and not script.b.open
+
+
+def test_the_primary_is_reminded(script: Any) -> None:
+    with locked(script) as stand_in:
+        for seconds in 0, limits.DATABASE_LOCK_REPORT:
+            stand_in.report(script.now + seconds)
+            script.act()
+            assert script.m.hears(DatabaseLocked) == bool(seconds)
+
+
+@pytest.mark.parametrize('others', [(), (Cell('S2', CellState.UP_TO_DATE),)])
+def test_under_an_older_primary_only_the_last_copy_serves(script: Any, others: Any) -> None:
+    cells = table(1, 2)
+    script.write_table(script.m, cells._replace(rows=[(*row, *others) for row in cells.rows]))
+    script.step(events.Speaks(script.m.connection, NEO_2_6))
+    with locked(script) as stand_in:
+        assert stand_in.serves == (not others)
+
+
+def test_what_is_held_back_is_bounded(script: Any) -> None:
+    store = Store(TTID + 1, [record(3, data=bytes(MOST_BYTES // 64))], ())
+    with locked(script) as stand_in:
+        script.step(*[events.Received(script.b.connection, store, 100 + it) for it in range(65)])
+        assert script.b.answer_to(164).error == ErrorCode.RETRY and script.b.quiet()
+        assert stand_in.serves
+        script.step(*[events.Closed(0, 'test')] * MOST_EVENTS)
+        assert not stand_in.serves
