@@ -215,7 +215,9 @@ class StandIn:
             serve_clients.unpark(node, packet.ttid)
         elif type(packet) is NodesChanged:
             # Clients that leave are removed only afterwards.
-            if len(node.clients) + len(packet.nodes) <= limits.MAX_ANNOUNCED:
+            if len(node.clients) + len(packet.nodes) > limits.MAX_ANNOUNCED:
+                self._fall_silent('too many clients have connected')
+            else:
                 serve_clients.announce_all(node, packet.nodes)
                 serve_clients.admit_waiting(node)
         elif type(packet) is ClusterStateChanged and packet.state != ClusterState.RUNNING:
