@@ -1,6 +1,8 @@
 """A storage whose database is locked is left behind once others with its data prove that they can
 write.  A sign of life is not enough: their databases may be on the same server, and a storage
 notices a lock only when it writes."""
+from collections.abc import Callable, Collection
+from functools import partial
 from typing import Any
 
 from ..cluster.monitoring.problems import DATABASE_LOCKED
@@ -10,6 +12,7 @@ from ..protocol import limits
 from ..protocol.packets import DatabaseLocked, Error, MeasureDelay, Ping
 from ..protocol.types import NodeKind
 from .disconnections import can_leave_behind
+from .members import Members
 from .serving.parts import MasterWithServing
 
 
@@ -18,22 +21,24 @@ def is_locked(storage: Peer) -> bool:
 
 
 class WriteTest(Context):
+    """`suffice(ids)` returns whether these storages can continue without the `locked` one."""
 
-    def __init__(self, master: MasterWithServing, locked: Peer) -> None:
-        self._master, self._locked = master, locked
-        self._deadline = master.now + limits.DATABASE_LOCK_REPORT
+    def __init__(self, now: float, members: Members, locked: Peer,
+                 suffice: Callable[[Collection[str]], bool]) -> None:
+        self._members, self._locked, self._suffice = members, locked, suffice
+        self._deadline = now + limits.DATABASE_LOCK_REPORT
         self._writing: set[str] = set()
 
     def answered(self, node: Node, peer: Peer, answer: Any) -> None:
-        master, locked = self._master, self._locked
+        locked = self._locked
         # A storage that has waited for the same lock must not displace the other when that ends.
-        if master.now > self._deadline or is_locked(peer):
+        if node.now > self._deadline or is_locked(peer):
             return
         self._writing.add(peer.id)
-        is_waiting = master.members.joined.get(locked.id) is locked and is_locked(locked)
-        if is_waiting and can_leave_behind(master, locked, self._writing):
-            master.part(locked, 'its database is locked, and other storages have copies of its'
-                        ' partitions')
+        is_waiting = self._members.joined.get(locked.id) is locked and is_locked(locked)
+        if is_waiting and self._suffice(self._writing):
+            node.part(locked, 'its database is locked, and other storages have copies of its'
+                      ' partitions')
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
         pass
@@ -44,7 +49,7 @@ def database_locked(master: MasterWithServing, peer: Peer, packet: DatabaseLocke
                     request_id: int) -> None:
     if not can_leave_behind(master, peer):
         return
-    test = WriteTest(master, peer)
+    test = WriteTest(master.now, master.members, peer, partial(can_leave_behind, master, peer))
     for other in master.members.storages.values():
         if other is peer or is_locked(other):
             continue

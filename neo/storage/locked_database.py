@@ -20,7 +20,8 @@ from ..protocol.packets import (ClusterStateChanged, ConfirmTerm, DatabaseLocked
                                 ListTransactions, Load, LoadSome, Measure, NodesChanged,
                                 ObjectHistory, Ping, Store, TellActivity, TellVitals, Unlock, Vote)
 from ..protocol.types import ClusterState, ErrorCode, NodeKind, Severity
-from . import serve_clients
+from .commit.transactions import Transactions
+from .conditions import Conditions
 from .engine.interface import Engine
 from .readers.shared import Admitted, Left
 
@@ -43,13 +44,17 @@ class AlreadyServed(Exception):
 
 
 class StandIn:
-    """Is driven in place of the storage `node`, from `begin` to `end`."""
+    """Is driven in place of the storage `node`, from `begin` to `end`.  `unpark(ttid)` repeats the
+    reads that wait for a transaction, and `admit(infos)` accepts the clients among these nodes."""
 
     background = ()
     decides_late = True
 
-    def __init__(self, node: Any) -> None:
-        self._node = node
+    def __init__(self, node: Any, transactions: Transactions, conditions: Conditions,
+                 unpark: Callable[[int], None], admit: Callable[[Any], None]) -> None:
+        self._node, self._transactions, self._conditions = node, transactions, conditions
+        self._unpark, self._admit = unpark, admit
+        self.committing: events.Batch | None = None     # while it waits for the engine's commit
         self.serves = False             # else it must not be driven, and the storage is silent
         self._held: list[Any] = []
         self._bytes = 0
@@ -93,18 +98,18 @@ class StandIn:
         self._batch = node.batch
         node.batch = events.Batch()
         # No client can know of a transaction whose lock is not committed here.
-        node.transactions.conceal_only({it.ttid for it in committed.locked()})
-        node.conditions.report(DATABASE_LOCKED.name, [DATABASE_LOCKED.problem(Severity.CRITICAL)])
+        self._transactions.conceal_only({it.ttid for it in committed.locked()})
+        self._conditions.report(DATABASE_LOCKED.name, [DATABASE_LOCKED.problem(Severity.CRITICAL)])
         self._report_at = now + limits.DATABASE_LOCK_REPORT
         self.serves = self._may_be_needed()
         self._has_taken_read = False
         if not self.serves:
             return
-        for batch in node.committing, self._batch:
+        for batch in self.committing, self._batch:
             if batch is not None:
                 self._release_answers(batch)
         for ttid in list(node.parked):
-            serve_clients.unpark(node, ttid)
+            self._unpark(ttid)
         if self._reading is not None:
             node.take_later(*self._reading)
             self._has_taken_read = True
@@ -135,11 +140,11 @@ class StandIn:
         node.now = now
         node.is_blocked = False
         node.engine = self._engine
-        node.transactions.conceal_all()
+        self._transactions.conceal_all()
         self._batch.effects += node.batch.effects
         node.batch = self._batch
         self._batch = events.Batch()
-        node.conditions.report(DATABASE_LOCKED.name, [])
+        self._conditions.report(DATABASE_LOCKED.name, [])
         held = self._held
         self._held = []
         self._bytes = 0
@@ -211,15 +216,14 @@ class StandIn:
         """Take from a packet of the primary what reads depend on.  It is handled again later."""
         node = self._node
         if type(packet) is Unlock:
-            node.transactions.reveal(packet.ttid)
-            serve_clients.unpark(node, packet.ttid)
+            self._transactions.reveal(packet.ttid)
+            self._unpark(packet.ttid)
         elif type(packet) is NodesChanged:
             # Clients that leave are removed only afterwards.
             if len(node.clients) + len(packet.nodes) > limits.MAX_ANNOUNCED:
                 self._fall_silent('too many clients have connected')
             else:
-                serve_clients.announce_all(node, packet.nodes)
-                serve_clients.admit_waiting(node)
+                self._admit(packet.nodes)
         elif type(packet) is ClusterStateChanged and packet.state != ClusterState.RUNNING:
             self._fall_silent('the cluster is not running')
 

@@ -70,7 +70,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
         self.last_announced = 0         # number of the last client announced in this term
         self.draining = False           # the cluster is about to stop: no transactions begin
         self.drain_request = None       # request id of Drain, until it is answered
-        self.committing = None          # the Batch that waits for the engine's commit
 
         # Each part gets the earlier parts that it needs, and reaches later ones by a callback.
         self.masters = Masters(masters, () if resets_masters else remembered(self, masters))
@@ -115,7 +114,8 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             scanned=lambda: self.throttle.seconds + self.scans.seconds)
         self.orderly_stop = orderly_stop.OrderlyStop(self)
 
-        self.stand_in = StandIn(self)
+        self.stand_in = StandIn(self, transactions, conditions, admit=self._admit,
+                                unpark=lambda ttid: serve_clients.unpark(self, ttid))
 
         self._timers = {
             SPACE: self._watch_space, LEFTOVERS: self.cleanup.next_pass, REPAIR: self.repair.timer,
@@ -129,6 +129,10 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
     def _release(self, client, ttids):
         serve_clients.end_transactions(self, client, ttids)
         serve_clients.tell(self)
+
+    def _admit(self, infos):
+        serve_clients.announce_all(self, infos)
+        serve_clients.admit_waiting(self)
 
     def _expire_leases(self):
         self.leases.expire()
@@ -286,7 +290,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self.workload.turn_ends()
         batch = super().ready()
         if batch.commit:
-            self.committing = batch
+            self.stand_in.committing = batch
         return batch
 
     def before_end(self):
@@ -312,7 +316,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self.stopwatch.commit()
         else:
             self.readers.commit(self.stopwatch.commit)
-        self.committing = None
+        self.stand_in.committing = None
 
     def _watch_space(self):
         self.space.refresh()
