@@ -60,9 +60,12 @@ def test_a_dead_admin_node_does_not_move_with_the_primary() -> None:
 
 def test_the_late_greeting_of_a_dead_admin_node_leaves_no_trace() -> None:
     master = joined('db1', (A, 'db2', '10.0.0.2', ''))
-    master.step(1e9, events.Accepted(2, ('10.0.0.2', 40001)))
-    master.step(1e9, events.Received(2, Identify(
-        A, None, b'2' * 16, 'test', None, None, 0, '', Address('db2', 1), 1e9, '', ''), 1))
+    master.step(1e9, events.Closed(1, 'closed by the other side'))
+    for number in 3, 2:                 # it was restarted twice
+        master.step(1e9, events.Accepted(number, ('10.0.0.2', 40000)))
+        master.step(1e9, events.Received(number, Identify(
+            A, None, bytes([number]) * 16, 'test', None, None, 0, '', Address('db2', 1), 1e9, '',
+            ''), 1))
     assert len(master.members.admins) == 2
     master.step(1e9, events.Closed(2, 'closed by the other side'))
     assert not master.roster.absent()

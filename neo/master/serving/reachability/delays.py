@@ -8,6 +8,7 @@ node has kept others waiting, multiplied by MEMORY.
 from collections import deque
 from enum import Enum
 from math import exp, inf
+from statistics import median
 from typing import NamedTuple
 
 from ....protocol import limits
@@ -142,8 +143,8 @@ class Delays:
         stalls.append(stall)
         if len(stalls) < RECURRING:
             return False
-        # Without the longest: one long pause between two hiccups is no pattern.
-        stalled = sum(sorted(each.seconds for each in stalls)[:-1])
+        # Not the mean: one long pause between two hiccups is no pattern.
+        stalled = median(each.seconds for each in stalls) * (RECURRING - 1)
         return stalled >= RECURRING_SHARE * (stall.end - stalls[0].end)
 
     def committed(self, now: float, seconds: float) -> None:
@@ -196,6 +197,10 @@ class Delays:
     def is_acute(self, now: float) -> bool:
         """Return whether it has kept callers waiting so recently that acting on it would help."""
         return now - self.last_late < ACUTE or self._stalls_by_flapping(now)
+
+    def has_stalled_twice(self, now: float) -> bool:
+        """Return whether its stalls may be about to count as recurring."""
+        return sum(now - stall.end < 2 * MEMORY for stall in self._stalls) > 1
 
     def is_unusual(self) -> bool:
         """Return whether the recent delays are known to be well above the usual ones."""

@@ -83,6 +83,7 @@ class PlannedStops:
     def stops_now(self, storage: Peer) -> None:
         """Note that this storage exits on request, so that nobody waits for it."""
         self._stopped[storage.id] = storage
+        self._expected.pop(storage.id, None)
 
     def _may_catch_up(self, id: str) -> bool:
         """Return whether it is connected, or was just now: a sick storage often reconnects."""

@@ -113,7 +113,8 @@ class SlowStorages:
         limit = max(HEALTHY / 2, max(probes.of(id).charge(now) for id in ids) / UNUSUAL)
         others = [id for id in self._tables.newest.readers() if id not in ids]
         for id in *others, self._node.id:
-            if probes.of(id).charge(now) > limit or probes.is_overdue(id):
+            delays = probes.of(id)
+            if delays.charge(now) > limit or delays.has_stalled_twice(now) or probes.is_overdue(id):
                 return IN_DOUBT
         return ''
 
