@@ -2,7 +2,8 @@
 from typing import Any
 
 from neo.protocol import packets
-from neo.protocol.types import NO_PACK, ClusterState, Imported, Incomplete, Lag, RowTid, Upstream
+from neo.protocol.types import (NO_PACK, ClusterState, Imported, Incomplete, Lag, Pack, RowTid,
+                                Upstream)
 
 from .conversation import grant
 from .timed import Timed
@@ -66,6 +67,11 @@ class Branching(Timed):
     def copy(self, tid: int) -> None:
         self._appoint()
         self.write(imposed=(Imported(tid, (0,)),))
+
+    def upstream_pack(self, pack: Pack, keep: int | None = None) -> packets.SetUpstream:
+        """Appoint the client as the follower, and return its request for this pack."""
+        self._appoint()
+        return packets.SetUpstream(PARIS, self.last, keep, pack, '')
 
     def _appoint(self) -> None:
         assert self.ask(self.client, packets.Follow(Lag(0, 0, False, ''))).appointed

@@ -30,13 +30,16 @@ class Procedure:
     """A cluster with three copies of two partitions, and the transactions `first` and `last`."""
 
     seconds = 4                 # that an obstacle lasts: longer than the procedure takes
+    copies = 3
 
     def __init__(self) -> None:
-        self.talk = Conversation(autostart=3, replicas=2, partitions=2, amounts=SHORT_WAITS)
+        self.talk = Conversation(autostart=self.copies, replicas=self.copies - 1, partitions=2,
+                                 amounts=SHORT_WAITS)
         self.tables = self.talk.node.tables
         self.withheld: set[tuple[Party, type]] = set()      # these packets are not answered yet
         self.snapshots: dict[Party, int] = {}
-        self.storages = [self.connect_storage('disk%d' % number) for number in (1, 2, 3)]
+        self.storages = [self.connect_storage('disk%d' % number)
+                         for number in range(1, self.copies + 1)]
         self.answer_all()
         self.admin, self.client = self.talk.admin(), self.talk.client()
         self.first, self.last = self.commit(), self.commit()

@@ -4,12 +4,17 @@ from collections.abc import Callable
 import pytest
 
 from neo.master.serving.reachability.delay_probes import DelayProbes
-from neo.master.serving.reachability.delays import Delays, Excuses
+from neo.master.serving.reachability.delays import HEALTHY, LONGEST_STALL, Delays, Excuses
 from neo.master.serving.reachability.exclusions import Exclusions
-from neo.master.serving.reachability.slow_storages import IN_DOUBT, UNHEALTHY_COPIES, SlowStorages
-from neo.protocol.limits import REACHABLE_FOR
-from neo.protocol.packets import ConditionChanged, FoundBroken, MeasureDelay
+from neo.master.serving.reachability.slow_storages import (AS_USUAL, IN_DOUBT, NO_QUORUM,
+                                                           NO_REPLICA, OLDER_RELEASE,
+                                                           SEVERAL_MACHINES, TURNED_OFF,
+                                                           UNHEALTHY_COPIES, USUAL, SlowStorages,
+                                                           set_bypasses_slow)
+from neo.protocol.limits import DELAY_FLOOR, PEER_TIMEOUT, REACHABLE_FOR
+from neo.protocol.packets import ConditionChanged, FoundBroken, MeasureDelay, SetReplicas
 from neo.protocol.types import MAX_TID, DiskShortage, Dispute
+from neo.protocol.versions import NEO_2_5
 
 from .conversation import Desk, write_all
 
@@ -71,13 +76,106 @@ def is_slow_too(desk: Desk) -> None:
     stall(desk.talk.node.delays.of('S2'), desk.talk.now, 3)
 
 
+def is_silent(desk: Desk) -> None:
+    desk.talk.node.members.storages['S2'].silent = True
+
+
+def is_unreachable(desk: Desk) -> None:
+    desk.talk.node.members.storages['S2'].data.unreachable = True
+
+
+def is_refused(desk: Desk) -> None:
+    desk.talk.node.members.refused['S2'] = 'its certificate has expired'
+
+
 @pytest.mark.parametrize('trouble', [lacks_records, lacks_files, is_full, found_corrupt,
-                                     is_disputed, is_away, is_slow_too])
+                                     is_disputed, is_away, is_slow_too, is_silent, is_unreachable,
+                                     is_refused])
 def test_every_other_copy_must_be_healthy(trouble: Callable[[Desk], None]) -> None:
     desk = mirrored()
     assert not rules_of(desk).why_not_continue(SLOW)
     trouble(desk)
     assert rules_of(desk).why_not_continue(SLOW) == UNHEALTHY_COPIES
+
+
+def test_the_policy_can_be_turned_off_and_on_again() -> None:
+    desk = mirrored()
+    set_bypasses_slow(desk.talk.node.notes, False)
+    assert rules_of(desk).why_not_continue(SLOW) == TURNED_OFF
+    set_bypasses_slow(desk.talk.node.notes, True)
+    assert not rules_of(desk).why_not_continue(SLOW)
+
+
+def test_a_disk_that_is_only_nearly_full_is_healthy() -> None:
+    desk = mirrored()
+    desk.storages[1].say(ConditionChanged('little space', disk=DiskShortage(False, 'little space')))
+    assert not rules_of(desk).why_not_continue(SLOW)
+
+
+def test_the_last_readable_copy_of_a_partition_is_not_bypassed() -> None:
+    desk = Desk(2, replicas=1, partitions=2)
+    desk.talk.node.tables.outdate([(1, 'S2')])
+    assert rules_of(desk).why_not_continue(SLOW) == NO_REPLICA
+
+
+def test_a_surplus_copy_is_no_replica() -> None:
+    desk = mirrored(2)
+    desk.order(SetReplicas(0))
+    assert rules_of(desk).why_not_continue(SLOW) == NO_REPLICA
+
+
+def test_no_storage_is_bypassed_during_a_rolling_upgrade() -> None:
+    desk = mirrored()
+    desk.talk.storage(version=NEO_2_5)
+    assert rules_of(desk).why_not_continue(SLOW) == OLDER_RELEASE
+
+
+@pytest.mark.parametrize('masters, why', [(['M1', 'M2'], ''), (['M1', 'M2', 'M3'], NO_QUORUM)])
+def test_healthy_voters_must_be_a_majority_of_the_others(masters: list[str], why: str) -> None:
+    """Only M1 and S2 are healthy: the other masters are away."""
+    desk = mirrored(2)
+    tables = desk.talk.node.tables
+    tables.write(tables.newest.with_masters(masters))
+    assert rules_of(desk).why_not_continue(SLOW) == why
+
+
+@pytest.mark.parametrize('machine, why', [('db1', ''), ('db2', SEVERAL_MACHINES)])
+def test_all_slow_storages_must_be_on_one_machine(machine: str, why: str) -> None:
+    desk = mirrored()
+    for id in 'S1', 'S2':
+        stall(desk.talk.node.delays.of(id), desk.talk.now, 3)
+    assert rules_of(desk).why_not_begin(['S1', 'S2'], {'S1': 'db1', 'S2': machine}) == why
+
+
+def test_a_disk_that_was_always_slow_is_not_bypassed_unless_it_already_is() -> None:
+    desk = mirrored()
+    probes = desk.talk.node.delays
+    machines = {'S1': 'db1', 'S2': 'db1'}
+    for id in machines:
+        stall(probes.of(id), desk.talk.now, 3)
+    probes.of('S1').usual = 1.0
+    assert rules_of(desk).why_not_begin(['S1', 'S2'], machines) == AS_USUAL
+    probes.bypassed = SLOW
+    assert not rules_of(desk).why_not_begin(['S1', 'S2'], machines)
+
+
+def test_no_bypass_begins_while_another_node_has_recurring_stalls_too() -> None:
+    desk = mirrored()
+    probes, now = desk.talk.node.delays, desk.talk.now
+    stall(probes.of('S1'), now, 4)
+    for seconds_ago in 25, 15:
+        stall(probes.of('S2'), now - seconds_ago, 1)
+    assert probes.of('S2').charge(now) < HEALTHY
+    assert rules_of(desk).why_not_begin(SLOW, {}) == IN_DOUBT
+
+
+def test_another_node_may_have_a_third_of_the_charge() -> None:
+    desk = mirrored()
+    probes, now = desk.talk.node.delays, desk.talk.now
+    stall(probes.of('S1'), now, 3)
+    stall(probes.of('S2'), now, 1)
+    assert probes.of('S1').charge(now) == 3 * probes.of('S2').charge(now) == 3 * LONGEST_STALL
+    assert not rules_of(desk).why_not_begin(SLOW, {})
 
 
 @pytest.mark.parametrize('other', ['M1', 'S2'])
@@ -89,6 +187,50 @@ def test_no_bypass_begins_while_another_node_is_becoming_slow(other: str) -> Non
     stall(probes.of(other), now, 2)
     assert not probes.of(other).is_slow(now)
     assert rules_of(desk).why_not_begin(SLOW, {}) == IN_DOUBT
+
+
+@pytest.mark.parametrize('late, suspects', [(HEALTHY / 4, []), (HEALTHY / 2, SLOW)])
+def test_a_storage_is_a_suspect_long_before_it_is_slow(late: float, suspects: list[str]) -> None:
+    desk = mirrored()
+    delays = desk.talk.node.delays.of('S1')
+    delays.round_trip = 0.0
+    delays.answered(desk.talk.now, DELAY_FLOOR + late, Excuses())
+    assert rules_of(desk).suspects() == suspects
+    assert not rules_of(desk).stalling()
+
+
+def test_a_flapping_storage_is_a_suspect_after_its_charge_has_faded() -> None:
+    desk = mirrored()
+    delays, now = desk.talk.node.delays.of('S1'), desk.talk.now
+    for seconds_ago in 200, 100:
+        delays.lost(now - seconds_ago, waited=2, is_planned=False)
+    assert rules_of(desk).suspects() == rules_of(desk).stalling() == SLOW
+
+
+def test_a_slow_storage_without_cells_delays_no_commit() -> None:
+    desk = mirrored()
+    stall(desk.talk.node.delays.of(desk.newcomer().id), desk.talk.now, 3)
+    assert rules_of(desk).suspects() == rules_of(desk).stalling() == []
+
+
+def test_the_usual_delay_is_noted_again_once_it_has_more_than_doubled() -> None:
+    desk = mirrored()
+    node, rules = desk.talk.node, rules_of(desk)
+    node.delays.of('S2').usual = .001
+    node.delays.of('S3').usual = None
+    node.delays.of(desk.newcomer().id).usual = .01      # it does not belong to the cluster
+    for usual, noted in (.01, 10_000), (.02, 10_000), (.03, 30_000), (.01, 10_000):
+        node.delays.of('S1').usual = usual
+        rules.note_usual_delays()
+        assert node.notes.records(USUAL, 1, 1) == [(('S2',), (1000,)), (('S1',), (noted,))]
+
+
+def test_the_next_primary_adopts_only_plausible_usual_delays() -> None:
+    desk = mirrored()
+    node = desk.talk.node
+    node.notes.put(USUAL, 10_000, int(PEER_TIMEOUT * 1e6), 10_000, texts=('S1', 'S2', 'S9'))
+    rules_of(desk)
+    assert [node.delays.of(id).usual for id in ('S1', 'S2', 'S9')] == [.01, None, None]
 
 
 def test_time_away_is_no_probation() -> None:

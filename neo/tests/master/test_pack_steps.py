@@ -5,12 +5,14 @@ import pytest
 
 from neo.master.serving.history.holds import AWAY
 from neo.master.serving.history.pruning import RETRY
+from neo.master.serving.history.standby_waits import STALLED, WAITING
 from neo.protocol import packets
 from neo.protocol.limits import PEER_TIMEOUT, PRUNED_AT_ONCE
 from neo.protocol.packets import (FindRecorded, HoldHistory, ListEmptied, MeasureGrowth,
                                   OldestSnapshot, OrderPack, SetPolicy, SurveyPruning)
-from neo.protocol.types import MAX_TID, Cut, HoldKind
+from neo.protocol.types import MAX_TID, Cut, HoldKind, Pack
 
+from .branching import Branching
 from .conversation import Conversation
 from .interruptions import SHORT_WAITS
 from .timed import DAY, Timed, figure
@@ -66,6 +68,47 @@ def test_a_pack_begins_without_any_client() -> None:
     site.client.say(OrderPack(site.last, 0))
     site.client.leave()
     site.answer_all()
+    assert site.table.last_pack.tid == site.last
+
+
+def test_a_client_learns_that_its_pack_waits_for_a_standby_and_the_note_ends_with_that() -> None:
+    site = Timed()
+    site.ask(site.talk.client(), HoldHistory(HoldKind.STANDBY, site.first, 7))
+    site.delay(packets.PackAdvanced, site.client)
+    site.client.say(OrderPack(site.last, 0))
+    site.answer_all()
+    assert site.client.last(packets.PackAdvanced)[0].awaits_standby
+    assert site.talk.node.notes.get(WAITING)
+    site.jump(STALLED + 1)
+    assert site.table.last_pack.tid == site.last and not site.talk.node.notes.get(WAITING)
+
+
+def test_a_repeated_pack_removes_the_metadata_that_the_first_one_has_kept() -> None:
+    site = Timed()
+    site.ask(site.client, OrderPack(site.last, 0))
+    site.order(packets.SetPackMetadata(True))
+    assert not site.table.pruned
+    site.client.say(OrderPack(site.last, 0))
+    site.answer_all()
+    assert site.table.pruned == site.last
+
+
+def test_a_standby_starts_a_pack_only_after_the_previous_one() -> None:
+    site = Branching()
+    site.follow()
+    site.delay(packets.TableInForce, site.storages[0])
+    for tid in site.first, site.last:
+        site.ask(site.client, site.upstream_pack(Pack(tid, 0, 0)))
+    assert (site.table.last_pack.tid, site.table.packed) == (site.first, site.last)
+    site.storages[0].say(packets.PackProgress(site.table.last_pack, 1000, 0))
+    assert site.tables.newest.last_pack.tid == site.last
+
+
+def test_the_next_primary_of_an_active_site_does_not_wait_for_reports_on_an_earlier_pack() -> None:
+    site = Timed()
+    site.ask(site.client, OrderPack(site.first, 0))
+    site.delay(packets.TableInForce)
+    site.next_term(packed=site.last)
     assert site.table.last_pack.tid == site.last
 
 
@@ -152,12 +195,27 @@ def test_a_hold_with_no_transaction_below_it_is_shown() -> None:
     assert is_held(site)
 
 
+def test_storages_look_for_the_last_transaction_below_a_hold() -> None:
+    site = keeping(0)
+    site.ask(site.client, HoldHistory(HoldKind.STANDBY, site.first, 7))
+    site.delay(MeasureGrowth)
+    site.run(1)
+    assert site.storages[0].take(MeasureGrowth)[0].upto == site.first
+
+
 def test_the_plan_says_which_copies_are_behind() -> None:
     site = Timed()
     for key, tid in enumerate([site.first, site.last]):
         site.ask(site.client, HoldHistory(HoldKind.STANDBY, tid, key))
     behind, complete = site.order(packets.PlanHistory(0)).copies
     assert 'and holds packs back' in behind and 'and can hold packs back' in complete
+
+
+def test_a_slow_clock_is_no_problem_if_no_history_is_kept() -> None:
+    site = Timed()
+    site.next_term(clock=2 * DAY)
+    assert 'clock is behind' in site.serving.limited_holds.problem(DAY)
+    assert not site.serving.limited_holds.problem(0)
 
 
 def test_a_slow_clock_is_noted_even_if_no_pack_is_due() -> None:

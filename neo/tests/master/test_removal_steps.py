@@ -21,6 +21,19 @@ def test_maintenance_windows_are_logged_and_listed_by_node() -> None:
     assert [window.node for window in site.table.maintenance] == ['S1', 'S2']
 
 
+def test_maintenance_needs_a_known_target_and_a_limited_time() -> None:
+    site = Timed()
+    assert 'the cluster has no' in site.refusal(site.admin, SetMaintenance('S9', 60))
+    assert 'at most' in site.refusal(site.admin, SetMaintenance('S1', LONGEST_MAINTENANCE + 1))
+
+
+def test_maintenance_can_be_ended_for_a_node_that_is_no_longer_known() -> None:
+    site = Timed()
+    site.next_term(maintenance=(Maintenance('S1', 1, 60), Maintenance('S9', 1, 60)))
+    assert 'no longer in maintenance' in site.order(SetMaintenance('S9', 0)).message
+    assert [window.node for window in site.table.maintenance] == ['S1']
+
+
 def test_the_number_of_maintenance_windows_is_limited() -> None:
     site = Timed()
     site.next_term(maintenance=tuple(Maintenance('S%d' % (number + 3), 1, 60)

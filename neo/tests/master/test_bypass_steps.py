@@ -1,0 +1,155 @@
+"""When the primary begins and ends a bypass, and for which storages clients wait afterwards."""
+from neo.master.serving.reachability.slow_storages import IN_DOUBT, TURNED_OFF, UNHEALTHY_COPIES
+from neo.protocol import packets
+from neo.protocol.packets import ConditionChanged, SetBypassSlow
+from neo.protocol.types import ClusterState
+
+from .machines import Machines
+
+LACKS_FILES = ConditionChanged('files are missing', lacks_files=True)
+STOP = packets.SetClusterState(ClusterState.STOPPING)
+
+
+def has_logged(site: Machines, text: str) -> bool:
+    return any(text in line for line in site.talk.logged)
+
+
+def test_a_bypassed_storage_is_disconnected_only_once() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.run(2)
+    assert site.storages[0].open and site.bypassed == {'S1'}
+
+
+def test_a_bypass_waits_for_a_pending_table() -> None:
+    site = Machines()
+    site.delay(packets.WriteTable)
+    site.admin.say(packets.SetPackGc(False))
+    site.make_slow('S1')
+    site.run(1)
+    assert not site.bypassed
+    site.resume()
+    site.run(1)
+    assert site.bypassed == {'S1'}
+
+
+def test_no_bypass_begins_while_the_cluster_stops() -> None:
+    site = Machines()
+    site.admin.say(STOP)
+    site.make_slow('S1')
+    site.run(1)
+    assert not site.bypassed
+
+
+def test_no_bypass_ends_while_the_cluster_stops() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.admin.say(STOP)
+    site.storages[1].say(LACKS_FILES)
+    site.run(1)
+    assert site.bypassed == {'S1'}
+
+
+def test_no_bypass_begins_while_the_primary_suspects_itself() -> None:
+    site = Machines()
+    site.stall('M1')
+    site.make_slow('S1')
+    site.run(1)
+    assert not site.bypassed and has_logged(site, IN_DOUBT)
+
+
+def test_a_lasting_obstacle_is_named_rather_than_the_doubt() -> None:
+    site = Machines()
+    site.order(SetBypassSlow(False))
+    site.stall('M1')
+    site.make_slow('S1')
+    site.run(1)
+    assert has_logged(site, 'It is not bypassed, because ' + TURNED_OFF)
+
+
+def test_no_bypass_begins_while_another_storage_keeps_a_probe_waiting() -> None:
+    site = Machines()
+    site.delay(packets.MeasureDelay, site.storages[1])
+    site.run(2)
+    site.make_slow('S1')
+    site.run(1)
+    assert not site.bypassed and has_logged(site, IN_DOUBT)
+
+
+def test_a_storage_that_is_prompt_again_is_neither_bypassed_nor_awaited_for_its_past() -> None:
+    site = Machines()
+    site.restart_behind(0)
+    site.order(SetBypassSlow(False))
+    site.stall('S1', 4)
+    site.run(5)
+    site.order(SetBypassSlow(True))
+    site.run(1)
+    assert site.talk.node.delays.of('S1').is_slow(site.talk.now)
+    assert not site.bypassed and not site.awaited
+
+
+def test_a_storage_is_not_bypassed_for_its_past_together_with_its_neighbor() -> None:
+    site = Machines('db1', 'db1', 'db2')
+    site.order(SetBypassSlow(False))
+    site.stall('S1', 4)
+    site.run(5)
+    site.order(SetBypassSlow(True))
+    site.make_slow('S2')
+    site.run(1)
+    assert 'S1' not in site.bypassed
+
+
+def test_a_flapping_storage_is_bypassed_while_it_is_away_and_counts_as_slow() -> None:
+    site = Machines()
+    site.storages[0].leave()
+    delays = site.talk.node.delays.of('S1')
+    for _ in range(2):
+        delays.lost(site.talk.now, waited=1, is_planned=False)
+    assert not delays.is_slow(site.talk.now)
+    site.run(1)
+    assert site.bypassed == {'S1'} and delays.is_slow(site.talk.now)
+
+
+def test_a_bypass_ends_when_the_copy_is_needed_and_clients_wait_until_it_has_caught_up() -> None:
+    site = Machines()
+    site.bypass_s1()
+    assert not site.awaited
+    site.hold_replication(0)
+    site.storages[1].say(LACKS_FILES)
+    site.run(1)
+    assert not site.bypassed and has_logged(site, 'is no longer bypassed: ' + UNHEALTHY_COPIES)
+    assert site.awaited == {'S1'}
+    site.resume()
+    site.run(1)
+    assert site.table.letters('S1') == 'UU' and not site.awaited
+
+
+def test_clients_wait_only_for_the_slow_one_among_the_storages_that_catch_up() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.restart_behind(0)
+    site.restart_behind(1)
+    site.make_slow('S1')
+    site.run(1)
+    assert site.awaited == {'S1'}
+
+
+def test_clients_do_not_wait_for_a_bypassed_storage_when_another_cannot_be_bypassed() -> None:
+    site = Machines()
+    site.add_spare()
+    site.bypass_s1()
+    site.hold_replication(2)
+    site.order(packets.Tweak(('S1',), False))
+    site.make_slow('S3')
+    site.run(1)
+    assert site.bypassed == {'S1'} and site.awaited == {'S3'}
+
+
+def test_without_the_policy_clients_wait_only_for_what_a_bypass_has_left_behind() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.bypass_s1()
+    site.hold_replication(0)
+    site.order(SetBypassSlow(False))
+    site.restart_behind(1)
+    site.make_slow('S2')
+    site.run(1)
+    assert site.awaited == {'S1'}

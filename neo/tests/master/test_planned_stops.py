@@ -1,0 +1,240 @@
+"""Planned work on one machine comes before the bypass of another
+(docs/design/slow-machines.md, "Planned stops")."""
+import pytest
+
+from neo.master.serving.reachability.planned_stops import ANNOUNCED_FOR, RETURNS_WITHIN
+from neo.protocol import packets
+from neo.protocol.packets import AskBeforeStop, PrepareStop, SetMaintenance
+from neo.protocol.types import CellState, Maintenance
+from neo.protocol.versions import NEO_2_6
+
+from .conversation import Party
+from .machines import Machines
+
+
+def work_beside_s1(site: Machines) -> str:
+    return site.serving.planned_stops.work_beside(['S1'])
+
+
+def obstacle(site: Machines, *ids: str) -> str:
+    return site.order(PrepareStop(ids)).obstacle
+
+
+# -- what ends a bypass ---------------------------------------------------------------------------
+def test_maintenance_of_another_machine_ends_a_bypass_and_says_so() -> None:
+    site = Machines()
+    site.bypass_s1()
+    assert 'S1 was bypassed, and catches up now' in site.order(SetMaintenance('db2', 60)).message
+    site.run(2)
+    assert not site.bypassed and site.table.letters('S1') == 'UU'
+
+
+def test_maintenance_of_the_sick_machine_ends_nothing() -> None:
+    site = Machines('db1', 'db2', 'db1')
+    site.bypass_s1()
+    assert 'bypassed' not in site.order(SetMaintenance('db1', 60)).message
+    site.run(1)
+    assert site.bypassed == {'S1'}
+
+
+def test_work_on_a_neighbor_counts_only_if_it_shares_a_partition() -> None:
+    site = Machines('db1', 'db2', 'db1')
+    site.order(SetMaintenance('S3', 60))
+    assert work_beside_s1(site) == 'S3 is in maintenance'
+    apart = [dict.fromkeys(ids, CellState.UP_TO_DATE) for ids in (('S1', 'S2'), ('S2', 'S3'))]
+    site.tables.write(site.table.next(rows=apart))
+    assert not work_beside_s1(site)
+
+
+def test_maintenance_of_a_zone_includes_other_machines_than_the_sick_one() -> None:
+    site = Machines('east/db1', 'east/db2', 'west/db3')
+    site.bypass_s1()
+    assert 'S1 was bypassed' in site.order(SetMaintenance('east', 60)).message
+
+
+def test_maintenance_of_a_node_that_has_left_the_cluster_is_no_work() -> None:
+    site = Machines()
+    site.tables.write(site.table.with_maintenance([Maintenance('S9', 1, 60)]))
+    assert not work_beside_s1(site)
+
+
+def test_maintenance_of_a_node_that_is_already_down_is_no_work() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.order(SetMaintenance('S3', 60))
+    site.storages[2].leave()
+    assert not work_beside_s1(site)
+
+
+def test_maintenance_of_the_sick_machine_is_no_work_while_the_sick_storage_is_away() -> None:
+    site = Machines('db1', 'db2', 'db1')
+    site.order(SetMaintenance('db1', 60))
+    site.storages[0].leave()
+    assert not work_beside_s1(site)
+
+
+def test_a_drain_is_work_only_while_the_storage_has_cells() -> None:
+    site = Machines()
+    site.add_spare()
+    site.tables.write(site.table.next(leaving=['S3']))
+    assert not work_beside_s1(site)
+    site.tables.write(site.tables.newest.next(leaving=['S2']))
+    assert work_beside_s1(site) == 'S2 is being drained'
+
+
+def test_an_announced_stop_is_expected_only_for_a_while() -> None:
+    site = Machines()
+    assert not obstacle(site, 'S2')
+    site.jump(ANNOUNCED_FOR - 1)
+    assert work_beside_s1(site) == 'S2 is about to stop'
+    site.jump(1)
+    assert not work_beside_s1(site)
+
+
+def test_an_announced_stop_is_over_once_the_storage_has_restarted() -> None:
+    site = Machines()
+    obstacle(site, 'S2')
+    site.storages[1].say(packets.StorageStops())
+    site.restart_behind(1)
+    assert not work_beside_s1(site)
+
+
+def test_a_storage_that_was_away_when_its_stop_was_announced_is_not_about_to_stop() -> None:
+    site = Machines()
+    site.storages[1].leave()
+    obstacle(site, 'S2')
+    site.reconnect(1)
+    assert not work_beside_s1(site)
+
+
+# -- what a stop waits for ------------------------------------------------------------------------
+def test_a_stop_waits_until_a_committed_table_makes_the_bypassed_copy_readable() -> None:
+    site = Machines()
+    site.bypass_s1()
+    assert obstacle(site, 'S2').endswith('was bypassed, and has not caught up on partitions 0-1')
+    site.delay(packets.WriteTable)
+    site.run(2)
+    assert site.tables.newest.letters('S1') == 'UU' and obstacle(site, 'S2')
+    site.resume()
+    assert not obstacle(site, 'S2')
+
+
+def test_a_stop_waits_only_if_no_readable_copy_would_remain() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.bypass_s1()
+    assert not obstacle(site, 'S2')
+    assert obstacle(site, 'S2', 'S3')
+
+
+def test_a_stop_that_includes_the_bypassed_storage_does_not_wait_for_it() -> None:
+    site = Machines()
+    site.bypass_s1()
+    assert not obstacle(site, 'S1', 'S2')
+
+
+def test_a_stop_waits_for_a_connected_storage_however_old_the_term_is() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.hold_replication(0)
+    site.jump(RETURNS_WITHIN)
+    assert obstacle(site, 'S2')
+
+
+def test_a_stop_waits_only_briefly_for_a_storage_that_is_away() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.jump(0)                # S1 is heard for the last time
+    site.storages[0].leave()
+    site.jump(RETURNS_WITHIN - 1)
+    assert obstacle(site, 'S2')
+    site.jump(1)
+    assert not obstacle(site, 'S2')
+
+
+def test_no_stop_waits_for_a_storage_that_was_stopped_on_purpose() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.storages[0].say(packets.StorageStops())
+    assert not obstacle(site, 'S2')
+    site.storages[0].leave()
+    assert not obstacle(site, 'S2')
+    assert 'bypassed' not in site.order(SetMaintenance('S2', 60)).message
+
+
+def test_an_earlier_stop_on_purpose_does_not_count_once_the_storage_has_returned() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.storages[0].say(packets.StorageStops())
+    site.restart_behind(0)
+    assert obstacle(site, 'S2')
+    site.jump(1)
+    site.storages[0].leave()
+    assert obstacle(site, 'S2')
+
+
+# -- which storages ask before they stop ----------------------------------------------------------
+def warnings(storage: Party) -> list[bool]:
+    """Take the AskBeforeStop that this storage has received since the last call."""
+    found = []
+    while storage.hears(AskBeforeStop):
+        found.append(storage.take(AskBeforeStop)[0].is_needed)
+    return found
+
+
+def listening(*machines: str) -> Machines:
+    site = Machines(*machines)
+    site.delay(AskBeforeStop)
+    return site
+
+
+def test_the_other_storages_are_warned_of_a_suspect_and_only_once() -> None:
+    site = listening('db1', 'db2', 'db1')
+    site.stall('S1')
+    site.run(2)
+    assert list(map(warnings, site.storages)) == [[], [True], [True]]
+
+
+def test_the_warning_ends_with_the_suspicion() -> None:
+    site = listening()
+    site.stall('S1')
+    site.run(1)
+    site.jump(30)
+    assert warnings(site.storages[1]) == [True, False]
+
+
+def test_a_suspect_is_not_warned_of_another_since_neither_would_be_bypassed() -> None:
+    site = listening('db1', 'db2', 'db3')
+    site.stall('S1')
+    site.stall('S2')
+    site.run(1)
+    assert list(map(warnings, site.storages)) == [[], [], [True]]
+
+
+def test_a_suspect_is_warned_of_a_storage_that_is_set_aside() -> None:
+    site = listening()
+    site.bypass_s1()
+    site.stall('S2')
+    site.run(1)
+    assert warnings(site.storages[1]) == [True]
+
+
+def test_without_the_policy_nobody_is_warned_of_a_suspect() -> None:
+    site = listening()
+    site.order(packets.SetBypassSlow(False))
+    site.stall('S1')
+    site.run(1)
+    assert not warnings(site.storages[1])
+
+
+@pytest.mark.parametrize('is_older', [False, True])
+def test_a_storage_is_warned_once_it_has_joined_if_it_knows_the_packet(is_older: bool) -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.stall('S1')
+    site.storages[1].leave()
+    storage = site.reconnect(1, version=NEO_2_6) if is_older else site.reconnect(1)
+    site.delay(AskBeforeStop, storage)
+    site.delay(packets.WriteTable, storage)
+    site.run(1)
+    assert not warnings(storage)
+    site.withheld.remove((storage, packets.WriteTable))
+    site.run(1)
+    assert warnings(storage) == ([] if is_older else [True])
