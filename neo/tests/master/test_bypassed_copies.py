@@ -173,6 +173,15 @@ def test_a_collection_waits_until_the_readable_storages_have_confirmed_its_delet
     assert not collection_waits_for(site, deletions)
 
 
+def test_a_new_primary_waits_for_the_confirmations_from_its_first_moment() -> None:
+    site = Machines()
+    site.ends['S1'] = site.first
+    site.order(SetPolicy('keep-history', DAY))
+    site.run(2)
+    site.next_term()
+    assert 'waiting for the storages' in collection_waits_for(site, site.last)
+
+
 def test_the_hold_of_a_bypassed_storage_has_no_limit_while_it_is_connected() -> None:
     site = bypassed_after_first()
     site.hold_replication(0)

@@ -26,7 +26,7 @@ class Positions(Context):
         self._members = members
         self._tables = tables
         self._transactions = transactions
-        self._may_bypass = False
+        self.may_bypass = False                     # the policy allows it
         self._wanted = 0                            # a collection waits for this tid
         self._tids: dict[str, int] = {}             # by storage id
         self._reporters: set[Peer] = set()          # a new process may have another disk
@@ -64,7 +64,7 @@ class Positions(Context):
         full one can record nothing, and needs those packs."""
         table = self._tables.in_force
         packs = POLICIES[KEEP_HISTORY].active(table.policies) is not None and not table.follows
-        if not (self._may_bypass and table.replicas and packs):
+        if not (self.may_bypass and table.replicas and packs):
             return []
         return [peer for peer in self._tables.present()
                 if peer.knows(ConfirmComplete) and peer.id not in table.out_of_date
@@ -72,7 +72,7 @@ class Positions(Context):
 
     def poll(self, set_aside: Collection[str], may_bypass: bool) -> None:
         """Ask the storages whose position matters, and may have changed."""
-        self._may_bypass = may_bypass
+        self.may_bypass = may_bypass
         storages = self._members.storages
         self._reporters.intersection_update(storages.values())
         last = self._transactions.last_told

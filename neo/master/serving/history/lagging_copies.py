@@ -60,6 +60,8 @@ class LaggingCopies:
         found = []
         for id in self._tables.newest.out_of_date:
             estimate, since = self._behind.get(id, Progress(0, now))
+            if id in set_aside:         # on a standby, this is called only when a pack is due
+                since = max(since, min(now, self._members.last_heard.get(id, since)))
             peer = self._members.storages.get(id)
             is_present = peer is not None and (id in set_aside or not peer.data.unreachable)
             if is_present and id in self._behind:

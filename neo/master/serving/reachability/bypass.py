@@ -46,6 +46,7 @@ class Bypass:
             probes.of(id).presume_slow(node.now)
         probes.bypassed = announcements.bypassed = frozenset(exclusions.bypassed())
         probes.may_sync = storages.is_allowed()
+        positions.may_bypass = probes.is_enabled() and storages.is_allowed()
         probes.begin()
 
     @property
