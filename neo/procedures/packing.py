@@ -33,7 +33,10 @@ def survey(call):
     limits = storage.internals.packer.limits(seconds)
     loss = storage.internals.packer.loss(seconds, 'use --days %s', ahead)
     unsaved = unsaved_history(call, description, storage, *limits)
-    loss = '; '.join(filter(None, [loss, unsaved, bypassed_copy(description)]))
+    endangered = bypassed_copy(description)
+    if endangered and call.options.yes and not call.options.dry_run:
+        print('neoctl: ' + endangered, file=sys.stderr)     # a script cannot have expected this
+    loss = '; '.join(filter(None, [loss, unsaved, endangered]))
     call.found = storage, seconds, limits, loss
     if loss and not storage.isReadOnly():
         yield Risk(lambda _: loss)

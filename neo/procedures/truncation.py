@@ -99,6 +99,9 @@ def loss_of(description: DescribeCluster.Answer, tid: int, timeout: float,
 
 
 def survey(call: Call) -> list[Risk]:
+    if call.options.yes or call.options.dry_run:    # the question is left out
+        if endangered := bypassed_copy(call.describe()):
+            print('neoctl: ' + endangered, file=sys.stderr)
     loss = partial(loss_of, tid=call.command.request.tid, timeout=call.options.timeout,
                    tls=call.tls)
     return [Risk(loss, 'Remove them?')]

@@ -65,5 +65,6 @@ def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id
         if has_copy and node.id in description.set_aside and node.state == NodeState.RUNNING:
             if node.id not in bypassed(description):
                 return '. %s was bypassed, and is catching up' % node.id
-            return '. %s is bypassed: it catches up after `neoctl maintenance %s`' % (node.id, id)
+            return '. %s is bypassed: to let it catch up, run `neoctl maintenance %s`' % (
+                node.id, id)
     return ''

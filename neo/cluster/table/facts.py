@@ -50,5 +50,5 @@ def beyond(next_oid: int) -> int:
 
 def endangered_text(storages: str) -> str:
     """Describe what a manual pack or truncation costs these out-of-date storages."""
-    return ('%s may be unable to replace a lost copy, even in a forced start, until it has caught'
-            ' up' % storages)
+    return ('if the other copy is lost before %s has replicated everything up to now, even a forced'
+            ' start may fail, and only a backup remains' % storages)

@@ -93,7 +93,7 @@ class Serving:
                                  self.clock.cautious_time)
         self.holds = Holds(node, members, tables, transactions, self.clock, self.registry, limits)
         positions = Positions(node, members, tables, transactions)
-        lagging = LaggingCopies(members, tables, self.holds, positions,
+        lagging = LaggingCopies(node, members, tables, self.holds, positions,
                                 self.bypass_times.set_aside, limits)
         self.limited_holds = LimitedHolds(node, tables, self.clock, self.holds, lagging,
                                           self.registry, master.notes, limits, last_told)

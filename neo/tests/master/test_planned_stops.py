@@ -24,7 +24,7 @@ def obstacle(site: Machines, *ids: str) -> str:
 def test_maintenance_of_another_machine_ends_a_bypass_and_says_so() -> None:
     site = Machines()
     site.bypass_s1()
-    assert 'S1 was bypassed, and catches up now' in site.order(SetMaintenance('db2', 60)).message
+    assert 'The bypass of S1 ends' in site.order(SetMaintenance('db2', 60)).message
     site.run(2)
     assert not site.bypassed and site.table.letters('S1') == 'UU'
 
@@ -32,7 +32,7 @@ def test_maintenance_of_another_machine_ends_a_bypass_and_says_so() -> None:
 def test_maintenance_of_the_sick_machine_ends_nothing() -> None:
     site = Machines('db1', 'db2', 'db1')
     site.bypass_s1()
-    assert 'bypassed' not in site.order(SetMaintenance('db1', 60)).message
+    assert 'bypass' not in site.order(SetMaintenance('db1', 60)).message
     site.run(1)
     assert site.bypassed == {'S1'}
 
@@ -49,7 +49,7 @@ def test_work_on_a_neighbor_counts_only_if_it_shares_a_partition() -> None:
 def test_maintenance_of_a_zone_includes_other_machines_than_the_sick_one() -> None:
     site = Machines('east/db1', 'east/db2', 'west/db3')
     site.bypass_s1()
-    assert 'S1 was bypassed' in site.order(SetMaintenance('east', 60)).message
+    assert 'The bypass of S1' in site.order(SetMaintenance('east', 60)).message
 
 
 def test_maintenance_of_a_node_that_has_left_the_cluster_is_no_work() -> None:
@@ -157,7 +157,7 @@ def test_no_stop_waits_for_a_storage_that_was_stopped_on_purpose() -> None:
     assert not obstacle(site, 'S2')
     site.storages[0].leave()
     assert not obstacle(site, 'S2')
-    assert 'bypassed' not in site.order(SetMaintenance('S2', 60)).message
+    assert 'bypass' not in site.order(SetMaintenance('S2', 60)).message
 
 
 def test_an_earlier_stop_on_purpose_does_not_count_once_the_storage_has_returned() -> None:

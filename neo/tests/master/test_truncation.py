@@ -1,10 +1,10 @@
 """The operator brings the cluster back to a tid, step by step."""
 import pytest
 
-from neo.protocol.packets import (Check, Digest, Error, FindLast, FindTransactions, Finish,
-                                  Identify, Lock, OrderPack, PackProgress, RemoveAbove, RequestTerm,
-                                  SetPackGc, Settle, TableInForce, TableTaken, Truncate, Unlock,
-                                  WriteTable)
+from neo.protocol.packets import (Check, DescribeCluster, Digest, Error, FindLast,
+                                  FindTransactions, Finish, Identify, Lock, OrderPack, PackProgress,
+                                  RemoveAbove, RequestTerm, SetPackGc, Settle, TableInForce,
+                                  TableTaken, Truncate, Unlock, WriteTable)
 from neo.protocol.types import (MAX_TID, NO_PACK, CheckedRow, ClusterState, Cut, ErrorCode,
                                 Imported, RowTid, Unfinished)
 from neo.simulation.packs import EXCUSED
@@ -354,6 +354,8 @@ def test_it_does_not_after_a_truncation_by_2_0_until_that_is_repeated():
             assert not seconds
 
         def ask(self, request):
+            if request == DescribeCluster():
+                return DescribeCluster.Answer(RUNNING, '', '', None, None, (), 0, None, 0, 0, (), ())
             assert request == Truncate(tids[0])
             admin.heard.clear()
             order(storages, admin, request.tid)

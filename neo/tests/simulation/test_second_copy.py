@@ -95,14 +95,14 @@ def test_packs_wait_for_a_bypassed_copy_that_cannot_replicate_but_a_manual_one_d
     bypassed, = [problem for node in description.nodes for problem in node.problems
                  if problem.kind == 'bypassed']
     assert {figure.name: figure.value for figure in bypassed.figures}['behind_seconds'] >= 30
-    assert 'the bypassed storage S2 may be unable' in losses.bypassed_copy(description)
+    assert 'before the bypassed storage S2 has' in losses.bypassed_copy(description)
 
     def pack() -> Any:
         yield sim.applications['C1'].client.order_pack(sim.applications['C1'].client.heard)
     sim.wait(sim.do('C1', pack()))
     assert table(site).last_pack.tid > packed
     sim.run_for(15)
-    assert 'It cannot replace a lost copy until it has caught up' in site.check()
+    assert 'It cannot replace a lost copy' in site.check()
     Simulated(sim)('maintenance', 'S3')
     sim.run_for(3)
     assert not site.bypassed() and losses.bypassed_copy(site.describe())
@@ -207,7 +207,7 @@ def test_maintenance_of_another_machine_ends_a_bypass_and_may_stop_only_answers(
     neoctl('maintenance', 'm2')
     assert not may_stop(site, 'S3', 5)
     answer = neoctl(*advised(neoctl.refused('may-stop', 'S3'), '`neoctl maintenance S3`'))
-    assert 'S2 was bypassed, and catches up now' in answer
+    assert 'The bypass of S2 ends' in answer
     assert may_stop(site, 'S3')
     site.sim.run_for(15)
     neoctl('maintenance', 'm2', '--end')
@@ -217,8 +217,10 @@ def test_maintenance_of_another_machine_ends_a_bypass_and_may_stop_only_answers(
 
 
 @pytest.mark.release
-def test_a_drain_ends_a_bypass_only_until_the_storage_is_empty() -> None:
-    site = bypass(Site(storages=4, partitions=4).start(), .5)
+@pytest.mark.parametrize('storages', [3, 4])
+def test_a_drain_ends_a_bypass_only_until_the_storage_is_empty(storages: int) -> None:
+    site = bypass(Site(storages=storages, partitions=4).start(), .5)
+    site.sim.run_for(3)
     Simulated(site.sim).run('drain', 'S3')
     assert site.logged('no longer bypassed')
     assert site.sim.run_for(60, lambda: not table(site).rows_of('S3'))
@@ -276,7 +278,8 @@ def test_nothing_waits_for_a_bypassed_storage_that_is_down() -> None:
     site.sim.kill('S2')
     site.sim.run_for(20)
     neoctl = Simulated(site.sim)
-    assert 'catches up' not in neoctl.refused('may-stop', 'S3') + neoctl('maintenance', 'S3')
+    assert 'bypass of' not in neoctl('maintenance', 'S3')
+    assert 'catch' not in neoctl.refused('may-stop', 'S3')
     assert stop(site, 'S3') < .1
 
 

@@ -47,8 +47,8 @@ def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenanc
         text = '%s in maintenance for %s, until %s: no rebuild and no alerts' % (
             _are(ids), period_words(packet.seconds), utc(master.now + packet.seconds))
         if ended := master.serving.planned_stops.bypassed_beside(ids):
-            text += ('. %s was bypassed, and catches up now: wait until `neoctl may-stop` agrees'
-                     % ', '.join(ended))
+            text += ('. The bypass of %s ends, so commits will be slower. Wait until `neoctl'
+                     ' may-stop` succeeds' % ', '.join(ended))
     elif ids & announced:
         text = '%s no longer in maintenance' % _are(ids & announced)
     else:

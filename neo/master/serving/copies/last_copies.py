@@ -124,6 +124,10 @@ class LastCopies:
         return '. '.join(['%s keeps %s until the corrupt records on other storages are repaired' % (
             id, rows_text(partitions)) for id, partitions in stay.items()])
 
+    def awaited(self) -> list[str]:
+        """Return the bypassed storages that would catch up if another one had to stop."""
+        return [id for id in self._set_aside() if id in self._members.storages]
+
     def only_on(self, id: str) -> list[int]:
         """Return the partitions that cannot be read without this storage."""
         others = [other for other in self._members.storages if other != id]
@@ -139,6 +143,9 @@ class LastCopies:
 
     def _advice(self, id: str, partitions: Collection[int]) -> str:
         table = self._tables.newest
+        if any(other in table.rows[partition] for other in self.awaited()
+               for partition in partitions):
+            return 'To let the bypassed storage catch up, run `neoctl maintenance %s`' % id
         others = self._storages.takers({*table.leaving, id}).keys()
         if all(table.rows[partition].keys() & others for partition in partitions):
             return 'Other storages are replicating them: neoctl print summary'

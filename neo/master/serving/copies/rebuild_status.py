@@ -61,7 +61,7 @@ def status(now: float, outlook: Outlook, absences: Mapping[str, Absence],
         is_due = not (absence.due or absence.in_maintenance)
         if is_due:
             blocked.update(*obstacles.values())
-        if absence.why == BYPASSED and not absence.in_maintenance:
+        if absence.why == BYPASSED and not maintenance:     # which ends, and is no lack of machines
             problems += ['the copies of %s cannot be rebuilt: %s%s%s' % (
                 id, why, SHORT_OF_A_COPY, duration(int(absence.seconds))) for why in obstacles]
         elif is_due:

@@ -119,6 +119,9 @@ class Retiring:
     def _check_room(self, table: PartitionTable, ids: list[str], drains: bool) -> None:
         """Refuse if too few storages remain for the copies, suggesting only remedies that work."""
         others = self._storages.takers(table.leaving)
+        for id in self._last_copies.awaited():      # this command ends its bypass
+            if id not in table.leaving:
+                others[id] = self._members.machine_of(id)
         try:
             balance.check_room(others, table.replicas + 1)
         except balance.Impossible as impossible:

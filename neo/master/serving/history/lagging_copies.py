@@ -6,6 +6,7 @@ its partition cannot spare holds them back, until it has caught up or was replac
 from collections.abc import Callable, Collection
 from typing import NamedTuple
 
+from ....cluster.nodes.node import Node
 from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import HoldLimits
 from ...members import Members
@@ -25,8 +26,10 @@ class Progress(NamedTuple):
 class LaggingCopies:
     """Of one term.  `set_aside()` returns the storages that a bypass has left out of date."""
 
-    def __init__(self, members: Members, tables: Tables, holds: Holds, positions: Positions,
-                 set_aside: Callable[[], Collection[str]], limits: HoldLimits) -> None:
+    def __init__(self, node: Node, members: Members, tables: Tables, holds: Holds,
+                 positions: Positions, set_aside: Callable[[], Collection[str]],
+                 limits: HoldLimits) -> None:
+        self._node = node
         self._members = members
         self._tables = tables
         self._holds = holds
@@ -60,8 +63,10 @@ class LaggingCopies:
         found = []
         for id in self._tables.newest.out_of_date:
             estimate, since = self._behind.get(id, Progress(0, now))
-            if id in set_aside:         # on a standby, this is called only when a pack is due
-                since = max(since, min(now, self._members.last_heard.get(id, since)))
+            if id in set_aside and id in self._members.last_heard:
+                # On a standby, `since` is renewed only when a pack is due.
+                silent = self._node.now - self._members.last_heard[id]
+                since = max(since, now - silent)
             peer = self._members.storages.get(id)
             is_present = peer is not None and (id in set_aside or not peer.data.unreachable)
             if is_present and id in self._behind:

@@ -43,12 +43,11 @@ def _bypassed(slowness: Slowness, quiet: int) -> Problem:
     figures = {'total_seconds': int(slowness.aside)}
     lag = 'It has not reported yet how far it is behind'
     if slowness.behind == inf:
-        lag = 'It cannot replace a lost copy until it has caught up'
+        lag = 'It cannot replace a lost copy until it has replicated up to the last pack'
     elif slowness.behind is not None:
         figures['behind_seconds'] = int(slowness.behind)
-        lag = 'It is %s behind' % duration(int(slowness.behind))
-    text = '%s. %s, and was bypassed for %s in all' % (
-        problem.text, lag, duration(int(slowness.aside)))
+        lag = 'It is %s behind: those commits have one copy fewer' % duration(int(slowness.behind))
+    text = '%s. %s. Total time bypassed: %s' % (problem.text, lag, duration(int(slowness.aside)))
     more = [Figure(name, None, value) for name, value in figures.items()]
     return problem._replace(text=text, figures=(*problem.figures, *more))
 
