@@ -11,7 +11,7 @@ from neo.backup.store.errors import Damaged, LostObjects
 from neo.backup.store.file_format import Hole
 
 from .handmade import add, begun, corrupt, on_disk, summary
-from .nights import DAY, KEEP, SECOND, Blob, lose, night, state_on, tid
+from .nights import DAY, FORK, KEEP, SECOND, Blob, lose, night, state_on, tid
 
 
 def expire_on(folder: Directory, day: int) -> list[str]:
@@ -52,6 +52,12 @@ def test_only_its_own_files_finish_a_full_backup(folder: Directory) -> None:
     night(folder, 1, {}, complete=False, **SECOND)
     assert unfinished_copy(folder) == 2
     night(folder, 2, {}, **SECOND)
+    assert unfinished_copy(folder) is None
+
+
+def test_an_unfinished_branch_leaves_its_full_backup_finished(folder: Directory) -> None:
+    night(folder, 1, {})
+    night(folder, 2, {}, complete=False, **FORK)
     assert unfinished_copy(folder) is None
 
 

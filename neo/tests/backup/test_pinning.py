@@ -303,6 +303,7 @@ def test_a_pin_that_cannot_be_removed_keeps_confirming(scene: Scene) -> None:
 
 def test_the_operator_is_not_advised_to_unpin_while_another_bucket_is_needed(scene: Scene) -> None:
     scene.back_up(1)
+    add(scene.folder, summary(1, 2))    # this file needs no bucket
     scene.pinning.choose(False)
     scene.stores[PREVIOUS].denies = 'delete'
     scene.maintain()

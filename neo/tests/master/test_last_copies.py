@@ -6,7 +6,8 @@ import pytest
 from neo.cluster.table.partition_table import LETTERS, PartitionTable
 from neo.master.serving.checks.condemned_cells import Untouched, condemned
 from neo.master.serving.checks.departing_cells import taken
-from neo.protocol.packets import ConditionChanged, DropStorage, SetReplicas, TableTaken, Tweak
+from neo.protocol.packets import (ConditionChanged, DropStorage, Retire, SetReplicas, TableTaken,
+                                  Tweak)
 from neo.protocol.types import RowCopy
 
 from .checked import GOOD, OTHER, Checked
@@ -122,6 +123,16 @@ def test_the_only_copy_of_a_partition_can_be_drained_to_a_spare_storage() -> Non
     assert Desk(2).refusal(DropStorage('S1')).endswith('To make copies elsewhere: neoctl drain S1')
 
 
+@pytest.mark.parametrize('second, advice', [
+    ('UO', 'Other storages are replicating them'), ('U.', 'To make copies elsewhere')])
+def test_waiting_is_advised_only_if_every_partition_is_being_replicated(
+        second: str, advice: str) -> None:
+    desk = Desk(2, partitions=2)
+    put_in_force(desk, 'U.', 'U.')
+    put_in_force(desk, 'UO', second)
+    assert advice in desk.refusal(DropStorage('S1'))
+
+
 # -- copies that differ ---------------------------------------------------------------------------
 def test_no_cell_goes_while_nobody_knows_which_copy_is_right() -> None:
     desk = Checked()
@@ -163,6 +174,11 @@ def test_cells_are_condemned_only_if_a_good_copy_can_be_read(
         letters: str, present: Any, wrong: Any) -> None:
     now = table(letters)
     assert condemned(now, present, 0, {'S2'}, {'S1'}, Untouched(now)) == [(0, id) for id in wrong]
+
+
+def test_one_good_copy_that_can_be_read_is_enough_to_condemn_a_cell() -> None:
+    now = table('UUU')
+    assert condemned(now, ['S1', 'S2'], 0, {'S2'}, {'S1', 'S3'}, Untouched(now)) == [(0, 'S2')]
 
 
 @pytest.mark.parametrize('before, bad, wrong', [
@@ -233,6 +249,15 @@ def test_no_client_is_waited_for_unless_a_cell_stays_for_it() -> None:
 
 
 # -- orders that would drop a needed copy ---------------------------------------------------------
+def test_dropping_at_once_is_not_advised_if_one_of_the_storages_is_needed() -> None:
+    desk = Desk(3, replicas=1, partitions=1)
+    put_in_force(desk, 'UUU')
+    both = Retire(('S1', 'S2'), False)
+    assert 'drop --now S1 S2' in desk.refusal(both)
+    corrupt(desk, 3, 0, without=[(0, 'S2')])
+    assert 'drop --now' not in desk.refusal(both)
+
+
 def test_an_absent_storage_that_another_one_needs_is_not_retired() -> None:
     desk = Desk(2, replicas=1, partitions=1)
     corrupt(desk, 2, 0)

@@ -5,9 +5,10 @@ from neo.protocol import packets
 from neo.protocol.limits import FILL_STUCK
 from neo.protocol.limits import LONGEST_MAINTENANCE, MAX_NODES
 from neo.protocol.packets import Retire, SetMaintenance
-from neo.protocol.types import Maintenance
+from neo.protocol.types import CellState, Maintenance
 
 from .conversation import Desk, write_all
+from .interruptions import RESUME_SECONDS
 from .test_interrupted_removals import Replacement
 from .test_retiring import CANCEL, DROP, Spare
 from .timed import Timed
@@ -44,6 +45,18 @@ def test_a_replacement_ends_when_the_operator_drops_the_old_storage() -> None:
     site.answer_all()
     site.talk.wait(2)
     assert not site.tables.newest.rebuild.replacements
+
+
+def test_a_replaced_storage_stays_until_each_partition_has_all_its_copies() -> None:
+    site = Replacement()
+    site.withheld.add((site.storages[1], packets.Fill))
+    table = site.tables.newest
+    site.tables.write(table.next([table.rows[0], table.rows[1] | {'S2': CellState.OUT_OF_DATE}]))
+    site.talk.act()
+    assert not site.decides_within(site.seconds)
+    assert site.tables.newest.letters('S4') == 'UU'
+    site.withheld.clear()
+    assert site.decides_within(RESUME_SECONDS)
 
 
 def test_a_cancelled_drop_removes_the_new_copies_once_they_are_not_needed() -> None:

@@ -147,7 +147,9 @@ def test_the_prefix_of_the_source(stage: Stage) -> None:
     stage.change(policies=stage.table.policies._replace(blobs=blobs))
     assert 'shares' in stage.refused(buckets=(BUCKET._replace(name='moved'),))
     assert 'shares' in stage.refused(buckets=(BUCKET._replace(id=b'2' * 8),))
-    stage.erase(buckets=(BUCKET._replace(id=b'2' * 8, prefix='production'),))
+    separate = BUCKET._replace(id=b'2' * 8, prefix='production')
+    assert 'shares' in stage.refused(buckets=(separate, BUCKET))
+    stage.erase(buckets=(separate,))
 
 
 def test_before_the_table_is_committed(stage: Stage) -> None:

@@ -350,6 +350,7 @@ def test_a_round_returns_to_what_was_kept_in_doubt(pruned: Any, is_corrupt: bool
 
 def test_pruned_metadata_needs_no_repair(pruned: Script) -> None:
     without_source(pruned, (101, None))
+    without_source(pruned, (109, 1))    # other damage makes no difference
     ask(pruned, Prune(2, (101,)))
     assert pruned.node.damage.places[101, None] < pruned.now
 
