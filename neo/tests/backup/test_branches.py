@@ -169,9 +169,10 @@ def test_a_point_has_the_losses_up_to_it() -> None:
     assert branch.lost_records() == {5: [1]}
 
 
-def test_placeholders_are_recognized_after_files_without_facts() -> None:
+@pytest.mark.parametrize('earlier', [None, Facts()], ids=['no facts', 'no placeholders'])
+def test_placeholders_are_recognized_after_files_without_them(earlier: Facts | None) -> None:
     facts = Facts(placeholders=True)
-    branch, = branches(summary(0, 10), summary(10, 20, facts=facts))
+    branch, = branches(summary(0, 10, facts=earlier), summary(10, 20, facts=facts))
     assert branch.has_placeholders
 
 

@@ -145,6 +145,15 @@ def test_a_rewrite_for_gain_keeps_the_record_of_the_erasure(folder: Directory) -
     assert confirmed and confirmation(folder) == confirmed
 
 
+def test_one_file_with_removed_data_has_its_whole_group_rewritten(folder: Directory) -> None:
+    night(folder, 1, {1: LARGE // 5, 2: SECRET}, packed=1)
+    night(folder, 2, {3: LARGE // 5})
+    night(folder, 3, {2: b'anonymous', 4: LARGE}, packed=3)
+    run(folder, 21)
+    assert first_file(folder).last == tid(2)
+    assert not holds(folder)
+
+
 def test_a_file_without_removed_data_is_not_rewritten(folder: Directory) -> None:
     first = night(folder, 1, {1: LARGE})
     night(folder, 2, {2: LARGE}, packed=2)

@@ -33,6 +33,15 @@ def test_a_writer_removes_only_unfinished_files(folder: Directory) -> None:
         assert set(os.listdir(inner.path)) == {str(name), 'notes', 'lock'}
 
 
+def test_files_are_still_intact_only_if_each_of_them_is(folder: Directory) -> None:
+    names = [add(folder, summary(0, 1)), add(folder, summary(1, 2))]
+    assert folder.are_still_intact(names)
+    path_of(folder, names[1]).unlink()
+    with pytest.raises(Damaged):
+        folder.are_still_intact(names)
+    assert not folder.are_still_intact(names)
+
+
 def test_a_refresh_notices_changes_and_keeps_the_rest(folder: Directory) -> None:
     first, second = add(folder, summary(0, 1)), add(folder, summary(1, 2))
     known = folder.branches

@@ -91,6 +91,17 @@ def test_small_files_stay_if_the_merged_one_is_corrupt(folder: Directory) -> Non
     assert on_disk(folder) == small == {file.name for file in folder.branches[0].files}
 
 
+def test_a_corrupt_merged_file_stays_if_a_small_one_is_missing(folder: Directory) -> None:
+    name, small = doubled(folder)
+    add(folder, summary(0, 1, branch=2, copy=2))        # an intact branch makes no difference
+    corrupt(folder, name)
+    path_of(folder, min(small)).unlink()
+    folder.refresh()
+    with pytest.raises(Damaged):
+        list(remove_merged(folder, inf))
+    assert name in on_disk(folder)
+
+
 @pytest.mark.parametrize('harm', ['missing', 'truncated'])
 def test_a_writer_reads_small_files_only_if_the_merged_one_is_harmed(folder: Directory,
                                                                      harm: str) -> None:
@@ -197,6 +208,14 @@ def test_a_merged_file_begins_with_its_first_transaction(
     add(folder, summary(1, 2))
     assert merged(folder) == [(0, 2, 1)]
     assert folder.branches[0].spans() == [(2, 2)]
+
+
+def test_a_merged_file_completes_the_backup_if_one_of_its_parts_did(folder: Directory) -> None:
+    add(folder, summary(0, 1, complete=False))
+    append(folder, MANY - 1)
+    assert merged(folder) == [(0, MANY, 1)]
+    file, = folder.branches[0].files
+    assert file.complete
 
 
 def test_damage_during_a_merge_is_only_a_warning(folder: Directory,

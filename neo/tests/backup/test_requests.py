@@ -268,3 +268,15 @@ def test_a_transaction_or_a_blob_may_exceed_the_local_space(single: Site, count:
         subprocess.run(command, env=environment, check=True, cwd=ROOT)
         single.truncate(0)
         subprocess.run([*command, '--restore'], env=environment, check=True, cwd=ROOT)
+
+
+def test_one_listing_shows_whether_all_files_are_still_intact(
+        store: FaultyStore, medium: BucketMedium) -> None:
+    with Directory(medium).writing() as folder:
+        names = [add(folder, summary(0, 1)), add(folder, summary(1, 2))]
+        requests(store)
+        assert folder.are_still_intact(names)
+        assert len(requests(store)) == 1
+        medium.remove(str(names[1]))
+        with pytest.raises(Damaged):
+            folder.are_still_intact(names)

@@ -75,6 +75,17 @@ def test_a_rewritten_file_does_not_make_another_rewrite_due(folder: Directory) -
     assert not run(folder, 13)
 
 
+@pytest.mark.parametrize('day, is_due', [(21, False), (22, True)])
+def test_the_longest_wait_counts_from_the_first_file_that_knows_of_the_pack(
+        folder: Directory, day: int, is_due: bool) -> None:
+    night(folder, 1, {1: 50_000}, packed=1)
+    night(folder, 2, {}, packed=2)
+    night(folder, 20, {}, packed=2, after=2)
+    current, state = folder.branches[0], state_on(day)
+    found = horizon.find_horizon(folder, current, state, KEEP)
+    assert horizon.is_due(folder, current, found, state, KEEP) == is_due
+
+
 def test_blobs_make_a_rewrite_due_although_their_file_is_small(folder: Directory) -> None:
     night(folder, 1, {1: 50_000, 2: Blob(b'old')}, packed=1)
     night(folder, 2, {2: Blob(b'new')}, packed=2)
@@ -151,6 +162,14 @@ def test_a_current_loss_is_not_worth_a_rewrite(folder: Directory) -> None:
     night(folder, 2, {1: 1000}, packed=2)
     assert rewrite(folder) == [
         'the points before %s have expired: rewrote 1 file' % tid_text(tid(2))]
+
+
+def test_a_rewritten_file_completes_the_backup_if_one_of_its_parts_did(folder: Directory) -> None:
+    night(folder, 1, {1: 1000}, complete=False)
+    night(folder, 2, {1: b'new'}, packed=2)
+    rewrite(folder)
+    file, = rewritten(folder)
+    assert file.name.after == 0 and file.complete
 
 
 def test_the_summary_counts_what_the_file_has(folder: Directory) -> None:

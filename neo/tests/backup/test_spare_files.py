@@ -48,6 +48,14 @@ def test_a_damaged_file_without_a_substitute_stays(folder: Directory) -> None:
     assert name in on_disk(folder)
 
 
+def test_a_damaged_file_stays_although_another_branch_is_intact(folder: Directory) -> None:
+    add(folder, summary(0, 1))
+    name = add(folder, summary(1, 2, branch=2, parent=1, fork=1, history=b'later'))
+    damage(folder, name)
+    remove(folder)
+    assert name in on_disk(folder)
+
+
 def test_a_damaged_file_stays_if_its_substitute_is_corrupt(folder: Directory) -> None:
     _, substitute, _ = with_damaged_rewrite(folder)
     corrupt(folder, substitute)

@@ -4,13 +4,14 @@ from hashlib import sha256
 
 import pytest
 
-from neo.backup.retention.unused_contents import sweep
+from neo.backup.retention.unused_contents import Named, sweep
 from neo.backup.store.directory import UNSWEPT, Directory
 from neo.backup.store.entries import CHUNK, STORED_BLOB, Entry
 from neo.backup.store.errors import Damaged
 from neo.backup.store.file_format import Name
 
 from .handmade import add, begun, path_of, summary
+from .nights import lose
 
 
 def entries(*blobs: bytes) -> list[Entry]:
@@ -159,3 +160,21 @@ def test_a_directory_is_swept_one_content_at_a_time(folder: Directory) -> None:
     remaining = [len(left(folder)) for _ in sweep(folder, messages.append)]
     assert remaining[-3:] == [3, 2, 1]
     assert messages == ['removed 3 old blobs, 0.0 MB']
+
+
+def test_nothing_is_removed_while_one_of_several_branches_lacks_a_file(folder: Directory) -> None:
+    replace_a_full_backup(folder)
+    lose(folder, add(folder, summary(0, 1, 3, 3), entries(b'old')))
+    list(sweep(folder, print))
+    assert len(left(folder)) == 3
+
+
+def test_a_name_that_shares_only_some_bits_with_others_is_not_claimed() -> None:
+    """Of 1,000 other names, about 200 share a bit with those added, and 0.01 share all four."""
+    class Small(Named):
+        BITS = 1 << 16
+
+    named = Small()
+    for number in range(1000):
+        named.add('used %d' % number)
+    assert sum('unused %d' % number in named for number in range(1000)) < 20
