@@ -169,6 +169,14 @@ def test_a_round_is_due_from_its_tid_until_it_is_confirmed(client: SimulatedClie
     assert pins.due(client, 'backup', ROUND.tid) is None
 
 
+def test_no_round_is_due_before_the_holder_has_passed_all_of_them(client: SimulatedClient) -> None:
+    later = ROUND._replace(id=8, tid=ROUND.tid + 1)
+    client.put(ROUND.key, b'')
+    client.put(later.key, b'')
+    assert pins.due(client, 'backup', ROUND.tid) is None
+    assert pins.due(client, 'backup', later.tid) == later.id
+
+
 @pytest.mark.parametrize('confirmed, due', [((0, 0), None), ((6, 7), None), ((6, 6), 6)])
 def test_only_a_round_on_which_all_standbys_agree_is_due(
         client: SimulatedClient, confirmed: tuple[int, int], due: int | None) -> None:

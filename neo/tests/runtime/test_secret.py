@@ -3,6 +3,7 @@ from pathlib import Path
 
 import pytest
 
+from neo.protocol.types import NodeKind
 from neo.protocol.versions import MAGIC, preamble
 from neo.runtime.security.secret import PROOF, RANDOM, SecretError, Secrets, Session
 
@@ -120,6 +121,7 @@ def test_who_speaks_otherwise(tmp_path: Path, sent: bytes, said: str) -> None:
 @pytest.mark.parametrize('text, said', [
     ('', 'the file contains no secret'), ('short', 'needs 16 characters or more'),
     ('client: short', 'needs 16 characters or more'),
+    (SECRET + '\nshort', 'needs 16 characters or more'),
     ('# all\nRead-only client: a long one, but short',
      'line 2 does not begin with one of these roles')])
 def test_files_that_are_of_no_use(tmp_path: Path, text: str, said: str) -> None:
@@ -161,3 +163,13 @@ def test_a_mark_and_a_stray_blank_are_explained_for_any_release(tmp_path: Path) 
     assert talk(one, other) == (b'', b'')
     assert one.fault == ('the other side has a different secret; save the secret file here as'
                          ' UTF-8 without a byte order mark')
+
+
+@pytest.mark.parametrize('comment, warns', [('# long enough for a secret', True), ('# old', False)])
+def test_a_warning_names_a_comment_that_neo_2_2_takes_for_a_secret(
+        tmp_path: Path, comment: str, warns: bool) -> None:
+    """If the comment is too short for a secret, NEO 2.2 refuses the whole file."""
+    path = tmp_path / 'secret'
+    path.write_text('%s\n%s\n' % (comment, SECRET), encoding='utf-8-sig')
+    warning = Secrets(str(path)).warning('localhost', NodeKind.STORAGE) or ''
+    assert ('NEO 2.2 takes a comment' in warning) == warns

@@ -248,6 +248,16 @@ def test_a_truncation_is_followed(long: Case, cut: int, forced: bool, whole: int
         assert long.host.kept == ([(tids[saved[0]], tids[saved[1]])] if saved else [])
 
 
+def test_what_a_forced_start_has_lost_is_saved_despite_a_later_truncation(long: Case) -> None:
+    tids, latest = long.tids, b'the third one...'
+    forced = cut_to(long.there, tids[3], forced=True)
+    truncation = Cut(OTHER, latest, tids[2], tids[3], (), term=1)
+    there = changed(forced, cuts=(*forced.table.cuts, truncation))._replace(history=latest)
+    assert not long.follower._agree(long.follows(), there)
+    assert long.order().keep == tids[2]
+    assert long.host.kept == [(tids[2], tids[6])]
+
+
 def test_a_truncation_of_what_was_not_copied_removes_nothing(short: Case) -> None:
     there = cut_to(short.there, short.tids[5], forced=True)
     assert not short.follower._agree(short.follows(), there)

@@ -15,7 +15,7 @@ from neo.storage.replication.replicator import FILL
 from ..engine import samples
 from .filled import (FAR, SOURCE, again, beginning, cells, complete, copied, fill, from_s2,
                      put_in_force, with_clients)
-from .script import PARTITIONS, TTID, record
+from .script import PARTITIONS, TTID, Script, record
 
 
 @pytest.fixture
@@ -154,6 +154,18 @@ def test_what_lasts_is_told_of_conflicts_with_what_was_copied(script):
         assert script.b.quiet() and not script.m.hears(Filled)
     script.b.abort(TTID + 1)
     assert script.m.take(Filled).rows == (3,)
+
+
+def test_one_conflict_among_the_writes_of_a_vote_keeps_a_partition_unreadable(
+        script: Script) -> None:
+    script.s2.add(900, 10, record(2), record(6))
+    script.a.voted(TTID, record(2, 7), record(6, 10))
+    copied(script, 10, 2)
+    script.fire(BLIND)
+    script.slices()                     # both are compared in one slice
+    assert not script.m.hears(Filled)
+    script.a.abort(TTID)
+    assert script.m.take(Filled).rows == (2,)
 
 
 def test_a_vote_that_conflicts_keeps_a_row_from_being_filled_for_a_minute(script):

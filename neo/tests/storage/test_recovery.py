@@ -410,6 +410,20 @@ def test_a_vote_of_what_was_told_is_not_settled(oid):
     assert script.nothing_left()
 
 
+def test_a_vote_is_not_settled_if_its_tid_was_acknowledged_in_one_of_its_partitions() -> None:
+    script = Script()
+    master = script.serve()
+    client = script.client()
+    client.voted(TTID, record(1))
+    master.lock(TTID, 50, rows=(1,))
+    master.unlock(TTID)
+    client.voted(TTID, record(2))
+    _, master = stand(script, another_term, master)
+    script.recover(master, term=2, settle=[kept(TTID, 50, rows=(1, 2))])
+    assert script.client('C1', term=2).load(2).error == ErrorCode.NO_OBJECT
+    assert script.nothing_left()
+
+
 def test_what_was_told_is_found_though_nothing_of_it_was_stored():
     """Its client has claimed to have written in these rows.  Who has only locked it must not drop
     it, as it is known here that these rows have it."""
