@@ -156,6 +156,14 @@ def test_a_deletion_skips_what_was_written_meanwhile(scene: Scene) -> None:
     assert change.end()[1] == [u64(oid)]
 
 
+def test_a_failed_check_stops_a_change_although_its_record_conflicts_too(scene: Scene) -> None:
+    access, oid = scene.storage._access, scene.oids[0]
+    serial = u64(scene.storage.load(oid)[1])
+    change = Change(access, access.core.past, [deletion(0, serial)], (u64(oid), serial - 1))
+    with pytest.raises(NEOStorageError, match='another one is deleting a blob'):
+        change.end()
+
+
 class FailingOnce(Change):
 
     has_failed = False
@@ -263,6 +271,22 @@ def test_a_pack_without_collection_restores_what_another_has_deleted(scene: Scen
     scene.deleting().end()
     scene.pack(gc=False)
     assert scene.count(scene.oids) == 1
+
+
+def test_an_unfinished_deletion_is_found_although_only_one_storage_has_it() -> None:
+    with Cluster(storages=2, replicas=0, partitions=2) as cluster:
+        scene = Scene(cluster)
+        scene.begin()
+        scene.deleting().end()
+        scene.pack(gc=False)
+        assert scene.count(scene.oids) == 1
+
+
+def test_a_deletion_is_no_commit_and_hides_none(scene: Scene) -> None:
+    packer = scene.storage.internals.packer
+    scene.deleting().end()
+    assert not packer.has_commits(scene.tid, scene.last())
+    assert packer.has_commits(scene.tid - 1, scene.last())
 
 
 def test_a_pack_restores_what_is_linked_just_after_its_scan(scene: Scene) -> None:
