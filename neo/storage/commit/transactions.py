@@ -328,8 +328,9 @@ class Transactions:
 
     def unlock(self, txn):
         """Everybody knows it."""
-        self.engine.unlock(txn.ttid)
+        # First, so that reads need not wait if the engine has to wait for a locked database.
         del self.locked[txn.ttid]
+        self.engine.unlock(txn.ttid)
         self._end(txn)
 
     def drop_locked(self, txn):

@@ -1,5 +1,5 @@
 """What a storage does while its commit waits for a lock on the database."""
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from copy import deepcopy
 from typing import Any
@@ -13,8 +13,9 @@ from ...protocol.packets import (ConfirmTerm, DatabaseLocked, Identify, Load, Lo
                                  Store, Vote)
 from ...protocol.types import MAX_ID, Cell, CellState, ErrorCode
 from ...protocol.versions import NEO_2_6
+from ...simulation.engine.memory import MemoryEngine
 from ...storage.locked_database import MOST_BYTES, MOST_EVENTS
-from .script import ROWS, TTID, record, table
+from .script import ROWS, TTID, Script, record, table
 
 
 @contextmanager
@@ -73,6 +74,38 @@ def test_an_earlier_commit_is_shown_once_it_is_acknowledged(script: Any) -> None
         script.m.unlock(TTID + 1)
         assert script.b.answer_to(load).tid == 200
     script.m.unlock(TTID + 9)
+    assert script.nothing_left()
+
+
+class LockedAtUnlock(MemoryEngine):
+    """Calls `wait()` where an engine that probes its disk may meet the lock."""
+
+    wait: Callable[[], None]
+
+    def unlock(self, ttid: int) -> None:
+        self.wait()
+        super().unlock(ttid)
+
+
+def test_a_commit_is_shown_if_its_own_unlock_meets_the_lock() -> None:
+    script: Any = Script(LockedAtUnlock())
+    master = script.serve()
+    client = script.client()
+    client.voted(TTID, record(1))
+    master.lock(TTID, 100)
+    load = client.say(Load(1, 101))
+    node = script.node
+
+    def wait() -> None:
+        node.stand_in.begin(script.now, script.engine)
+        script.node = node.stand_in
+        script.step()
+        assert client.answer_to(load)
+        script.node = node
+        node.stand_in.end(script.now)
+
+    script.engine.wait = wait
+    master.unlock(TTID)
     assert script.nothing_left()
 
 
