@@ -102,6 +102,17 @@ def test_the_reserve_waits_too(dump: Dump) -> None:
     assert dump.engine._space._size
 
 
+def test_a_failure_while_the_reserve_waits_is_fatal(dump: Dump) -> None:
+    def fail() -> None:
+        raise EngineError('a read has failed')
+
+    dump.run(mysql_space.CREATE)
+    dump.run(TABLES + ', reserve READ LOCAL')
+    dump.meanwhile = fail
+    with pytest.raises(EngineError, match='a read has failed'):
+        dump.engine.space()
+
+
 def test_a_database_that_was_restored_under_the_lock(dump: Dump) -> None:
     add(dump.engine, 2, 2, records=[record(1)])
     dump.run(SERVER)

@@ -136,7 +136,8 @@ class MysqlEngine(SqlEngine):
             retry = Retry(server, schema.TABLES, last)
             committed = self._as_committed()
             wait(committed, partial(committed._attempt, retry))
-        except EngineError:
+        except EngineError as error:
+            self._failed = str(error)
             server.close()              # nobody may continue without the transaction
             raise
         finally:
@@ -334,6 +335,8 @@ class MysqlEngine(SqlEngine):
         if not self._changed:
             self._server.writes.clear()
         self._space.maintain()
+        if self._failed:                # in a wait for a lock, whose errors `maintain` only logs
+            raise EngineError(self._failed)
         return super().space()
 
     def affordable(self, amount: int) -> int:
