@@ -12,8 +12,9 @@ INTERVAL = 0.2                  # seconds between two attempts to write
 
 class LockWaiter:
 
-    def __init__(self, loop: Loop, node: Storage) -> None:
+    def __init__(self, loop: Loop, node: Storage, feed_watchdog: Callable[[], None]) -> None:
         self._loop, self._engine, self._stand_in = loop, node.engine, node.stand_in
+        self._feed_watchdog = feed_watchdog
 
     def attach(self) -> None:
         if self._engine.outlast_locks(self._wait):
@@ -28,8 +29,9 @@ class LockWaiter:
         while True:
             self._serve(clock.now() + INTERVAL)
             if not stand_in.serves:
-                # The server's answers to the attempts are no sign of life for the cluster.
-                self._engine.gets_on = lambda: None
+                # The server's answers to the attempts are no sign of life for the cluster.  But
+                # the process is not hung, and a new one could not even open the database.
+                self._engine.gets_on = self._feed_watchdog
             if attempt():
                 break
         self._engine.gets_on = gets_on

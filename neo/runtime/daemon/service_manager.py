@@ -33,6 +33,10 @@ class ServiceManager:
     def gets_on(self) -> None:
         """Feed the watchdog.  Long work within a turn calls this while it makes progress."""
         self._loop.show_life()
+        self.feed_watchdog()
+
+    def feed_watchdog(self) -> None:
+        """Like `gets_on`, but without a sign of life for the peers."""
         if self._due <= clock.now():
             self._send('WATCHDOG=1')
 

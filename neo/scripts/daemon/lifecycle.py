@@ -105,7 +105,7 @@ def _serve(options, make, listen, readers, secured):
         manager = ServiceManager(loop, node)
         if hasattr(node, 'engine'):
             node.engine.gets_on = manager.gets_on
-            LockWaiter(loop, node).attach()
+            LockWaiter(loop, node, manager.feed_watchdog).attach()
         return loop.run(node, lambda: _release(node, manager, supervisor))
     finally:
         if supervisor is not None:

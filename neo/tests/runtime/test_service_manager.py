@@ -3,13 +3,17 @@ import socket
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from neo.protocol.types import ClusterState
+from neo.runtime.daemon.database_lock import LockWaiter
 from neo.runtime.daemon.loop import Loop
 from neo.runtime.daemon.service_manager import ServiceManager
+from neo.simulation.engine.memory import MemoryEngine
 
+from ..storage.script import Script
 from .toys import Echo, Records
 
 
@@ -72,6 +76,32 @@ def test_the_loop_feeds_the_watchdog(tmp_path: Path, loop: Loop, node: Waiting,
         manager.stopping()
         assert systemd.heard() == ['STOPPING=1']
     loop.turn()                         # nobody listens any more
+
+
+class Lockable(MemoryEngine):
+
+    def outlast_locks(self, wait: Any) -> bool:
+        self.wait = wait
+        return True
+
+    def attempt(self) -> bool:
+        self.gets_on()                  # the server has answered
+        return True
+
+
+def test_a_silent_storage_that_waits_for_a_lock_is_not_hung(tmp_path: Path, loop: Loop) -> None:
+    engine = Lockable()
+    storage = Script(engine).node
+    name = str(tmp_path / 'notify')
+    with closing(Socket(name)) as systemd:
+        manager = ServiceManager(loop, storage, {'NOTIFY_SOCKET': name, 'WATCHDOG_USEC': '1'})
+        loop.turn()
+        assert 'READY=1' in systemd.heard()
+        engine.gets_on = manager.gets_on
+        LockWaiter(loop, storage, manager.feed_watchdog).attach()
+        engine.wait(engine, engine.attempt)
+        assert not storage.stand_in.serves
+        assert systemd.heard() == ['WATCHDOG=1']
 
 
 def test_without_a_service_manager(loop: Loop, node: Waiting) -> None:
