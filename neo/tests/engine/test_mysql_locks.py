@@ -2,6 +2,7 @@
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from math import inf
 from typing import Any
 
 import pytest
@@ -114,6 +115,7 @@ def test_a_failure_while_the_reserve_waits_is_fatal(dump: Dump) -> None:
 
 
 def test_a_database_that_was_restored_under_the_lock(dump: Dump) -> None:
+    dump.engine._check_at = inf         # most transactions have no check of their own
     add(dump.engine, 2, 2, records=[record(1)])
     dump.run(SERVER)
     dump.meanwhile = lambda: [dump.run('UNLOCK TABLES'), dump.run('DELETE FROM lock_journal')]

@@ -296,6 +296,31 @@ def test_packets_stay_in_order_if_a_turn_is_cut():
             if event.connection == number] == [1, 2, 3]
 
 
+def test_events_stay_in_order_if_a_turn_is_interrupted() -> None:
+    driver = Driver(Records())
+    stand_in = Toy()
+    happened = [events.Received(1, Invalidate(tid, ()), 0) for tid in range(4)]
+
+    class Waits(Toy):
+        def timer(self, name: str) -> None:
+            node = driver.interrupt_turn(stand_in)
+            driver.later(happened[2])
+            while driver.has_more():
+                driver.turn()
+            driver.later(happened[3])
+            driver.continue_turn(node, stand_in.trace)
+
+    node = Waits()
+    driver.node = node
+    for event in events.TimerFired('write'), *happened[:2]:
+        driver.later(event)
+    while driver.has_more():
+        driver.turn()
+    driver.close()
+    assert stand_in.trace == happened[:3]
+    assert events_of(node, events.Received) == happened
+
+
 # -- another protocol on another port -------------------------------------------------------------
 class Lines(Stream):
     """Gives each line back in capitals, till `bye`."""
