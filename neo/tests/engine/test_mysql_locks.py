@@ -2,6 +2,7 @@
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from math import inf
 from typing import Any
 
 import pytest
@@ -102,7 +103,19 @@ def test_the_reserve_waits_too(dump: Dump) -> None:
     assert dump.engine._space._size
 
 
+def test_a_failure_while_the_reserve_waits_is_fatal(dump: Dump) -> None:
+    def fail() -> None:
+        raise EngineError('a read has failed')
+
+    dump.run(mysql_space.CREATE)
+    dump.run(TABLES + ', reserve READ LOCAL')
+    dump.meanwhile = fail
+    with pytest.raises(EngineError, match='a read has failed'):
+        dump.engine.space()
+
+
 def test_a_database_that_was_restored_under_the_lock(dump: Dump) -> None:
+    dump.engine._check_at = inf         # most transactions have no check of their own
     add(dump.engine, 2, 2, records=[record(1)])
     dump.run(SERVER)
     dump.meanwhile = lambda: [dump.run('UNLOCK TABLES'), dump.run('DELETE FROM lock_journal')]
