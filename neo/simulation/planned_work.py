@@ -8,7 +8,7 @@ from typing import Any
 from ..cluster.table.partition_table import PartitionTable
 
 GRACE = 5.0                     # seconds for which a bypass may outlast an announcement
-LONGEST_STOP = 33.0             # seconds: 30 for the catch-up, and a little
+LONGEST_STOP = 43.0             # seconds: 40 for the catch-up, and a little
 PROMPT = .5                     # seconds for a stop that waits for nothing
 GOING_ON = 10.0                 # seconds from a stop to the next commit
 

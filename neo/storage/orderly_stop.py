@@ -10,7 +10,7 @@ from .base import StorageBase
 
 TIMER = 'orderly stop'
 POLL = 0.25                     # seconds between two questions
-LONGEST = 30.0                  # seconds: service managers kill the process after 60
+LONGEST = 40.0                  # seconds: service managers kill the process after 60
 NO_PRIMARY = 4.0                # seconds without an answer: enough for a handover
 
 

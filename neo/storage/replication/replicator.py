@@ -57,6 +57,7 @@ class Filling:
         self.jobs: list[Job] = []           # the one that wrote last is at the end
         self._written_at: float | None = None   # a page whose cost shows in the next turn
         self._was_small = False             # that page
+        self._last_tid = 0                  # of the commits here, at the page before
         self._until = 0.0                   # no page is written before
         self._uncommitted = 0               # bytes of pages, at most
         self.written = 0                    # bytes of all pages
@@ -261,9 +262,12 @@ class Filling:
             self._until = 0.0           # the pause is over
         else:
             busy, self._written_at = node.now - self._written_at, None
-            # If a small page seems to take long, the turn has waited for the commits of others.
-            is_cost_known = not (self._was_small and busy > limits.DELAY_FLOOR)
-            if node.has_active_clients() and is_cost_known:
+            # A slow disk spends each turn on the commits of clients.  If small pages paid for that,
+            # it would take minutes to catch up on seconds.
+            has_locked = self._transactions.last_tid != self._last_tid
+            self._last_tid = self._transactions.last_tid
+            is_held_up = self._was_small and has_locked and busy > limits.DELAY_FLOOR
+            if node.has_active_clients() and not is_held_up:
                 self._until = max(self._until, node.now + pause_after(busy, node.background_share))
         self.advance(node)
 

@@ -355,7 +355,8 @@ def test_it_does_not_after_a_truncation_by_2_0_until_that_is_repeated():
 
         def ask(self, request):
             if request == DescribeCluster():
-                return DescribeCluster.Answer(RUNNING, '', '', None, None, (), 0, None, 0, 0, (), ())
+                return DescribeCluster.Answer(RUNNING, '', '', None, None, (), 0, None, 0, 0, (),
+                                              ())
             assert request == Truncate(tids[0])
             admin.heard.clear()
             order(storages, admin, request.tid)

@@ -87,7 +87,7 @@ def test_a_bypass_outlasts_a_restart_and_yields_to_the_stop_of_another_storage(
         wait_for(lambda: sick.log().count('following M1') > 2, 'it has rejoined')
         is_bypassed(cluster, editor, id, ' behind')
         other.signal(signal.SIGTERM)
-        assert other.wait(40) == 0 and 'asked to stop: waiting' in other.log()
+        assert other.wait(50) == 0 and 'asked to stop: waiting' in other.log()
         commits = len(editor.durations)
         wait_for(lambda: len(editor.durations) > commits + 2, 'commits go on')
         disk.set(0)

@@ -222,8 +222,8 @@ def test_a_drain_ends_a_bypass_only_until_the_storage_is_empty(storages: int) ->
     site = bypass(Site(storages=storages, partitions=4).start(), .5)
     site.sim.run_for(3)
     Simulated(site.sim).run('drain', 'S3')
-    assert site.logged('no longer bypassed')
     assert site.sim.run_for(60, lambda: not table(site).rows_of('S3'))
+    assert site.logged('no longer bypassed')
     assert site.becomes_bypassed('S2')
 
 
@@ -256,7 +256,7 @@ def test_a_storage_lets_the_bypassed_one_catch_up_before_it_stops(names: list[st
     site = bypass(Site().start())
     site.sim.run_for(30)
     assert stop(site, *names) < LONGEST
-    assert site.logged('asked to stop: waiting 30 s at most, because S2')
+    assert site.logged('asked to stop: waiting 40 s at most, because S2')
     assert site.rate(20) > 0
 
 
