@@ -9,6 +9,7 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from typing import Any
 
 from ..cluster.monitoring.problems import DATABASE_LOCKED
@@ -36,6 +37,7 @@ ANSWERS = {packet.Answer for packet in (*READS, *QUESTIONS, Identify, Ping)}
 NOT_FOUND = ErrorCode.NO_OBJECT, ErrorCode.NO_REVISION
 MOST_EVENTS = 100_000           # that are held back; the storage then falls silent
 MOST_BYTES = limits.MAX_FRAME   # of the writes that are held back; further ones are refused
+CRITICAL_AFTER = 10.0           # seconds: by then, other copies have taken over if they can
 RECORD_OVERHEAD = 200           # bytes of memory, beside the data
 
 
@@ -59,6 +61,7 @@ class StandIn:
         self._held: list[Any] = []
         self._bytes = 0
         self._report_at = 0.0
+        self._critical_at = inf
         self._reading: tuple[Peer, Any, int] | None = None      # the read that is being handled
         self._has_taken_read = False
         self._deferred: deque[Callable[[], None]] = deque()
@@ -99,7 +102,8 @@ class StandIn:
         node.batch = events.Batch()
         # No client can know of a transaction whose lock is not committed here.
         self._transactions.conceal_only({it.ttid for it in committed.locked()})
-        self._conditions.report(DATABASE_LOCKED.name, [DATABASE_LOCKED.problem(Severity.CRITICAL)])
+        self._conditions.report(DATABASE_LOCKED.name, [DATABASE_LOCKED.problem()])
+        self._critical_at = now + CRITICAL_AFTER
         self._report_at = now + limits.DATABASE_LOCK_REPORT
         self.serves = self._may_be_needed()
         self._has_taken_read = False
@@ -130,6 +134,10 @@ class StandIn:
         """Remind the primary, which continues without this storage once others can."""
         node = self._node
         node.now = now
+        if now >= self._critical_at:
+            self._critical_at = inf
+            self._conditions.report(DATABASE_LOCKED.name,
+                                    [DATABASE_LOCKED.problem(Severity.CRITICAL)], is_news=False)
         if now >= self._report_at:
             self._report_at = now + limits.DATABASE_LOCK_REPORT
             node.send(node.master, DatabaseLocked())

@@ -153,3 +153,7 @@ def test_without_the_policy_clients_wait_only_for_what_a_bypass_has_left_behind(
     site.make_slow('S2')
     site.run(1)
     assert site.awaited == {'S1'}
+    for _ in range(2):                  # it keeps falling silent, and would never catch up
+        site.talk.node.delays.of('S1').lost(site.talk.now, 5, is_planned=False)
+    site.run(1)
+    assert not site.awaited

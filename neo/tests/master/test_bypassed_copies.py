@@ -325,6 +325,22 @@ def test_a_standby_packs_once_the_bypassed_copy_has_reached_the_pack(collects: b
     assert site.table.last_pack.tid == pack.tid
 
 
+def test_a_standby_runs_an_earlier_pack_that_the_bypassed_copy_has_reached() -> None:
+    site = standby_bypassed_after_first()
+    site.ends['S1'] = site.first - 1
+    site.run(2)
+    for tid in site.first, site.last:
+        site.ask(site.client, site.upstream_pack(Pack(tid, 0, 0)))
+        site.run(2)
+    assert not site.table.last_pack.tid
+    site.ends['S1'] = site.first
+    site.run(3)
+    assert site.table.last_pack.tid == site.first < site.table.packed
+    site.ends.clear()
+    site.run(3)
+    assert site.table.last_pack.tid == site.last
+
+
 @pytest.mark.parametrize('truncates', [False, True])
 def test_a_standby_packs_anyway_if_it_has_to_repeat_a_truncation(truncates: bool) -> None:
     site = standby_bypassed_after_first()

@@ -9,12 +9,12 @@ import pytest
 from ...cluster.nodes import events
 from ...cluster.nodes.turn import carry_out
 from ...protocol import limits
-from ...protocol.packets import (ConfirmTerm, DatabaseLocked, Identify, Load, Lock, MeasureDelay,
-                                 Store, Vote)
-from ...protocol.types import MAX_ID, Cell, CellState, ErrorCode
+from ...protocol.packets import (ConditionChanged, ConfirmTerm, DatabaseLocked, Identify, Load,
+                                 Lock, MeasureDelay, Store, Vote)
+from ...protocol.types import MAX_ID, Cell, CellState, ErrorCode, Severity
 from ...protocol.versions import NEO_2_6
 from ...simulation.engine.memory import MemoryEngine
-from ...storage.locked_database import MOST_BYTES, MOST_EVENTS
+from ...storage.locked_database import CRITICAL_AFTER, MOST_BYTES, MOST_EVENTS
 from .script import ROWS, TTID, Script, record, table
 
 
@@ -55,6 +55,16 @@ def test_reads_continue_and_writes_wait(script: Any) -> None:
         assert not script.b.answer_to(vote) and not script.m.answer_to(probe)
     assert type(script.b.answer_to(vote)) is Vote.Answer and script.m.answer_to(probe)
     assert script.b.load(1, MAX_ID) is None     # until it is unlocked
+
+
+def test_only_a_lock_that_lasts_is_critical(script: Any) -> None:
+    def severity() -> int:
+        return int(script.m.take(ConditionChanged).problems[0].severity)
+    with locked(script) as stand_in:
+        assert severity() == Severity.WARNING
+        stand_in.report(script.now + CRITICAL_AFTER)
+        script.step()
+        assert severity() == Severity.CRITICAL
 
 
 def test_reads_of_the_same_turn_are_answered(script: Any) -> None:

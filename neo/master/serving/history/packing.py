@@ -79,6 +79,7 @@ class Packing:
         # The previous primary may have started one.
         self._is_automatic = table.policies.keep_history is not None
         self._logged: Pack | None = None        # the last pack whose end was logged
+        self._overtaken: Pack | None = None     # the first one that waits for a bypassed copy
         self._claimed_until = 0.0       # no automatic pack starts before then
 
     def _noted_collection(self) -> int:
@@ -202,11 +203,12 @@ class Packing:
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
         elif self._awaits_bypassed():
             self._node.set_timer(PACK, self._node.now + limits.WATCH_INTERVAL)
+            self._run_overtaken()
         elif self.awaits_standby():
             self._node.set_timer(PACK, self._node.now + STANDBY_POLL)
             self._tell(PackAdvanced(0, 0, awaits_standby=True))
         else:
-            self._due, self._upto = False, None
+            self._due, self._upto, self._overtaken = False, None, None
             self._standbys.pack_started()
             self._prunes = False
             self._tables.write(self._pruning().raised(self._tables.newest.with_pack(
@@ -217,6 +219,18 @@ class Packing:
         It proceeds if a command is waiting for it."""
         return not self.is_claimed() and self._lagging.is_set_aside_below(
             max(self._packed, self._collected))
+
+    def _run_overtaken(self) -> None:
+        """Run an earlier pack of the upstream once the bypassed copy has reached it.  If packs are
+        frequent, the copy never reaches the latest."""
+        table = self._tables.newest
+        if self._overtaken is None:
+            self._overtaken = Pack(self._packed, 0, max(self._collected, table.last_pack.collected))
+        pack = self._overtaken
+        if not self._lagging.is_set_aside_below(max(pack.tid, pack.collected)):
+            self._overtaken = None
+            self._tables.write(table.next(
+                last_pack=pack._replace(last=self._transactions.last_told)))
 
     def awaits_standby(self) -> bool:
         return self._due and self._standbys.delays_pack(self._packed)
