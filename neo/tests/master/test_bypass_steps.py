@@ -157,3 +157,17 @@ def test_without_the_policy_clients_wait_only_for_what_a_bypass_has_left_behind(
         site.talk.node.delays.of('S1').lost(site.talk.now, 5, is_planned=False)
     site.run(1)
     assert not site.awaited
+
+
+def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.hold_replication(0)
+    site.order(SetBypassSlow(False))
+    site.run(1)
+    assert site.awaited == {'S1'}
+    site.withheld.clear()
+    site.delay(packets.WriteTable)      # the table that makes it readable stays pending
+    site.run(1)
+    assert (site.table.letters('S1'), site.tables.newest.letters('S1')) == ('OO', 'UU')
+    assert not site.awaited

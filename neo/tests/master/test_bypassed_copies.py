@@ -9,7 +9,7 @@ from neo.master.serving.history.lagging_copies import MAY_FLAP
 from neo.master.serving.history.packing import CLAIM
 from neo.protocol import packets
 from neo.protocol.packets import OrderPack, SetPolicy
-from neo.protocol.types import DiskShortage, Pack
+from neo.protocol.types import CellState, DiskShortage, Pack
 from neo.protocol.versions import NEO_2_6
 
 from .interruptions import SHORT_WAITS
@@ -92,6 +92,16 @@ def test_a_manual_pack_does_not_wait_for_the_bypassed_copy() -> None:
     site = bypassed_after_first()
     site.ask(site.client, OrderPack(site.last, 0))
     assert site.table.last_pack.tid == site.last
+
+
+def test_a_manual_pack_passes_the_bypassed_copy_however_long_it_has_waited_for_a_client() -> None:
+    site = bypassed_after_first()
+    site.delay(packets.TableChanged, site.talk.client())
+    site.client.say(OrderPack(site.last, 0))
+    site.run(CLAIM + 1)
+    assert not site.table.last_pack.tid
+    site.resume()
+    assert site.bypassed == {'S1'} and site.table.last_pack.tid == site.last
 
 
 def test_a_pack_that_the_next_primary_finds_waits_until_its_client_repeats_the_order() -> None:
@@ -244,6 +254,27 @@ def test_a_collection_waits_for_an_absent_storage_only_while_it_may_be_flapping(
     assert not collection_waits_for(site, deletions)
 
 
+def test_the_time_in_which_a_storage_was_catching_up_does_not_count_as_absence() -> None:
+    site = Machines()
+    site.order(packets.SetBypassSlow(False))
+    site.order(SetPolicy('keep-history', DAY))
+    site.restart_behind(0)
+    deletions = site.commit()
+    site.jump(MAY_FLAP)
+    site.storages[0].leave()
+    assert 'the absent storage S1' in collection_waits_for(site, deletions)
+
+
+def test_the_time_in_which_a_storage_was_unreachable_counts_as_absence() -> None:
+    site = Machines()
+    site.restart_behind(0)
+    deletions = site.commit()
+    site.talk.node.members.storages['S1'].data.unreachable = True
+    site.jump(MAY_FLAP)
+    site.storages[0].leave()
+    assert not collection_waits_for(site, deletions)
+
+
 def test_a_collection_waits_from_the_first_instant_of_a_bypass() -> None:
     site = Machines()
     site.delay(packets.WriteTable)
@@ -360,6 +391,19 @@ def test_the_pack_of_a_standby_also_waits_while_the_bypassed_storage_reconnects(
     assert not site.serving.limited_holds.without_snapshots(0)      # it has no automatic packs
 
 
+def test_a_standby_counts_the_absence_of_a_bypassed_storage_from_when_it_left() -> None:
+    site = standby_bypassed_after_first()
+    site.restart_behind(0)
+    site.jump(2 * ABSENCE)
+    assert site.table.letters('S1') == 'OO'
+    site.storages[0].leave()
+    site.ask(site.client, site.upstream_pack(Pack(site.last, 0, 0)))
+    site.jump(ABSENCE - 1)
+    assert not site.table.last_pack.tid
+    site.jump(2)
+    assert site.table.last_pack.tid == site.last
+
+
 def test_the_pack_of_a_standby_does_not_wait_for_a_storage_that_is_only_absent() -> None:
     site = Machines()
     site.follow()
@@ -423,3 +467,40 @@ def test_the_copies_are_rebuilt_when_the_bypasses_add_up_and_stay_until_a_health
     site.jump(200)
     site.run(3)
     assert not site.table.rows_of('S3')
+
+
+# -- commands that need the bypassed copy ---------------------------------------------------------
+@pytest.mark.parametrize('is_connected', [False, True])
+def test_maintenance_is_advised_only_if_the_bypassed_storage_is_there(is_connected: bool) -> None:
+    site = Machines()
+    site.bypass_s1()
+    if not is_connected:
+        site.storages[0].leave()
+    refusal = site.refusal(site.admin, packets.DropStorage('S2'))
+    assert 'there is no other readable copy' in refusal
+    assert ('neoctl maintenance S2' in refusal) == is_connected
+
+
+def test_maintenance_is_not_advised_for_partitions_that_the_bypassed_storage_lacks() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.bypass_s1()
+    site.tables.write(site.table.next([{'S1': CellState.OUT_OF_DATE, 'S2': CellState.UP_TO_DATE},
+                                       {'S3': CellState.UP_TO_DATE}]))
+    site.talk.act()
+    site.answer_all()
+    assert 'neoctl maintenance S2' in site.refusal(site.admin, packets.DropStorage('S2'))
+    assert 'To make copies elsewhere' in site.refusal(site.admin, packets.DropStorage('S3'))
+
+
+def test_the_bypassed_storage_counts_among_those_that_remain_after_a_drop() -> None:
+    site = Machines()
+    site.add_spare()
+    site.bypass_s1()
+    assert site.order(packets.Retire(('S2',), False)).leaving == ('S2',)
+
+
+def test_the_bypassed_storage_does_not_count_if_it_is_dropped_itself() -> None:
+    site = Machines()
+    site.bypass_s1()
+    refusal = site.refusal(site.admin, packets.Retire(('S1',), False))
+    assert 'other storages cannot take the partitions of S1' in refusal

@@ -6,12 +6,13 @@ import pytest
 from neo.cluster.table.partition_table import LETTERS, PartitionTable
 from neo.master.serving.checks.condemned_cells import Untouched, condemned
 from neo.master.serving.checks.departing_cells import taken
-from neo.protocol.packets import (ConditionChanged, DropStorage, Retire, SetReplicas, TableTaken,
-                                  Tweak)
+from neo.protocol.packets import (ConditionChanged, DiskFull, DropStorage, Retire, SetReplicas,
+                                  TableTaken, Tweak)
 from neo.protocol.types import RowCopy
 
 from .checked import GOOD, OTHER, Checked
 from .conversation import Desk, write_all
+from .machines import Machines
 from .test_retiring import DROP, Spare
 
 STATES = {letter: state for state, letter in LETTERS.items()}
@@ -215,6 +216,32 @@ def test_a_comparison_counts_only_for_the_departure_during_which_it_was_made() -
     assert not departures.were_read(0, cells('.OU'))    # the copy that was read is out of date
     put_in_force(desk, 'UU')
     assert not departures.were_read(0, cells('.U'))
+
+
+def test_a_readable_cell_stays_until_it_was_compared_itself() -> None:
+    desk = Desk(3, replicas=2, partitions=1)
+    serving = desk.talk.node.serving
+    put_in_force(desk, 'FUU')
+    serving.departures.compared(0, ['S2', 'S3'])
+    assert serving.last_copies.kept(desk.table, table('.UU')) == ({0: cells('F')}, [0])
+    serving.departures.compared(0, ['S1', 'S2'])
+    assert serving.last_copies.kept(desk.table, table('.UU')) == ({}, [])
+
+
+@pytest.mark.parametrize('is_full', [False, True])
+def test_a_cell_that_catches_up_stays_for_a_comparison_unless_its_disk_is_full(
+        is_full: bool) -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.order(SetReplicas(1))
+    if is_full:
+        site.hold_replication(0)
+        site.storages[0].say(DiskFull())
+        site.answer_all()
+    else:
+        site.restart_behind(0)
+    site.order(Tweak(('S1',), False))
+    site.run(3)
+    assert site.table.letters('S1') == ('..' if is_full else 'OO')
 
 
 # -- open transactions ----------------------------------------------------------------------------
