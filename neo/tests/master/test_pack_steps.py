@@ -3,18 +3,21 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.table.collecting import WORKER
 from neo.master.serving.history.holds import AWAY
+from neo.master.serving.history.packing import CLAIM, SCHEDULED
 from neo.master.serving.history.pruning import RETRY
 from neo.master.serving.history.standby_waits import STALLED, WAITING
 from neo.protocol import packets
 from neo.protocol.limits import PEER_TIMEOUT, PRUNED_AT_ONCE
 from neo.protocol.packets import (FindRecorded, HoldHistory, ListEmptied, MeasureGrowth,
                                   OldestSnapshot, OrderPack, SetPolicy, SurveyPruning)
-from neo.protocol.types import MAX_TID, Cut, HoldKind, Pack
+from neo.protocol.types import MAX_TID, NO_PACK, Cut, HoldKind, Pack
 
-from .branching import Branching
+from .branching import PARIS, Branching
 from .conversation import Conversation
 from .interruptions import SHORT_WAITS
+from .machines import Machines
 from .timed import DAY, Timed, figure
 
 
@@ -51,6 +54,51 @@ def test_commands_wait_for_an_automatic_pack() -> None:
     for peer, command in ((site.admin, packets.Truncate(site.last)),
                           (site.client, OrderPack(site.commit(), 0))):
         assert 'an automatic pack is running' in site.refusal(peer, command)
+
+
+def test_a_command_does_not_wait_for_an_automatic_pack_that_is_over() -> None:
+    site = keeping(0)
+    site.run(1)
+    assert site.table.last_pack.tid == site.last
+    tid = site.commit()
+    site.ask(site.client, OrderPack(tid, 0))
+    assert site.table.last_pack.tid == tid
+
+
+@pytest.mark.parametrize('has_policy, refusal', [
+    (False, 'a pack up to'), (True, 'an automatic pack is running')])
+def test_the_next_primary_takes_a_pack_for_automatic_if_history_is_limited(
+        has_policy: bool, refusal: str) -> None:
+    site = Timed()
+    if has_policy:
+        site.order(SetPolicy('keep-history', DAY))
+    site.delay(packets.TableInForce)
+    site.next_term(packed=site.first)
+    assert refusal in site.refusal(site.client, OrderPack(site.last, 0))
+
+
+def test_commands_wait_for_the_pack_of_an_automatic_collection() -> None:
+    site = Timed()
+    site.delay(packets.TableInForce)
+    site.talk.client(name=WORKER).say(OrderPack(0, site.last))
+    assert 'an automatic pack is running' in site.refusal(site.client, OrderPack(site.last, 0))
+
+
+def test_a_manual_pack_does_not_become_automatic_when_a_collection_waits_for_it() -> None:
+    site = Timed()
+    site.delay(packets.TableInForce)
+    site.client.say(OrderPack(site.first, 0))
+    site.talk.client(name=WORKER).say(OrderPack(0, 0))
+    assert 'a pack up to' in site.refusal(site.client, OrderPack(site.last, 0))
+
+
+@pytest.mark.parametrize('name, pause', [(WORKER, 0), ('neoctl pack', CLAIM)])
+def test_automatic_packs_pause_only_for_the_next_step_of_a_manual_pack(
+        name: str, pause: float) -> None:
+    site = keeping(0)
+    site.ask(site.talk.client(name=name), OrderPack(0, 0))
+    site.run(CLAIM + 1)
+    assert site.seconds_of(MeasureGrowth) == [max(1, pause)]
 
 
 def test_a_pack_ends_as_soon_as_its_slowest_storage_is_lost() -> None:
@@ -110,6 +158,132 @@ def test_the_next_primary_of_an_active_site_does_not_wait_for_reports_on_an_earl
     site.delay(packets.TableInForce)
     site.next_term(packed=site.last)
     assert site.table.last_pack.tid == site.last
+
+
+@pytest.mark.parametrize('is_standby', [False, True])
+def test_only_the_next_primary_of_a_standby_runs_an_adopted_pack(is_standby: bool) -> None:
+    site = Branching()
+    if is_standby:
+        site.follow()
+    site.next_term(packed=site.last, last_pack=Pack(0, site.last, 0))
+    site.answer_all()
+    assert site.table.last_pack.tid == (site.last if is_standby else 0)
+
+
+def test_a_stale_note_does_not_make_a_finished_pack_wait_for_a_standby() -> None:
+    site = Timed()
+    site.ask(site.client, OrderPack(site.last, 0))
+    site.talk.node.notes.put(WAITING, site.last, int(site.talk.now))
+    site.next_term()
+    site.ask(site.client, HoldHistory(HoldKind.STANDBY, site.first, 7))
+    assert not site.serving.packing.awaits_standby()
+
+
+def test_a_standby_is_packing_while_the_table_that_prunes_is_pending() -> None:
+    site = Branching()
+    site.follow()
+    site.ask(site.client, site.upstream_pack(Pack(site.last, 0, 0)))
+    assert site.serving.packing.is_over()
+    site.client.say(packets.SetUpstream(PARIS, site.last, None, NO_PACK, '', pruned=site.last))
+    assert site.tables.pending and not site.serving.packing.is_over()
+    site.answer_all()
+    assert site.serving.packing.is_over()
+
+
+@pytest.mark.parametrize('has_packed', [False, True])
+def test_missing_partitions_leave_a_pack_unfinished_only_if_there_is_one(has_packed: bool) -> None:
+    """S1 is lost, and S2 is readable only in a pending table."""
+    site = Machines('db1', 'db2', 'db3')
+    if has_packed:
+        site.ask(site.client, OrderPack(site.last, 0))
+    site.restart_behind(1)
+    site.restart_behind(2)
+    site.withheld.clear()
+    site.delay(packets.WriteTable)
+    site.answer_all()
+    site.storages[0].leave()
+    assert site.serving.packing.is_over() != has_packed
+
+
+# -- the remaining time ---------------------------------------------------------------------------
+def estimate_after(site: Timed, *thousandths: int) -> int | None:
+    """S1 reports its progress every 2 s.  Return the seconds that it is expected to need still."""
+    for done in thousandths:
+        site.run(2)
+        site.storages[0].say(packets.PackProgress(site.table.last_pack, done, 0))
+    return {report.storage: report.seconds for report in site.serving.packing.progress()}['S1']
+
+
+def test_a_report_without_progress_raises_the_estimate() -> None:
+    site = Timed()
+    site.delay(packets.TableInForce, site.storages[0])
+    site.client.say(OrderPack(site.last, 0))
+    assert estimate_after(site, 200, 300) == 14
+    assert estimate_after(site, 300) == 28
+
+
+def test_the_estimate_ignores_an_earlier_pack_that_the_storage_has_not_finished() -> None:
+    site = Machines()
+    site.bypass_s1()            # so the first pack ends without it
+    site.delay(packets.TableInForce, site.storages[0])
+    site.ask(site.client, OrderPack(site.first, 0))
+    site.storages[0].say(packets.PackProgress(site.table.last_pack, 10, 0))
+    site.ask(site.client, OrderPack(site.last, 0))
+    site.order(packets.SetBypassSlow(False))
+    assert estimate_after(site, 200, 300) == 14
+
+
+# -- a collection that a standby has scheduled ----------------------------------------------------
+def scheduling(collects: bool = True) -> Branching:
+    """A standby whose pack up to `first` waits for a client.  It collects up to `last`."""
+    site = Branching()
+    site.follow()
+    site.delay(packets.TableChanged, site.talk.client())
+    pack = Pack(site.first, 0, site.last if collects else 0)
+    site.client.say(site.upstream_pack(pack))
+    site.answer_all()
+    assert (site.table.packed, site.table.last_pack) == (site.first, NO_PACK)
+    return site
+
+
+def has_forgotten_the_collection(site: Branching) -> bool:
+    return not site.table.last_pack.collected and not site.talk.node.notes.get(SCHEDULED)
+
+
+@pytest.mark.parametrize('collects', [False, True])
+def test_a_pack_is_noted_only_if_it_collects(collects: bool) -> None:
+    assert bool(scheduling(collects).talk.node.notes.get(SCHEDULED)) == collects
+
+
+def test_the_next_primary_runs_a_collection_up_to_the_last_visible_transaction() -> None:
+    site = scheduling()
+    site.next_term(upstream=PARIS._replace(whole=site.last))
+    assert site.table.last_pack.collected == site.last
+
+
+def test_the_next_primary_forgets_a_collection_whose_deletions_are_hidden() -> None:
+    site = scheduling()
+    site.next_term(upstream=PARIS._replace(whole=site.last - 1))
+    assert has_forgotten_the_collection(site)
+
+
+def test_the_next_primary_forgets_a_collection_whose_deletions_it_lacks() -> None:
+    site = scheduling()
+    site.talk.node.notes.put(SCHEDULED, site.first, site.last + 1)
+    site.next_term()
+    assert has_forgotten_the_collection(site)
+
+
+def test_the_next_primary_forgets_the_collection_of_another_pack() -> None:
+    site = scheduling()
+    site.next_term(packed=site.last)
+    assert has_forgotten_the_collection(site)
+
+
+def test_the_next_primary_forgets_a_collection_if_no_pack_is_due() -> None:
+    site = scheduling()
+    site.next_term(last_pack=Pack(site.first, site.last, 0))
+    assert has_forgotten_the_collection(site)
 
 
 # -- automatic packs ------------------------------------------------------------------------------
