@@ -44,6 +44,7 @@ class Trees(Workload):
         super().__init__(rnd)
         self.nodes: set[int] = set()    # oids
         self.removed: list[int] = []    # heads of lists
+        self._timelines: dict[int, bytes] = {}  # by head: on which it was last unlinked
         self.heads: dict[int, int] = {}         # of each oid
         self.unlinked: dict[int, float] = {}    # by head: when that was first tried
 
@@ -57,15 +58,19 @@ class Trees(Workload):
     def transact(self, work: Work, rnd: Random) -> Generator[Any, Any, Any]:
         root = self.oids[0]
         trees = yield from work.read(root)
+        # After a forced start, no real connection keeps the objects of the previous timeline.
+        timeline = work.application.client.history
+        in_memory = [head for head in self.removed if self._timelines[head] == timeline]
         kind = rnd.random()
         if kind < .3 and trees:
             gone = rnd.choice(trees)
             self.unlinked.setdefault(gone, work.application.world.now)
             work.write(root, [oid for oid in trees if oid != gone])
             yield from work.commit()
+            self._timelines[gone] = timeline
             self.removed = [*self.removed, gone][-KEPT:]
-        elif kind < .7 and self.removed:
-            back = rnd.choice(self.removed)
+        elif kind < .7 and in_memory:
+            back = rnd.choice(in_memory)
             work.write(root, [*[oid for oid in trees if oid != back], back])
             yield from work.commit()
         else:

@@ -207,9 +207,6 @@ class Run(Scenario):
         self._check()
         if not runs:
             raise Failed                # the loss was excused, and nothing is left to judge
-        if self.collecting is not None:
-            # ZODB forgets all objects on a new timeline, so nobody links the lost ones again.
-            self.collecting.trees.removed.clear()
 
     def _heal(self):
         """Everybody commits again.  A client may lose every race for the same few objects: if it

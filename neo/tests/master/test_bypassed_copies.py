@@ -183,6 +183,14 @@ def test_a_collection_waits_until_the_readable_storages_have_confirmed_its_delet
     assert not collection_waits_for(site, deletions)
 
 
+def test_a_worker_does_not_push_an_abandoned_pack_past_the_bypassed_copy() -> None:
+    site = bypassed_after_first()
+    site.next_term(packed=site.last)
+    site.talk.client(name=WORKER).say(OrderPack(0, 0))
+    site.run(2)
+    assert not site.table.last_pack.tid
+
+
 def test_a_new_primary_waits_for_the_confirmations_from_its_first_moment() -> None:
     site = Machines()
     site.ends['S1'] = site.first

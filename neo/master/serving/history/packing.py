@@ -217,8 +217,11 @@ class Packing:
     def _awaits_bypassed(self) -> bool:
         """Return whether the pack would pass a bypassed copy, as one of an upstream cluster may.
         It proceeds if a command is waiting for it."""
-        return not self.is_claimed() and self._lagging.is_set_aside_below(
-            max(self._packed, self._collected))
+        if self._node.now < self._claimed_until:
+            return False
+        if any(peer.data.name != WORKER for peer, _ in self._orders):
+            return False
+        return self._lagging.is_set_aside_below(max(self._packed, self._collected))
 
     def _run_overtaken(self) -> None:
         """Run an earlier pack of the upstream once the bypassed copy has reached it.  If packs are
