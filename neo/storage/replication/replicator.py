@@ -116,6 +116,9 @@ class Filling:
         if not self._left():
             self._progress.restart()
         self._progress.requested.update(partitions)
+        if not since:                   # it replaces the earlier requests
+            self.jobs = [job for job in self.jobs
+                         if type(job) is not Transfer or not set(job.rows) <= set(partitions)]
         self._request(node, partitions, since, upto)
         self.go_on(node)
 

@@ -206,9 +206,12 @@ def test_maintenance_of_another_machine_ends_a_bypass_and_may_stop_only_answers(
     neoctl = Simulated(site.sim)
     neoctl('maintenance', 'm2')
     assert not may_stop(site, 'S3', 5)
-    answer = neoctl(*advised(neoctl.refused('may-stop', 'S3'), '`neoctl maintenance S3`'))
-    assert 'The bypass of S2 ends' in answer
-    assert may_stop(site, 'S3')
+    command = advised(neoctl.refused('may-stop', 'S3'),
+                      'to let it catch up, run `neoctl maintenance %s`')
+    assert command == advised(neoctl.refused('kill', 'S3'),
+                              'bypassed storage catch up, run `neoctl maintenance %s`')
+    check = advised(neoctl(*command), 'will be slower. Wait until `neoctl may-stop %s`')
+    assert may_stop(site, 'S3') and neoctl(*check)
     site.sim.run_for(15)
     neoctl('maintenance', 'm2', '--end')
     assert 'It is not bypassed, because S3 is in maintenance' in site.check()
@@ -217,9 +220,8 @@ def test_maintenance_of_another_machine_ends_a_bypass_and_may_stop_only_answers(
 
 
 @pytest.mark.release
-@pytest.mark.parametrize('storages', [3, 4])
-def test_a_drain_ends_a_bypass_only_until_the_storage_is_empty(storages: int) -> None:
-    site = bypass(Site(storages=storages, partitions=4).start(), .5)
+def test_a_drain_ends_a_bypass_and_may_use_that_storage() -> None:
+    site = bypass(Site().start(), .5)
     site.sim.run_for(3)
     Simulated(site.sim).run('drain', 'S3')
     assert site.sim.run_for(60, lambda: not table(site).rows_of('S3'))

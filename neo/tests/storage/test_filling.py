@@ -391,7 +391,7 @@ def test_an_order_from_the_beginning_takes_the_place_of_others(script):
         fill(script, tid, 2, since=tid)
     fill(script, 40, 2)
     script.s2.serve()
-    assert ranges_asked(script.s2) == [(20, 20), (21, 40)]
+    assert ranges_asked(script.s2) == [(20, 40)]
 
 
 def test_a_copy_of_what_is_not_to_be_filled_any_more(script):

@@ -47,8 +47,9 @@ def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenanc
         text = '%s in maintenance for %s, until %s: no rebuild and no alerts' % (
             _are(ids), period_words(packet.seconds), utc(master.now + packet.seconds))
         if ended := master.serving.planned_stops.bypassed_beside(ids):
+            last = max(ids, key=lambda id: (id[0], node_order(id)))     # a storage, if there is one
             text += ('. The bypass of %s ends, so commits will be slower. Wait until `neoctl'
-                     ' may-stop` succeeds' % ', '.join(ended))
+                     ' may-stop %s` succeeds' % (', '.join(ended), last))
     elif ids & announced:
         text = '%s no longer in maintenance' % _are(ids & announced)
     else:

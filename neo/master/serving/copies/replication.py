@@ -11,6 +11,7 @@
 For a cell that existed before, *finish* shows whether the transaction was written to it.
 """
 from collections.abc import Callable, Collection
+from math import inf
 
 from ....cluster.balancing.balance import settled
 from ....cluster.nodes.node import Node, Peer
@@ -34,6 +35,9 @@ ROUTING_GRACE = 2.0
 TRAIL = 'trail'                 # timer
 TRAIL_INTERVAL = 3.0            # seconds between two requests to a bypassed storage …
 TRAIL_TIMEOUT = 60.0            # … or so many, if it has not finished the last one
+RETURN = 'return'               # timer
+RETURN_QUIET = 1.0              # seconds without a missed commit: clients write to it again …
+RETURN_TIMEOUT = 10.0           # … or so many after its bypass
 
 
 class Cell:
@@ -59,6 +63,8 @@ class Replication:
         self._is_barred = is_barred     # of a Peer: it is not known to be reachable
         self._is_bypassed = is_bypassed         # of an id: it is barred, but replicates
         self._is_trailing = False       # the timer is set
+        self._returning: dict[Peer, float] = {}     # bypassed storages: a deadline, once it ends
+        self._missed_at: dict[Peer, float] = {}     # when each last missed a commit
         self._table = tables.in_force   # the last one seen
         # Cells that not all clients write to yet: the table that added each, and a deadline.
         self._new: dict[tuple[int, str], tuple[TableKey, float]] = {}
@@ -88,6 +94,8 @@ class Replication:
         self._progress.pop(peer, None)
         self._moved.pop(peer, None)
         self._reset.pop(peer, None)
+        self._returning.pop(peer, None)
+        self._missed_at.pop(peer, None)
         for cell in [cell for cell in self._ready if cell[1] == peer.id]:
             del self._ready[cell]
 
@@ -161,13 +169,20 @@ class Replication:
             if self._is_bypassed(peer.id) and not self._is_trailing:
                 self._is_trailing = True
                 self._tables.term.set_timer(TRAIL, self._node.now + TRAIL_INTERVAL, self._trail)
+            if self._is_bypassed(peer.id):
+                self._returning[peer] = inf
             return                      # until `resume`
+        if peer in self._returning and self._awaits_clients(peer):
+            self._late[peer] = None
+            return
         transactions = self._transactions
         told = transactions.last_told
         orders: dict[int, list[int]] = {}       # first tid -> partitions
         for partition, cell in self._cells[peer].items():
             if cell.since is not None:
                 if transactions.are_over(cell.missed) and (partition, peer.id) not in self._new:
+                    if cell.busy_until:         # the request from its bypass is replaced
+                        cell.since, cell.busy_until = 0, 0.0
                     # Dropped transactions are above the last acknowledged tid.
                     orders.setdefault(min(cell.since, told), []).append(partition)
                     cell.since, cell.upto, cell.missed = None, told, min(cell.missed, told)
@@ -176,6 +191,18 @@ class Replication:
         for since, partitions in orders.items():
             self._node.send(peer, Fill(self._tables.in_force.key, tuple(sorted(partitions)),
                                        since, told, self._oids.reserved_up_to))
+
+    def _awaits_clients(self, peer: Peer) -> bool:
+        """Return whether a storage whose bypass has ended still misses commits.  A slow one needs
+        seconds to admit the clients, and would need minutes for a request per missed commit."""
+        now = self._node.now
+        self._returning[peer] = min(self._returning[peer], now + RETURN_TIMEOUT)
+        due = min(self._returning[peer], self._missed_at.get(peer, -inf) + RETURN_QUIET)
+        if now >= due:
+            del self._returning[peer]
+            return False
+        self._tables.term.set_timer(RETURN, now + RETURN_QUIET / 4, self.told)
+        return True
 
     def _trail(self) -> None:
         self._is_trailing = False
@@ -230,6 +257,7 @@ class Replication:
                 cell.missed = max(cell.missed, tid)
                 cell.since = first if cell.since is None else min(cell.since, first)
                 self._late[peer] = None
+                self._missed_at[peer] = self._node.now
                 self._ready.pop((partition, peer.id), None)
 
     def told(self) -> None:

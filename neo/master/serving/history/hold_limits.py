@@ -104,16 +104,15 @@ class LimitedHolds:
         if kept and self._clock.is_behind:
             return ("the primary's clock is behind those of the storages, so newer revisions are"
                     ' not removed: correct the clock, and restart that master')
+        remedy = 'or run `neoctl pack --no-gc --days %g`' % (kept / 86400)
         endless = 1.5 * self._limits.snapshot   # each client applies the limit by itself
         if self._snapshots and self._holds.now() - self._stopped_at > endless:
             return ('clients have prevented every pack for more than %s: end the one that `neoctl'
-                    ' print summary` names, or run `neoctl pack --no-gc --days %g`'
-                    % (duration(endless), kept / 86400))
+                    ' print summary` names, %s' % (duration(endless), remedy))
         for hold in self._lagging.holds(kept):
             if not hold.limit and self._has_stopped_packs(hold, kept):
                 return ('%s keeps packs from removing history, so the disks may fill up: repair or'
-                        ' drop it, or run `neoctl pack --no-gc --days %g`'
-                        % (hold.holder, kept / 86400))
+                        ' drop it, %s' % (hold.holder, remedy))
         return self.expiry_warning(kept)
 
     def _has_stopped_packs(self, hold: Hold, kept: int) -> bool:
