@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from ..cluster.table.partition_table import PartitionTable
+from ..protocol.types import CellState
 from .bypass_watch import storage_machines
 
 SLACK = 6.0                     # seconds for the primary to notice that a rebuild is due
@@ -103,5 +104,8 @@ class MissingCopies:
 
 def _lacks_only(table: PartitionTable, partition: int, id: str, able: Collection[str]) -> bool:
     """Return whether this partition lacks just the copy of `id`, and could have another."""
+    staying = [state for state in table.rows[partition].values() if state != CellState.FEEDING]
+    if len(staying) <= table.replicas:
+        return False                    # a person has dropped a copy, and was advised to tweak
     readable = table.readable[partition]
     return len(readable) == table.replicas and any(other not in readable for other in able)
