@@ -6,11 +6,11 @@ from contextlib import closing, suppress
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
+from ..cli.progress import Progress
 from ..client.exception import BucketUnavailable, ClusterRefused, NEOStorageError
 from ..cluster.table.incomplete import incomplete_text, is_partial
 from ..copying.cluster import report_backup
 from ..copying.migration import Interrupted
-from ..copying.progress import Progress
 from ..copying.sides import reason
 from .chores import ChoreFailed, Chores
 from .medium.coordination import LeaseLost

@@ -9,6 +9,7 @@ from ..protocol import limits
 
 MASTER_PORT, ADMIN_PORT, PAGE_PORT = 10000, 9999, 9998
 MAIL_PORT = 25
+CERTIFICATES = 'certificates'   # the default directory of `neoctl cert`
 BOOLEANS = ConfigParser.BOOLEAN_STATES
 Address = tuple[str, int]
 

@@ -3,7 +3,7 @@ import signal
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from ..copying.progress import Progress
+from ..cli.progress import Progress
 
 
 class Stop:

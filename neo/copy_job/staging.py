@@ -4,6 +4,8 @@ import tempfile
 from collections.abc import Iterable
 from typing import Any
 
+from ..cli.confirmation import UNCHANGED, Declined
+from ..cli.identity import outline
 from ..client.exception import RequestRefused
 from ..cluster.addresses import parse_list
 from ..cluster.formatting import printable
@@ -15,8 +17,6 @@ from ..copying.migration import Differ, reading
 from ..copying.records import Past
 from ..copying.sides import MigrationError
 from ..copying.without_history import History, StateSide
-from ..procedures.confirmation import UNCHANGED, Declined
-from ..procedures.identity import outline
 from ..protocol.limits import MAX_NAME, MiB
 from ..protocol.packets import BeginRefresh
 from .console import Console

@@ -6,12 +6,12 @@ from itertools import chain
 from typing import Any
 
 
+from ..cli.progress import Progress
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
 from .latest import Latest
 from .marks import has_placeholders, marked, point_of
 from .migration import Differ, Interrupted, Migration, reading
-from .progress import Progress
 from .records import PACKED, Past, Revision, difference, past_of
 from .sides import Side
 

@@ -9,13 +9,13 @@ from enum import Enum
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSKeyError
 
+from ..cli.progress import Progress
 from ..client.blobs.detection import COMPRESSED
 from ..client.packing.references import persistent_ids
 from ..cluster.formatting import count
 from ..protocol.types import MAX_TID
 from .migration import Differ, Interrupted
 from .oid_sets import OidSet
-from .progress import Progress
 from .readers import Listed, Reader, Served
 from .records import Past
 from .sides import MigrationError, reason

@@ -1,1 +1,1 @@
-"""neoctl: one question or order to an admin node, and its printing."""
+"""The node that asks an admin node one question."""

@@ -13,10 +13,10 @@ from itertools import takewhile
 from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
 
+from ..cli.progress import Progress
 from ..cluster.formatting import count
 from ..cluster.ids import tid_text
 from ..copying.migration import Differ, Interrupted, Migration, reading
-from ..copying.progress import Progress
 from ..copying.records import Past, difference, is_rest_of
 from ..copying.sides import MigrationError
 from ..copying.witness import Witness

@@ -8,6 +8,8 @@ import sys
 from ..backup.backup import BUCKET_INTERVAL
 from ..backup.store.branches import OrLatest, Span
 from ..backup.store.checksums_and_encryption import read_key
+from ..cli import tids
+from ..cli.effects import HARMLESS, declare
 from ..cluster.durations import months_advice, period_words, seconds_in
 from ..cluster.table.blob_settings import SCHEME, overlap, parse_endpoint, parse_url
 from ..configuration.client_options import (ENVIRONMENT, Converters, add_client_options,
@@ -17,8 +19,6 @@ from ..configuration.client_options import (ENVIRONMENT, Converters, add_client_
 from ..configuration.option_sources import CREDENTIALS, Settings, host_of
 from ..configuration.option_values import boolean, integer, path, period
 from ..configuration.options import Parser, UsageError, typed
-from ..ctl import tids
-from ..ctl.effects import HARMLESS, declare
 from ..protocol.types import MAX_OID, Bucket
 from .neomigrate import REFRESH_HELP, REFRESHED, add_state_options, check_state_options
 

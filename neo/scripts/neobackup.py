@@ -31,6 +31,8 @@ from ..backup.store.overlap import refuse_any_blobs
 from ..backup.verifying import checking, losses, report
 from ..backup.verifying.comparison import Comparison
 from ..backup.verifying.referenced import ReferencedBlobs
+from ..cli.confirmation import Declined, guard
+from ..cli.progress import MB, Progress
 from ..client.exception import ClusterRefused, ClusterUnavailable, NEOStorageError, RequestRefused
 from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.addresses import parse_list, readable
@@ -41,10 +43,8 @@ from ..cluster.monitoring.health import NEEDS_RESTORE, WHY_DIVERGED
 from ..copy_job.console import Stop
 from ..copy_job.targets.base import writing
 from ..copying.migration import Interrupted
-from ..copying.progress import MB, Progress
 from ..copying.sides import MigrationError, reason
 from ..disk import precreate_as_owner
-from ..procedures.confirmation import Declined, guard
 from ..runtime.system import journal
 from ..runtime.system.output import declare_result, program
 from .arguments import keep_private

@@ -8,20 +8,19 @@ from functools import cache
 from itertools import chain
 
 from .. import __version__
+from ..cli.confirmation import Declined
+from ..cli.effects import declare
 from ..cluster.formatting import json_text, printable
 from ..cluster.monitoring.summary import Nothing
+from ..commands.base import completion, runner
+from ..commands.base.admins import Admins, admin_addresses, settings_of, tls_files
+from ..commands.base.arguments import add_arguments
+from ..commands.base.command import Misused
+from ..commands.base.help import Paragraphs, description
 from ..configuration.client_options import CTL_FILE, check_config, print_hints
 from ..configuration.option_sources import CHECK_CONFIG, CREDENTIALS
 from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError, seconds,
                                      tls_options, typed)
-from ..ctl import completion
-from ..ctl.arguments import add_arguments
-from ..ctl.commands import Misused
-from ..ctl.effects import declare
-from ..ctl.help import Paragraphs, description
-from ..procedures.admin_connection import Admins, admin_addresses, settings_of, tls_files
-from ..procedures.confirmation import Declined
-from ..procedures.runner import run
 from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.security.protection import ProtectionError
 from ..runtime.system.output import declare_result, program
@@ -52,9 +51,10 @@ def parser():
     add_commands(result, behind)
     # The actions of a group are only displayed: parsing uses those of the parser.
     result._positionals._group_actions.clear()
-    for task, entries in TABLE.items():
+    for task, commands in TABLE.items():
         result.add_argument_group(task)._group_actions.extend(
-            argparse.Action([], entry.name, help=entry.help.split('. ')[0]) for entry in entries)
+            argparse.Action([], command.name, help=command.help.split('. ')[0])
+            for command in commands)
     return result
 
 
@@ -63,16 +63,15 @@ def add_commands(parser: Parser, general: argparse.ArgumentParser) -> None:
     for prefix, help in PREFIXES.items():
         sub = after[''].add_parser(prefix, help=help, description=help, allow_abbrev=False)
         after[prefix] = sub.add_subparsers(metavar='WHAT', dest='what', required=True)
-    for entry in chain(*TABLE.values(), HIDDEN):
-        prefix, _, word = entry.name.rpartition(' ')
-        listed = {'help': entry.help} if entry.help else {}
+    for command in chain(*TABLE.values(), HIDDEN):
+        prefix, _, word = command.name.rpartition(' ')
+        listed = {'help': command.help} if command.help else {}
         sub = after[prefix].add_parser(
-            word, description=description(entry.name, entry.help, entry.details, entry.destroys),
-            parents=[] if entry.needs == 'nothing' else [general], formatter_class=Paragraphs,
-            allow_abbrev=False, **listed)
-        sub.set_defaults(entry=entry)
-        add_arguments(sub, entry.arguments)
-        declare(sub, entry.destroys, entry.shows)
+            word, description=description(command), formatter_class=Paragraphs,
+            parents=[general] if command.reads_settings else [], allow_abbrev=False, **listed)
+        sub.set_defaults(command_class=command)
+        add_arguments(sub, command.arguments)
+        declare(sub, command.destroys, command.dry_run_help)
     parser.elsewhere = {'status': 'print summary'}
     for prefix in 'set', 'print':
         parser.elsewhere.update({word: prefix + ' ' + word for word in after[prefix].choices})
@@ -144,6 +143,11 @@ def main(arguments=None):
         return not_known(argparse.Namespace(json='--json' in arguments), errors.getvalue().strip())
     sys.stderr.write(errors.getvalue())
     return status
+
+
+def run(options, admins=Admins):
+    """Run the command that the parser has found, and return the exit status."""
+    return runner.run(options.command_class(options), admins)
 
 
 def execute(arguments, admins=Admins):

@@ -11,6 +11,9 @@ from transaction.interfaces import TransientError
 from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
+from ..cli.confirmation import Declined, guard
+from ..cli.effects import declare
+from ..cli.progress import Progress
 from ..client.Storage import Storage
 from ..client.tool_storages import BackupStorage, WorkerStorage
 from ..cluster.formatting import printable
@@ -32,12 +35,9 @@ from ..copy_job.targets.base import Target
 from ..copy_job.targets.cluster import ImportingCluster
 from ..copy_job.targets.file import FileTarget
 from ..copy_job.targets.storage import StorageTarget
-from ..copying.progress import Progress
 from ..copying.sides import MigrationError, reason
-from ..ctl.effects import declare
 from ..disk import precreate_as_owner
 from ..migrate.locations import check_masters, is_cluster, is_uri
-from ..procedures.confirmation import Declined, guard
 from ..runtime.system.output import declare_result, program
 from .arguments import hide, keep_private
 from .migration_report import print_report

@@ -11,15 +11,15 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 from .. import __version__
+from ..cli.effects import HARMLESS, declare
+from ..cluster.formatting import count
 from ..cluster.monitoring.summary import summary
 from ..cluster.nodes.roles import ADMIN, CLIENT, MASTER, OPERATOR, STORAGE
 from ..cluster.placement import MODULO, RUNS
+from ..commands.cert import AUTHORITY_LIFETIME, LIFETIME
 from ..configuration.option_sources import CREDENTIALS, NEOSIMPLE_CERT, variable
 from ..configuration.options import (ADMIN_PORT, MASTER_PORT, Parser, UsageError, cluster_name,
                                      integer, typed)
-from ..ctl.commands import AUTHORITY_LIFETIME, LIFETIME
-from ..ctl.effects import HARMLESS, declare
-from ..ctl.show import count
 from ..local import commands
 from ..local.cluster import LocalCluster
 from ..local.keeper import Keeper
@@ -215,7 +215,7 @@ def interrupt(number, frame):
 def make_certificates(folder, roles):
     """One for each, called like its role; those that are there are kept."""
     try:
-        from ..procedures import certificates
+        from ..configuration import certificates
     except ImportError:
         raise ClusterError('--tls needs cryptography 42 or later: pip install cryptography')
     now = datetime.now(timezone.utc)

@@ -3,10 +3,10 @@ import os
 import random
 import sys
 
+from ..cli.confirmation import Declined, guard
 from ..configuration import advertising
 from ..configuration.conf_syntax import read_password
 from ..configuration.options import STORAGE, UsageError, ask, default_database
-from ..procedures.confirmation import Declined, guard
 from ..runtime.readers.supervisor import NoSupervisor, Supervisor
 from ..runtime.system.output import program
 from ..storage import engine

@@ -19,6 +19,9 @@ from ..backup.store.errors import BackupError, Damaged, DamagedContent
 from ..backup.store.file_format import LOST_RECORD
 from ..backup.verifying import report
 from ..backup.verifying.referenced import ReferencedBlobs
+from ..cli.confirmation import guard
+from ..cli.identity import outline
+from ..cli.progress import Progress
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
 from ..cluster.table.policies import PLACEHOLDERS
@@ -32,10 +35,7 @@ from ..copy_job.targets.cluster import RestoredCluster
 from ..copy_job.targets.file import RestoredFile
 from ..copy_job.targets.standby import Standby
 from ..copying.migration import Interrupted
-from ..copying.progress import Progress
 from ..copying.sides import reason
-from ..procedures.confirmation import guard
-from ..procedures.identity import outline
 from ..protocol.types import MAX_TID
 from .backup_forks import question
 from .backup_options import with_options, with_point

@@ -5,7 +5,6 @@ import json
 import os
 import pwd
 import tempfile
-from argparse import Namespace
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -14,10 +13,10 @@ from pathlib import Path
 from stat import S_IMODE, S_IROTH
 from typing import Any
 
+from ..cli.confirmation import Flags, guard
 from ..cluster.addresses import is_loopback
 from ..configuration.conf_syntax import UsageError
 from ..disk import fsync_path, make_directories, open_as_owner
-from ..procedures.confirmation import guard
 from .bundles.ancestry import IF_LOST, UNDONE, is_ahead
 from .bundles.bundle import Bundle
 
@@ -272,7 +271,7 @@ class Changes:
                     write_file(path, data, S_IMODE(found.st_mode), (found.st_uid, found.st_gid))
         return restore
 
-    def confirm(self, options: Namespace) -> None:
+    def confirm(self, options: Flags) -> None:
         """Guard the losses, or with -n only note them."""
         if options.dry_run:
             self.notes += self.losses

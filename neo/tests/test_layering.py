@@ -23,8 +23,8 @@ ENGINE_BASE = BASE | FILES | {'neo.storage.engine'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
                       'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', *FILES,
-                      'neo.configuration', 'neo.procedures', 'neo.setup', 'neo.jobs', 'neo.copying',
-                      'neo.copy_job', 'neo.inspection'}
+                      'neo.configuration', 'neo.commands', 'neo.setup', 'neo.jobs', 'neo.copying',
+                      'neo.copy_job', 'neo.inspection', 'neo.cli'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
     'neo.platforms': set(),
@@ -40,16 +40,17 @@ MAY_IMPORT = {
     'neo.ctl': BASE | {'neo.ctl'},
     'neo.runtime': BASE | ROLES | {'neo.runtime', *FILES},
     'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby', 'neo.jobs', 'neo.copying'},
+    'neo.cli': BASE | {'neo.cli', 'neo.runtime'},
     'neo.jobs': BASE | {'neo.client', 'neo.jobs', 'neo.runtime'},
-    'neo.copying': BASE | {'neo.client', 'neo.jobs', 'neo.copying', 'neo.disk'},
+    'neo.copying': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.copying', 'neo.disk'},
     'neo.inspection': BASE | {'neo.client', 'neo.jobs', 'neo.inspection'},
-    'neo.migrate': BASE | {'neo.client', 'neo.copying', 'neo.migrate'},
-    'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.copying', 'neo.backup', *FILES},
+    'neo.migrate': BASE | {'neo.client', 'neo.cli', 'neo.copying', 'neo.migrate'},
+    'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.copying', 'neo.backup', *FILES},
     'neo.standby': BASE | {'neo.client', 'neo.copying', 'neo.runtime', 'neo.standby', 'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local', 'neo.disk'},
-    'neo.configuration': LIBRARY - {'neo.setup', 'neo.procedures', 'neo.copy_job'},
-    'neo.procedures': LIBRARY - {'neo.setup', 'neo.copy_job'},
-    'neo.copy_job': LIBRARY - {'neo.setup', 'neo.configuration'},
+    'neo.configuration': LIBRARY - {'neo.setup', 'neo.commands', 'neo.copy_job'},
+    'neo.commands': LIBRARY - {'neo.setup', 'neo.copy_job'},
+    'neo.copy_job': LIBRARY - {'neo.setup', 'neo.commands', 'neo.configuration'},
     'neo.setup': LIBRARY,
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},
     'neo.tests': ALL,
@@ -278,6 +279,13 @@ def test_tests_replace_only_limits_and_the_standard_library():
 def test_every_package_has_its_floor():
     assert {module.split('.')[1] for path, module in modules() if module.count('.')} == {
         package.split('.')[1] for package in MAY_IMPORT if package != 'neo'}
+
+
+def test_the_source_map_begins_with_one_row_per_package():
+    source_map = (ROOT.parent / 'docs/architecture.md').read_text().partition('## Source map')[2]
+    listed = re.findall(r'(?m)^\| `neo/(\w+)/`', source_map.partition('###')[0])
+    packages = {path.parent.name for path in ROOT.glob('*/__init__.py')}
+    assert sorted(listed) == sorted(packages - {'tests'})
 
 
 def test_pages_name_modules_that_exist():

@@ -1,8 +1,8 @@
 """The tables of the limits that users can meet."""
 from neo.client.blobs.bucket import content
 from neo.cluster.formatting import size_text
+from neo.configuration import certificates
 from neo.master.serving.commit import oids
-from neo.procedures import certificates
 from neo.protocol import limits, types
 from neo.setup.bundles import settings
 

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from transaction.interfaces import TransientError
 
+from ...cli.progress import Progress
 from ...client.exception import NEOStorageError
 from ...client.importing.bulk import BulkWriter
 from ...client.importing.import_batch import BROUGHT_BACK
@@ -16,7 +17,6 @@ from ...cluster.records.digests import MODULUS
 from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.partition_table import PartitionTable
 from ...copying.migration import Differ
-from ...copying.progress import Progress
 from ...protocol.checksum import checksum
 from ...protocol.limits import MiB
 from ...protocol.types import NO_BUCKETS

@@ -4,13 +4,13 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
+from ...cli.progress import Progress
 from ...client.encoding.compression import compressor
 from ...client.exception import BrokenData, MissingObject
 from ...client.packing.deletions import is_of_pack
 from ...cluster.ids import without_chunks
 from ...cluster.table.facts import Facts
 from ...copying.cluster import NEOSide
-from ...copying.progress import Progress
 from ...copying.records import Past
 from ...copying.sides import MigrationError
 from ...copying.without_history import History, StateCopy, Wanted

@@ -2,8 +2,8 @@
 from collections import deque
 from collections.abc import Iterable, Iterator
 
+from ...cli.progress import MB
 from ...cluster.ids import tid_text, utc
-from ...copying.progress import MB
 from ..source.source import State
 from ..store.branches import Branch
 from ..store.directory import Directory

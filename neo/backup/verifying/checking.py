@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from contextlib import closing, suppress
 from functools import partial
 
-from ...copying.progress import Progress
+from ...cli.progress import Progress
 from ...protocol.limits import MiB
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged

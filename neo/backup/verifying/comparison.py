@@ -5,10 +5,10 @@ from heapq import merge
 from itertools import chain, groupby, islice
 from typing import Any, NamedTuple
 
+from ...cli.progress import Progress
 from ...client.encoding.compression import decompress
 from ...cluster.formatting import count, duration
 from ...cluster.ids import tid_text, time_of
-from ...copying.progress import Progress
 from ...protocol.checksum import checksum
 from ...protocol.types import CHUNKS
 from ..source.pauses import Pace

@@ -5,6 +5,7 @@ from contextlib import closing, suppress
 from functools import partial
 from threading import Lock
 
+from ...cli.progress import MB, Progress
 from ...client.blobs.bucket.names import Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.tasks import Scope, in_order
@@ -12,7 +13,6 @@ from ...client.exception import (BrokenData, BucketForgotten, BucketRefused, Buc
                                  MissingObject)
 from ...cluster.formatting import count
 from ...cluster.table.blob_settings import forgotten_buckets, location_of, url_of
-from ...copying.progress import MB, Progress
 from ...jobs.bucket_deletion import ownership, pins
 from ...protocol.types import NO_BUCKETS, BlobSettings, Bucket
 from ..source.downloads import read_object

@@ -1,12 +1,12 @@
 """The output of `--list` and `--check`."""
 from collections.abc import Iterator
 
+from ...cli.progress import MB
 from ...cluster.formatting import duration
 from ...cluster.ids import tid_text, utc
 from ...cluster.monitoring.health import DECIDE, WHY_DIVERGED
 from ...cluster.table.facts import Facts
 from ...cluster.table.policies import POLICIES
-from ...copying.progress import MB
 from ...protocol.types import NO_POLICIES
 from ..store.branches import Branch, not_diverged
 from ..store.commits import last_commit

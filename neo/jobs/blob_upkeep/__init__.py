@@ -1,1 +1,1 @@
-"""`neoctl blobs check` and `neoctl blobs move`."""
+"""What the commands of neoctl do in buckets: checking, moving, probing, and listing pins."""

@@ -26,11 +26,11 @@ from ...cluster.formatting import printable
 from ...cluster.ids import tid_text
 from ...cluster.monitoring.summary import Nothing
 from ...cluster.table.blob_settings import bucket_of, location_of, url_of
+from ...commands.base.admins import Admins, admin_addresses, admin_protection
 from ...configuration import options as node_options
 from ...configuration.conf_syntax import UsageError
 from ...copying.sides import MigrationError, reason
 from ...jobs.bucket_deletion import ownership
-from ...procedures.admin_connection import Admins, admin_addresses, admin_protection
 from ...protocol.packets import DescribeHolds
 from ...protocol.types import NO_POLICIES, BlobSettings
 from ...runtime.ask import NoAnswer

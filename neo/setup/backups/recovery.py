@@ -5,15 +5,15 @@ from itertools import islice
 
 from ZODB.utils import u64
 
+from ...cli.identity import portrait
 from ...client.tool_storages import WorkerStorage
 from ...cluster.ids import tid_text
 from ...cluster.monitoring.health import is_restoring
 from ...cluster.table.partition_table import PartitionTable
+from ...commands.base.admins import (Admins, admin_addresses, admin_protection, cluster_names,
+                                     required_masters, tls_files)
+from ...commands.base.connection import master_addresses
 from ...configuration.conf_syntax import UsageError
-from ...procedures.admin_connection import (Admins, admin_addresses, admin_protection,
-                                            cluster_names, required_masters, tls_files)
-from ...procedures.client_connection import masters
-from ...procedures.identity import portrait
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeKind
 from .generations import Generation, Generations
@@ -37,8 +37,8 @@ class Recovery:
         self.own = generations.of(self._found.cluster_id)
         self._first, self._is_in_use = 0, False
         if self._found.last_tid and self._written and not self.own.last:
-            with closing(_Reader(masters(self._found), self._found.cluster, read_only=True,
-                                 wait=False, **tls_files(options))) as storage:
+            with closing(_Reader(master_addresses(self._found), self._found.cluster,
+                                 read_only=True, wait=False, **tls_files(options))) as storage:
                 oldest = [u64(found.tid) for found in islice(storage.iterator(), IN_USE)]
             self._first, self._is_in_use = min(oldest, default=0), len(oldest) == IN_USE
             self._describe()            # a restore marks the cluster before its first transaction

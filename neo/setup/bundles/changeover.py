@@ -3,8 +3,8 @@ import json
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
+from ...configuration import certificates
 from ...configuration.conf_syntax import UsageError
-from ...procedures import certificates
 from ..changes import write_file
 from .config_files import ETC
 from .layout import CA

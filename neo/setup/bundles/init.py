@@ -5,20 +5,19 @@ import secrets
 import shlex
 import shutil
 import tempfile
-from argparse import Namespace
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from datetime import datetime, timezone
 from pathlib import Path, PurePosixPath
-from typing import Any
+from typing import Any, Protocol
 
 from ...cluster.addresses import is_address, is_loopback
 from ...cluster.nodes import roles
 from ...cluster.table.blob_settings import SCHEME, parse_endpoint, parse_url
+from ...commands.cert import AUTHORITY_LIFETIME, LIFETIME
+from ...configuration import certificates
 from ...configuration.options import MASTER_PORT, UsageError
-from ...ctl.commands import AUTHORITY_LIFETIME, LIFETIME
 from ...disk import fsync_path, make_directories
-from ...procedures import certificates
 from ..changes import locked
 from ..grammar import CLUSTER, DATA
 from ..own_machine import installed_as, own_record
@@ -35,7 +34,25 @@ from .writing import bundle_path, deploy_command, directory_option
 ROLES = {APPLICATION: roles.CLIENT, OPERATOR: roles.OPERATOR, MONITOR: roles.MONITOR}
 
 
-def run(options: Namespace) -> list[str]:
+class Options(Protocol):
+    """What `neoctl init` was given."""
+    hosts: list[str]
+    cluster: str | None
+    out: str
+    backup: str | None
+    endpoint: str | None
+    data: str | None
+    port: int | None
+    add: str | None
+    remove: str | None
+    rename: str | None
+    renew: bool
+    recover: str | None
+    other_site: str | None
+    master: bool
+
+
+def run(options: Options) -> list[str]:
     """Run the command, and return the lines to print."""
     out = Path(options.out)
     if options.master and options.add is None and options.remove is None:
@@ -44,7 +61,7 @@ def run(options: Namespace) -> list[str]:
         raise UsageError('--other-site joins two clusters that exist: first create this one without'
                          ' it')
     if options.endpoint is not None:
-        options.endpoint = _endpoint(options)
+        options.endpoint = _endpoint(options.endpoint, options.backup)
     changes = options.renew or {options.add, options.remove, options.rename,
                                 options.other_site} != {None}
     if not changes and (options.hosts or options.backup is None):
@@ -88,11 +105,11 @@ def directory(option: str, text: str) -> str:
     return str(path)
 
 
-def _endpoint(options: Namespace) -> str:
-    if SCHEME not in (options.backup or ''):
+def _endpoint(text: str, backup: str | None) -> str:
+    if SCHEME not in (backup or ''):
         raise UsageError('--endpoint is an option of --backup s3://BUCKET/PREFIX')
     try:
-        return parse_endpoint(options.endpoint)
+        return parse_endpoint(text)
     except ValueError as error:
         raise UsageError('--endpoint: %s' % error)
 
@@ -129,10 +146,10 @@ def set_backup(layout: Layout, text: str) -> None:
 
 
 # -- a new cluster ------------------------------------------------------------------------------
-def create(options: Namespace, out: Path) -> list[str]:
+def create(options: Options, out: Path) -> list[str]:
     if not options.hosts:
         raise UsageError('name the machines of the cluster, as in `neoctl init db1 db2 db3`')
-    name = CLUSTER if options.name is None else options.name
+    name = CLUSTER if options.cluster is None else options.cluster
     if not re.fullmatch(r'[^\W_][\w.-]{0,63}', name, re.A):
         raise UsageError('-c: %r is not a name of up to 64 letters, digits and ._-' % name)
     if (out / LAYOUT).exists():
@@ -231,7 +248,7 @@ def advice(layout: Layout, out: Path) -> list[str]:
     return lines
 
 
-def _backup_advice(options: Namespace, layout: Layout, out: Path) -> list[str]:
+def _backup_advice(options: Options, layout: Layout, out: Path) -> list[str]:
     return backup_secrets.advice(out) if options.backup and layout.backs_up_to_bucket else []
 
 
@@ -246,10 +263,10 @@ def _after_rename(layout: Layout, out: Path) -> list[str]:
             'Next, run: ' + deploy_command(out)]
 
 
-def change(options: Namespace, own: Site, other: Site | None) -> list[str]:
+def change(options: Options, own: Site, other: Site | None) -> list[str]:
     layout, out = own
-    if options.name not in (None, layout.name):
-        raise UsageError('%s has the cluster %s, not %s' % (out, layout.name, options.name))
+    if options.cluster not in (None, layout.name):
+        raise UsageError('%s has the cluster %s, not %s' % (out, layout.name, options.cluster))
     now = datetime.now(timezone.utc)
     certificates.authority(out / CA, now)
     if layout.backs_up_to_bucket:

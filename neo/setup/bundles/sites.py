@@ -7,9 +7,9 @@ from pathlib import Path
 
 from ...cluster.addresses import is_loopback
 from ...cluster.nodes import roles
+from ...commands.cert import LIFETIME
+from ...configuration import certificates
 from ...configuration.conf_syntax import UsageError
-from ...ctl.commands import LIFETIME
-from ...procedures import certificates
 from .layout import APPLICATION, CA, Layout, Site, guest_name
 
 LAYOUT = 'cluster.json'

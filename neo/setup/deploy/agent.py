@@ -15,10 +15,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from ...cli.identity import portrait
 from ...cluster.monitoring import health, summary
 from ...cluster.table.stored import version_of
 from ...configuration.conf_syntax import UsageError
-from ...procedures.identity import portrait
 from ...protocol.types import NodeKind
 from ...protocol.versions import FINALIZED
 from ...runtime.ask import NoAnswer

@@ -1,6 +1,5 @@
 """`neoctl init --recover`: makes a directory with a new CA from what the machines have."""
 import secrets
-from argparse import Namespace
 from base64 import b64decode
 from contextlib import closing
 from dataclasses import replace
@@ -9,8 +8,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ...cluster.addresses import parse_list
+from ...configuration import certificates
 from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
-from ...procedures import certificates
 from ..bundles import backup_secrets, changeover, init, settings, sites, writing
 from ..bundles.changeover import Changeover
 from ..bundles.config_files import ETC, OTHER, neo_conf
@@ -38,9 +37,9 @@ class Installed(NamedTuple):
     conf: Sections
 
 
-def run(options: Namespace) -> list[str]:
+def run(options: init.Options) -> list[str]:
     """Run the command, and return the lines to print."""
-    others = (options.name, options.backup, options.endpoint, options.data, options.port,
+    others = (options.cluster, options.backup, options.endpoint, options.data, options.port,
               options.other_site, options.master)
     if not options.hosts or any(others):
         raise UsageError('--recover needs the name of a machine, and takes no option but --out')

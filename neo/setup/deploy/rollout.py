@@ -1,17 +1,16 @@
 """The steps of `neoctl deploy`: lock and check all machines, prepare them, change one at a time."""
 import time
-from argparse import Namespace
 from base64 import b64encode
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
+from ...cli.confirmation import Declined, Unasked, guard
 from ...cluster.formatting import printable
 from ...configuration.conf_syntax import UsageError
-from ...procedures.confirmation import Declined, Unasked, guard
 from ..bundles import sites, writing
 from ..bundles.ancestry import IF_LOST, UNDONE
 from ..bundles.config_files import CURRENT
@@ -30,7 +29,14 @@ PARALLEL = 8                    # machines that are checked or prepared at once
 SETTLING = 30.0                 # seconds for restarted storages to catch up before the final report
 
 
-def deploy(options: Namespace) -> None:
+class Options(withdrawal.Options, Protocol):
+    """What `neoctl deploy` was given."""
+    directory: str
+    hosts: list[str]
+    timeout: float | None
+
+
+def deploy(options: Options) -> None:
     out = Path(options.directory)
     if not (out / sites.LAYOUT).exists():
         raise UsageError('%s has no cluster: give the directory that `neoctl init` wrote with'
@@ -55,7 +61,7 @@ def _say(text: str) -> None:
 class Rollout:
     """Changes the machines of `hosts`.  The others are only locked, if they can be reached."""
 
-    def __init__(self, site: Site, hosts: list[str], options: Namespace, stack: ExitStack) -> None:
+    def __init__(self, site: Site, hosts: list[str], options: Options, stack: ExitStack) -> None:
         self._site, self._options = site, options
         self._connections: list[Connection] = []
         program, here = writing.installer(), own_host(site.layout, own_record())

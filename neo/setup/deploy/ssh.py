@@ -8,9 +8,9 @@ import threading
 from contextlib import suppress
 from typing import Any
 
+from ...cli.confirmation import is_terminal
 from ...cluster.formatting import printable
 from ...configuration.conf_syntax import UsageError, one_line
-from ...procedures.confirmation import is_terminal
 from .agent import MARK
 
 HEARTBEAT = 10.0                # seconds

@@ -4,8 +4,8 @@ from base64 import b64decode
 from pathlib import Path
 from typing import Any
 
+from ...configuration.certificates import authority_names, lacks_revocations, read_certificate
 from ...configuration.conf_syntax import UsageError
-from ...procedures.certificates import authority_names, lacks_revocations, read_certificate
 from ..bundles import ancestry, changeover, sites, writing
 from ..bundles.config_files import CURRENT, ETC
 from ..bundles.layout import CA, Site

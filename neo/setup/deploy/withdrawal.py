@@ -1,16 +1,23 @@
 """Takes the machines from the old CA to that of a recovered directory (docs/design/setup.md)."""
-from argparse import Namespace
 from base64 import b64encode
+from typing import Protocol
 
+from ...cli.confirmation import Flags, guard
+from ...configuration.certificates import authority_names
 from ...configuration.conf_syntax import UsageError
-from ...procedures.certificates import authority_names
-from ...procedures.confirmation import guard
 from ..bundles import ancestry, changeover, writing
 from ..bundles.layout import Site
 from . import target
 
 
-def change_over(site: Site, facts: target.Facts, options: Namespace) -> bool:
+class Options(Flags, Protocol):
+    """Those options of `neoctl deploy` that matter here."""
+    withdraw_ca: bool
+    downgrade: bool
+    old_copy: bool
+
+
+def change_over(site: Site, facts: target.Facts, options: Options) -> bool:
     """Bring the certificates of all machines that answer to the directory's phase, and with
     --withdraw-ca to the last one.  Nothing restarts, so a machine that is down delays nothing.
     Return whether the machines were changed."""
@@ -49,7 +56,7 @@ def change_over(site: Site, facts: target.Facts, options: Namespace) -> bool:
     return True
 
 
-def _confirm(site: Site, facts: target.Facts, options: Namespace) -> None:
+def _confirm(site: Site, facts: target.Facts, options: Options) -> None:
     reached = {machine.host for machine in facts}
     hosts = {*site.layout.hosts, *changeover.read(site.out).read}       # also removed ones
     affected = ['applications', *sorted(hosts - reached)]
@@ -63,7 +70,7 @@ def _confirm(site: Site, facts: target.Facts, options: Namespace) -> None:
         guard(options, site.layout.name, risk, 'Withdraw the old CA?', 'refuse')
 
 
-def _distribute(site: Site, members: target.Facts, options: Namespace) -> None:
+def _distribute(site: Site, members: target.Facts, options: Options) -> None:
     layout, out = site
     bundles, are_new = target.bundles_for(site, members, options.downgrade, options.old_copy)
     if are_new:

@@ -4,16 +4,16 @@ import pwd
 import sys
 import tempfile
 import time
-from argparse import Namespace
 from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from ZODB.POSException import POSError
 from ZODB.utils import z64
 
+from ...cli.confirmation import Flags
 from ...client.Storage import Storage
 from ...configuration.conf_syntax import UsageError, one_line
 from ...runtime.security.tls import CertificateError
@@ -31,7 +31,15 @@ HOW_TO_CHECK = ('stop the site, and run `neomigrate -s SOURCE -f neo-cluster/neo
                 ' compares the two, and copies what the cluster lacks (docs/migration.md)')
 
 
-def install(bundle: Bundle, options: Namespace, scratch: str) -> None:
+class Options(Flags, Protocol):
+    """What `neoctl install` was given."""
+    python: str | None
+    zope: str | None
+    user: str | None
+    timeout: float | None
+
+
+def install(bundle: Bundle, options: Options, scratch: str) -> None:
     layout = bundle.layout
     directory = layout.client_directory
     changes = Changes(directory + '/installed.json', bundle)

@@ -7,9 +7,9 @@ from ...cluster.addresses import readable
 from ...cluster.monitoring import health, summary
 from ...cluster.table.partition_table import PartitionTable
 from ...cluster.table.policies import REBUILD_AFTER
+from ...commands import masters
+from ...commands.base.periods import value_words
 from ...configuration.conf_syntax import UsageError
-from ...ctl.policies import value_words
-from ...procedures import masters
 from ...protocol.packets import AddStorages, ChangeMasters, DescribeCluster, SetReplicas, Tweak
 from ...protocol.types import Address, ClusterState, NodeInfo, NodeKind, NodeState
 from ...runtime.ask import NoAnswer, NotReady, ask

@@ -4,7 +4,6 @@ import json
 import os
 import pwd
 import time
-from argparse import Namespace
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ... import __version__
+from ...cli.confirmation import Flags
 from ...cluster.formatting import duration
 from ...configuration.conf_syntax import UsageError, one_line
 from ...protocol.types import NodeInfo, NodeKind, NodeState
@@ -534,7 +534,7 @@ def _local(bind: Address) -> Address:
     return LOOPBACK.get(bind[0], bind[0]), bind[1]
 
 
-def install(bundle: Bundle, mode: Mode, options: Namespace, scratch: str) -> None:
+def install(bundle: Bundle, mode: Mode, options: Flags, scratch: str) -> None:
     """Run `neoctl install`."""
     machine = Machine(bundle, mode, scratch)
     pause = machine.pause()

@@ -2,7 +2,6 @@
 import json
 import os
 import shutil
-from argparse import Namespace
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -10,10 +9,10 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
+from ...cli.confirmation import Flags, guard
+from ...cli.identity import portrait
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration.conf_syntax import UsageError
-from ...procedures.confirmation import guard
-from ...procedures.identity import portrait
 from ...protocol.types import NodeKind
 from ...runtime.security.protection import ProtectionError
 from ...runtime.security.tls import Certificates
@@ -33,7 +32,7 @@ FORCE = 'or add --force'
 Steps = list[tuple[str, Callable[[], object]]]
 
 
-def uninstall(options: Namespace) -> None:
+def uninstall(options: Flags, force: bool) -> None:
     record = read_json(RECORD)
     if not record and os.path.lexists(NEO_CONF):
         raise UsageError('%s is not from a bundle: stop its nodes, and remove their services by'
@@ -41,7 +40,7 @@ def uninstall(options: Namespace) -> None:
     steps: Steps = []
     if record.get('nodes'):
         manager = service_manager()
-        if not options.force:
+        if not force:
             _check_unneeded(_describe(), record['host'], manager.further_storages())
         elif not (options.yes or options.dry_run):
             _guard_if_needed(options, record['host'], manager)
@@ -60,7 +59,7 @@ def uninstall(options: Namespace) -> None:
             print('kept: %s in %s' % (what, path))
 
 
-def _guard_if_needed(options: Namespace, host: str, manager: Manager) -> None:
+def _guard_if_needed(options: Flags, host: str, manager: Manager) -> None:
     cluster = 'of ' + host              # --force must work with a damaged configuration too
     found = None
     with suppress(UsageError, OSError, ValueError, *ProtectionError):

@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from neo.procedures import confirmation
+from neo.cli import confirmation
 from neo.protocol.packets import AdoptPolicies, DescribeCluster
 from neo.scripts.neoctl import execute
 

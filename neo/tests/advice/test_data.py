@@ -38,7 +38,7 @@ def test_a_truncation_before_the_first_transaction(tmp_path):
         first = Site(cluster, tmp_path).commit({0: b'root'})
         said, status = cluster.ctl('truncate', '-n', hex(first - 1))
         assert status and cluster.describe().last_tid == first
-        empty = advised(said, 'To do that, run `neoctl truncate 0x0`', 'procedures/truncation.py')
+        empty = advised(said, 'To do that, run `neoctl truncate 0x0`', 'commands/truncate.py')
         assert cluster.ctl(*empty)[1] == 0
         cluster.wait_running()
         assert not list(cluster.client().iterator())

@@ -150,8 +150,8 @@ def test_the_probe_of_a_new_storage_leads_to_its_partitions():
     storage = sim.world.node('S9')
     summary = neoctl(*advised(why_not_up_to_date(storage),
                               'has no partitions: see `neoctl print summary`'))
-    neoctl(*advised(summary, 'not added (neoctl add all', 'show.py'))
-    neoctl(*advised(summary, 'not added (neoctl add all, then neoctl tweak', 'show.py'))
+    neoctl(*advised(summary, 'not added (neoctl add all', 'commands/summary.py'))
+    neoctl(*advised(summary, 'not added (neoctl add all, then neoctl tweak', 'commands/summary.py'))
     assert_healthy(neoctl)
     assert why_not_up_to_date(storage) is None
 
@@ -184,12 +184,12 @@ def test_unknown_names():
         'summary.py'))
     assert neoctl(*advised(
         neoctl.refused('drop', 'M7'), 'there is no master %s: see `neoctl print node master`',
-        'ctl/masters.py')).startswith('M1 | master')
+        'commands/masters.py')).startswith('M1 | master')
 
 
 def test_a_drained_storage_is_dropped():
     sim, neoctl = cluster(3)
-    neoctl(*advised(neoctl('drain', 'S3'), 'To remove it: neoctl drop %s', 'awaited.py'))
+    neoctl(*advised(neoctl('drain', 'S3'), 'To remove it: neoctl drop %s', 'commands/storages.py'))
     lose(sim, 'S3')
     assert_healthy(neoctl)
 
@@ -199,12 +199,13 @@ def test_a_drained_storage_is_used_again(adviser):
     sim, neoctl = cluster(3)
     said = neoctl('drain', 'S3')
     if adviser == 'drain':
-        neoctl(*advised(said, 'To use it again: neoctl drain --cancel %s', 'awaited.py'))
-        neoctl(*advised(said, '--cancel %s, then neoctl tweak', 'awaited.py'))
+        neoctl(*advised(said, 'To use it again: neoctl drain --cancel %s', 'commands/storages.py'))
+        neoctl(*advised(said, '--cancel %s, then neoctl tweak', 'commands/storages.py'))
     else:
         said = neoctl('print', 'summary')
-        neoctl(*advised(said, 'it gets no partitions until `neoctl drain --cancel %s`', 'show.py'))
-        neoctl(*advised(said, '--cancel %s` and `neoctl tweak`', 'show.py'))
+        neoctl(*advised(said, 'it gets no partitions until `neoctl drain --cancel %s`',
+                        'summary.py'))
+        neoctl(*advised(said, '--cancel %s` and `neoctl tweak`', 'summary.py'))
     assert_healthy(neoctl)
     assert partitions_of(sim, 'S3')
 
@@ -219,12 +220,12 @@ def test_a_storage_that_is_still_leaving_is_kept(command):
         look = advised(said, 'drained, in the background. Check the progress with `neoctl print'
                        ' summary`')
         keep = advised(said, 'To keep its partitions, run `neoctl drain --cancel %s`')
-        refill = advised(said, 'drain --cancel %s`, then `neoctl tweak`', 'awaited.py')
+        refill = advised(said, 'drain --cancel %s`, then `neoctl tweak`', 'commands/storages.py')
     else:
         look = advised(said, 'dropped, in the background. Check the progress with `neoctl print'
                        ' summary`')
-        keep = advised(said, 'To keep it, run `neoctl drop --cancel %s`', 'awaited.py')
-        refill = advised(said, 'drop --cancel %s`, then `neoctl tweak`', 'awaited.py')
+        keep = advised(said, 'To keep it, run `neoctl drop --cancel %s`', 'commands/storages.py')
+        refill = advised(said, 'drop --cancel %s`, then `neoctl tweak`', 'commands/storages.py')
     assert 'S3: waiting for other storages to replicate' in neoctl(*look)
     neoctl(*keep)
     neoctl(*refill)

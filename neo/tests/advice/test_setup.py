@@ -13,9 +13,9 @@ import pytest
 
 from neo.cluster.nodes import roles
 from neo.cluster.table.partition_table import PartitionTable
+from neo.commands.cert import LIFETIME
+from neo.configuration import certificates
 from neo.configuration.conf_syntax import UsageError
-from neo.ctl.commands import LIFETIME
-from neo.procedures import certificates
 from neo.protocol.types import NodeState
 from neo.scripts import neoctl
 from neo.setup.bundles.bundle import read_bundle

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from ZODB.POSException import ReadOnlyError
 
-from neo.ctl.awaited import Abandoned
-from neo.ctl.switchover import STUCK, Switched
+from neo.commands.base.waiting import Abandoned
+from neo.commands.switchover import STUCK, Switched
 from neo.protocol.packets import Switchover
 from neo.scripts import neoadmin, neoctl
 from neo.simulation.switchovers import SWITCHOVER

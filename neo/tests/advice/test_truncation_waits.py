@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from neo.procedures import confirmation, truncation
+from neo.cli import confirmation
+from neo.commands import truncate
 from neo.protocol.packets import SetPolicy, Truncate
 
 from ..simulation.test_keep_history import Site
@@ -15,7 +16,7 @@ from .following import Simulated
 @pytest.fixture(autouse=True)
 def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(confirmation, 'COUNTDOWN', 0)
-    monkeypatch.setattr(truncation, 'AGAIN', .1)
+    monkeypatch.setattr(truncate, 'AGAIN', .1)
 
 
 class DuringPack(Simulated):
@@ -46,11 +47,11 @@ def test_it_counts_down_once_and_waits_for_an_automatic_pack(options: tuple[str,
     assert status == 0, said
     assert said.count('Continuing now') == 1
     assert said.count('waiting for the automatic pack') == 1
-    assert neoctl.attempts[1] >= neoctl.attempts[0] + truncation.AGAIN
+    assert neoctl.attempts[1] >= neoctl.attempts[0] + truncate.AGAIN
 
 
 def test_it_does_not_wait_beyond_its_timeout() -> None:
-    said = DuringPack().refused('--timeout', str(truncation.AGAIN), 'truncate', '0x0')
+    said = DuringPack().refused('--timeout', str(truncate.AGAIN), 'truncate', '0x0')
     assert 'an automatic pack is running' in said
 
 

@@ -24,9 +24,9 @@ from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.source.source import Source, State
 from neo.backup.store.directory import Directory
+from neo.cli.progress import Progress
 from neo.client.commit.undo import id_of
 from neo.cluster.ids import tid_at
-from neo.copying.progress import Progress
 from neo.protocol.packets import Truncate
 from neo.scripts import neobackup
 

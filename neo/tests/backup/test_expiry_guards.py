@@ -23,10 +23,10 @@ from neo.backup.store.directory import Directory
 from neo.backup.store.entries import RECORD, REMOVED, Entry
 from neo.backup.store.file_format import Extent, Hole, Name
 from neo.backup.verifying.losses import set_uncompared, uncompared
+from neo.cli import confirmation
+from neo.cli.progress import Progress
 from neo.cluster.ids import tid_at
 from neo.copying.facts import ClusterFacts
-from neo.copying.progress import Progress
-from neo.procedures import confirmation
 from neo.scripts import neobackup
 
 from ..advice.test_unasked import Log

@@ -12,12 +12,12 @@ from ZODB.utils import u64, z64
 from neo.backup.restoring.restore import BackupSide, ClusterSide, Restore, facts_at
 from neo.backup.source.source import Source
 from neo.backup.store.directory import Directory
+from neo.cli.progress import Progress
 from neo.client.commit.undo import tid_of
 from neo.cluster.ids import time_of
 from neo.cluster.monitoring import health
 from neo.cluster.table.facts import Facts
 from neo.copying.migration import Interrupted
-from neo.copying.progress import Progress
 from neo.protocol.limits import OID_MARGIN
 from neo.protocol.packets import SetPackGc
 

@@ -11,7 +11,7 @@ from neo.backup.backup import Backup
 from neo.backup.saving.appending import Copying
 from neo.backup.source.source import Source
 from neo.backup.store.branches import Branch
-from neo.copying.progress import Progress
+from neo.cli.progress import Progress
 from neo.protocol.limits import MiB
 
 from ..daemons import wait_for

@@ -19,9 +19,9 @@ from neo.backup.store.branches import Branch
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import BackupError
 from neo.backup.verifying.comparison import Comparison
+from neo.cli.progress import Progress
 from neo.cluster.ids import time_of
 from neo.copying.migration import Interrupted
-from neo.copying.progress import Progress
 from neo.protocol.limits import BLOB_CHUNK
 
 from .sites import Contents, Site, address, succeeds

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 from ZODB.FileStorage import FileStorage
 
+from neo.cli.confirmation import Declined
+from neo.cli.progress import Progress
 from neo.client.exception import ClusterUnavailable
 from neo.client.tool_storages import WorkerStorage
 from neo.copying.migration import Differ
-from neo.copying.progress import Progress
 from neo.copying.sides import MigrationError
-from neo.procedures.confirmation import Declined
 from neo.protocol.limits import MiB
 from neo.protocol.packets import AdoptFacts, DescribeCluster
 from neo.protocol.types import NodeKind

@@ -15,9 +15,9 @@ from neo.backup.source.source import Source
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import Damaged
 from neo.backup.verifying.inventory import Inventory
+from neo.cli.progress import Progress
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.cluster.table.blob_settings import url_of
-from neo.copying.progress import Progress
 
 from ..bucket_faults import FaultyStore, error
 from ..buckets import new_prefix, use_bucket

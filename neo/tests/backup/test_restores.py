@@ -14,12 +14,12 @@ from ZODB.utils import u64
 from neo.backup.restoring.into_cluster import ClusterRestore
 from neo.backup.restoring.restore import BackupSide, ClusterSide, Restore
 from neo.backup.source.source import Source
+from neo.cli.progress import Progress
 from neo.client.blobs.record import parse
 from neo.client.history.iteration import chunks
 from neo.client.packing.deletions import Change, deletion, return_of
 from neo.copying.migration import Differ, Interrupted
 from neo.copying.pages import RecordsWithChunks
-from neo.copying.progress import Progress
 from neo.protocol.limits import BLOB_CHUNK, MiB
 from neo.protocol.packets import Truncate
 from neo.protocol.types import CHUNKS, MAX_TID, Encoding

@@ -11,12 +11,12 @@ from ZODB.POSException import UndoError
 from ZODB.utils import p64, u64
 
 from neo.backup.restoring.without_history import ClusterHistory
+from neo.cli.progress import Progress
 from neo.client.packing.deletions import Change, deletion
 from neo.cluster.monitoring import health
 from neo.cluster.table.policies import PLACEHOLDERS
 from neo.copying.cluster import NEOSide
 from neo.copying.filestorage import NewFileSide
-from neo.copying.progress import Progress
 from neo.copying.without_history import StateCopy
 from neo.protocol.types import HoldKind
 

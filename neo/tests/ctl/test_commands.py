@@ -2,20 +2,21 @@
 import json
 import re
 import socket
-from types import SimpleNamespace
 
 import pytest
 
+from neo.cli.tids import tid
 from neo.cluster.ids import tid_at
+from neo.cluster.monitoring.summary import Nothing
 from neo.configuration.options import ADMIN, read
-from neo.ctl.commands import named, tid
-from neo.ctl.show import Nothing
 from neo.local.ports import Port
 from neo.protocol.packets import (AddStorages, Check, DescribeCluster, DropStorage, ForceStart,
                                   KillNode, Retire, SetClusterState, SetPrimary, SetReplicas,
                                   Truncate, Tweak)
 from neo.protocol.types import MAX_TID, ClusterState, NodeInfo, NodeKind, NodeState
 from neo.scripts import neoctl, neosimple
+
+from .prepared import request_of
 
 # A port that these tests keep, and at which nobody listens.
 PORT = Port()
@@ -55,8 +56,7 @@ def parsed(*arguments):
     ('check', Check(((None, None),), 0, MAX_TID)),
     ('check : tid:7', Check(((None, None),), 7, MAX_TID))])
 def test_what_is_asked(typed, request_):
-    options = parsed(*typed.split())
-    assert options.entry.make(options).request == request_
+    assert request_of(typed.split()) == request_
 
 
 NODES = [NodeInfo(id, kind, None, NodeState.RUNNING, name, '', '', '') for id, kind, name in (
@@ -68,9 +68,7 @@ NODES = [NodeInfo(id, kind, None, NodeState.RUNNING, name, '', '', '') for id, k
 
 def asked(typed):
     """What is asked where these nodes are."""
-    options = parsed(*typed.split())
-    named(options, lambda: SimpleNamespace(nodes=NODES, primary='M1'))
-    return options.entry.make(options).request
+    return request_of(typed.split(), NODES)
 
 
 @pytest.mark.parametrize('typed, request_', [

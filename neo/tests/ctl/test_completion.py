@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from neo.ctl import completion
+from neo.commands.base import completion
 from neo.scripts import neoctl
 
 # Instead of a cluster: ids are asked for with the options that were typed.

@@ -8,7 +8,6 @@ import pytest
 
 from ...cluster.monitoring import summary
 from ...configuration.options import ADMIN, BIND
-from ...ctl.details import DETAILS
 from ...runtime.ask import TIMEOUT
 from ...scripts import neoctl
 from ...scripts.neoctl_table import TABLE
@@ -74,8 +73,9 @@ def test_the_help_lists_commands_by_task() -> None:
 
 
 def test_the_help_of_a_command_has_its_details() -> None:
-    for name, details in DETAILS.items():
-        assert ''.join(details.split()) in ''.join(COMMANDS[name].format_help().split())
+    for command in sum(TABLE.values(), []):
+        text = COMMANDS[command.name].format_help()
+        assert ''.join(command.details.split()) in ''.join(text.split())
 
 
 @pytest.mark.parametrize('columns', ['30', '300'])

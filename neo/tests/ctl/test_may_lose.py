@@ -2,7 +2,7 @@
 import pytest
 
 from neo.cluster.monitoring import summary
-from neo.ctl import show
+from neo.commands.summary import summary_lines
 from neo.protocol.types import DatabaseServer, NodeInfo, NodeKind, NodeState
 
 from .test_show import U, description, table_of
@@ -46,5 +46,5 @@ def test_machines_that_share_a_database_server_count_as_one(servers, expected):
     table = table_of((1, 1, 1, ((('S1', U), ('S2', U)),), ('M1', 'M2', 'M3'), (), 0, (0, 0)))
     found = description(table=table, nodes=nodes)
     assert summary.may_lose(found) == {'storages': 1, 'machines': expected, 'zones': expected}
-    is_explained = any('database server' in line for line in show.summary_lines(found))
+    is_explained = any('database server' in line for line in summary_lines(found))
     assert is_explained == (not expected)

@@ -3,8 +3,8 @@ from argparse import ArgumentTypeError
 
 import pytest
 
+from neo.cli.tids import tid, tid_to_keep
 from neo.cluster.ids import moment, tid_at, tid_text
-from neo.ctl.tids import tid, tid_to_keep
 
 WHEN = 1797773400               # 2026-12-20 13:30:00 UTC
 

@@ -5,7 +5,7 @@ import pytest
 from ZODB.POSException import POSKeyError
 from ZODB.utils import oid_repr, p64, readable_tid_repr, tid_repr
 
-from ...ctl.zodb_ids import exact_tid, first_tid, last_tid, oid
+from ...cli.zodb_ids import exact_tid, first_tid, last_tid, oid
 
 TID = 0x040c8a3f1b2d5e00
 

@@ -1,6 +1,5 @@
 """The rules that keep the answers of `log`, `inspect` and `top` true, and the commands harmless."""
 import time
-from argparse import Namespace
 from contextlib import closing
 
 import pytest
@@ -9,11 +8,10 @@ from ZODB.utils import p64
 from ...client.history.background import ObjectsPage, SkippingMetadata, SkippingRecords
 from ...client.packing.marks import Marks
 from ...cluster.table.partition_table import PartitionTable
-from ...ctl import top
+from ...commands.base.admins import Admins
+from ...commands.base.connection import Connection
+from ...commands.top import conflict_data
 from ...master.serving.database_size import size_of_one_copy
-from ...procedures.admin_connection import Admins
-from ...procedures.call import Call
-from ...procedures.client_connection import snapshot_of
 from ...protocol.packets import DescribeConflicts
 from ...protocol.types import CellState, Conflicts, RecordPosition
 from ...scripts.neoctl import main
@@ -29,7 +27,7 @@ def test_scans_ask_for_background_priority() -> None:
 
 
 def test_failures_come_first_although_an_older_master_ranks_by_conflicts() -> None:
-    found = top.conflicts(DescribeConflicts.Answer(0.0, (
+    found = conflict_data(DescribeConflicts.Answer(0.0, (
         Conflicts(1, 'Resolved', 50, 0, 0), Conflicts(2, 'Failed', 1, 1, 0),
         Conflicts(None, 'Resolved', 50, 0, 0), Conflicts(None, 'Failed', 1, 1, 0))))
     for rows in found['objects'], found['classes']:
@@ -90,7 +88,6 @@ def test_the_log_does_not_mix_two_timelines(site: Site, capsys: pytest.CaptureFi
 
 def test_a_snapshot_connects_as_a_read_only_client(site: Site) -> None:
     host, _, port = str(site.cluster.admin_port).rpartition(':')
-    call = Call(Namespace(timeout=30.0))
-    call.ask, call.tls = Admins([(host or '127.0.0.1', int(port))], None, None), {}
-    with snapshot_of(call, holds_history=False) as (snapshot, _line):
+    admins = Admins([(host or '127.0.0.1', int(port))], None, None)
+    with Connection(admins, 30.0, {}).snapshot(holds_history=False) as (snapshot, _line):
         assert snapshot.cluster.access.core.read_only

@@ -4,9 +4,9 @@ import time
 
 from ZODB.FileStorage import FileStorage
 
+from ...cli.progress import Progress
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Migration, survey
-from ...copying.progress import Progress
 
 
 def migrate(source, destination, stop=lambda: False, quick=False, **limits):

@@ -11,6 +11,7 @@ from persistent.mapping import PersistentMapping
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import z64
 
+from ...cli.progress import Progress
 from ...copy_job.console import Console
 from ...copy_job.job import Job
 from ...copy_job.plan import Plan, Verification
@@ -18,7 +19,6 @@ from ...copy_job.sources.base import Gap
 from ...copy_job.sources.file import FileSource
 from ...copy_job.targets.file import FileTarget
 from ...copying.filestorage import FileSide
-from ...copying.progress import Progress
 from ...copying.sides import MigrationError
 from ...copying.witness import Misread
 from ...protocol.types import Incomplete

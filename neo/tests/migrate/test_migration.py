@@ -15,9 +15,9 @@ from ZODB.tests.hexstorage import HexStorage
 from ZODB.TimeStamp import TimeStamp
 from ZODB.utils import z64
 
+from ...cli.progress import Progress
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Differ, Interrupted, Migration
-from ...copying.progress import Progress
 from ...copying.records import Past, digest
 from ...copying.sides import Batch, MigrationError, Side, StorageSide
 from . import databases

@@ -3,8 +3,8 @@ import io
 import pty
 import termios
 
+from ...cli.progress import Progress
 from ...client.importing.imports import batches
-from ...copying.progress import Progress
 from ...copying.records import Past
 
 

@@ -21,10 +21,10 @@ from ZODB.POSException import UndoError
 from ZODB.serialize import referencesf
 from ZODB.utils import u64, z64
 
+from ...cli.progress import Progress
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.marks import has_placeholders, marked, point_of
 from ...copying.migration import Differ, Interrupted
-from ...copying.progress import Progress
 from ...copying.sides import MigrationError
 from ...copying.without_history import StateCopy, check_has_history
 from ...migrate.histories import SideHistory

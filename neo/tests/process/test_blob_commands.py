@@ -14,6 +14,7 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import UndoError
 from ZODB.utils import p64
 
+from ...cli.confirmation import is_terminal
 from ...client.blobs.bucket.names import BLOBS, Reference, marker_key
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.s3 import ATTEMPTS
@@ -21,9 +22,8 @@ from ...client.blobs.record import wrap_reference
 from ...cluster.table.blob_settings import url_of
 from ...copying.cluster import NEOSide
 from ...jobs.blob_upkeep.moving import Move
+from ...jobs.blob_upkeep.probing import probe
 from ...jobs.bucket_deletion import ownership
-from ...procedures.blobs.probing import probe
-from ...procedures.confirmation import is_terminal
 from ...protocol.limits import BLOB_CHUNK
 from ...protocol.types import Bucket
 from ...scripts import neoctl

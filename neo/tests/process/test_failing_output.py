@@ -20,7 +20,7 @@ FULL, CLOSED, HUNG_UP = 'full disk', 'closed pipe', 'hung-up terminal'
 OTHER_PROGRAMS = 'neomigrate', 'neobackup', 'neosimple', 'neomaster', 'neostorage', 'neoadmin'
 # It says whether the question was accepted through its status.
 ASKING = '''import sys
-from neo.procedures.confirmation import confirmed
+from neo.cli.confirmation import confirmed
 from neo.runtime.system.output import program
 def main():
     print('all is lost', file=sys.stderr)

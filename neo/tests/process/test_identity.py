@@ -4,9 +4,10 @@ from contextlib import closing, redirect_stderr
 
 import pytest
 
+from neo.cli.identity import configured_masters, masters_of
 from neo.client.tool_storages import WorkerStorage
-from neo.procedures.admin_connection import Admins
-from neo.procedures.identity import configured_masters, masters_of
+from neo.commands.base.admins import Admins
+from neo.commands.base.command import ClusterCommand
 from neo.protocol.packets import DescribeHolds
 from neo.scripts.neoctl import execute, main
 from neo.scripts.neoctl_table import TABLE
@@ -36,9 +37,9 @@ def test_all_changes_need_a_master_of_the_file(prod, tmp_path, capsys, monkeypat
     with Cluster(name='prod', admin=True) as staging:
         file, before = conf(tmp_path, staging, prod), prod.describe().table
         for entry in sum(TABLE.values(), []):
-            if entry.needs != 'cluster' or entry.name.startswith(QUERIES):
+            if not issubclass(entry, ClusterCommand) or entry.name.startswith(QUERIES):
                 continue
-            if entry.survey:
+            if entry.destroys:
                 typed = '%s %s -y' % (entry.name, ARGUMENTS.get(entry.name, [''])[0])
             else:
                 typed = '%s %s' % (entry.name, HARMLESS_ARGUMENTS.get(entry.name, ''))

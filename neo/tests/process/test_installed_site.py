@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
+from ...configuration import certificates
 from ...configuration.conf_syntax import UsageError
-from ...procedures import certificates
 from ...scripts import neoctl
 from ...setup.bundles import init, sites
 from ...setup.bundles.bundle import read_bundle

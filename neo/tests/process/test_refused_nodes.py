@@ -10,7 +10,7 @@ import ZODB
 
 from neo.cluster.monitoring import health, summary
 from neo.cluster.monitoring.may_stop import why_not_stop
-from neo.procedures.certificates import init, issue, revoke
+from neo.configuration.certificates import init, issue, revoke
 from neo.protocol.types import NodeState
 
 from ..daemons import Cluster, wait_for

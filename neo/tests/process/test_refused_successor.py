@@ -2,7 +2,7 @@
 # ruff: noqa: F811
 import pytest
 
-from neo.procedures.certificates import issue
+from neo.configuration.certificates import issue
 from neo.protocol.types import NodeState
 
 from ..commands import run_command

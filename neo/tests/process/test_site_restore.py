@@ -10,21 +10,21 @@ from pathlib import Path
 
 import pytest
 
+from ...cli.confirmation import Declined
 from ...client.blobs.bucket.prefix import BucketClient
 from ...cluster.table.blob_settings import url_of
 from ...copying.facts import ClusterFacts
-from ...procedures.confirmation import Declined
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import NodeKind
 from ...scripts import neoctl
 from ...scripts.setup import backup_job
 from ...setup.backups.generations import Generations
-from ...setup.deploy.restore import _with_consent
 from ...setup.install.bucket_backup import NEEDS_OPERATOR, RESULT
 from ..advice import advised
 from ..backup.sites import Contents, Site, contents, run
 from ..bucket_faults import FaultyStore, Hold, denied
 from ..buckets import new_prefix, running, server
+from ..ctl.prepared import command_of
 from ..daemons import Cluster, wait_for
 from ..forkserver import ROOT
 from ..ports import closed_port
@@ -74,7 +74,7 @@ class Machines:
             return said.partition(RESULT)[2].strip() or None
 
         def main(words: list[str]) -> int:
-            _with_consent(attempt, neoctl.parser().parse_args(words), 'test')
+            command_of(*words).restore_with_consent(attempt, 'test')
             return 0
 
         self.stop_applications()

@@ -9,9 +9,10 @@ from contextlib import closing, redirect_stderr, suppress
 import pytest
 import ZODB
 
+from neo.commands.base.admins import Admins
+from neo.commands.base.command import ClusterCommand
 from neo.configuration.client_options import admins
 from neo.configuration.options import UsageError
-from neo.procedures.admin_connection import Admins
 from neo.protocol.packets import (DescribeCluster, DescribeHolds, PlanFollowing, PlanForcedStart,
                                   PlanHistory, Truncate)
 from neo.runtime.ask import NoAnswer
@@ -78,7 +79,8 @@ def test_no_dry_run_sends_a_command(prod):
             return super().__call__(request)
     for command in commands(shared_parser()):
         name = command.prog.removeprefix('neoctl ')
-        if command.get_default('destroys') and command.get_default('entry').needs == 'cluster':
+        needs_cluster = issubclass(command.get_default('command_class'), ClusterCommand)
+        if command.get_default('destroys') and needs_cluster:
             for arguments in ARGUMENTS.get(name, ['']):
                 words = ('-a %s %s %s -n' % (prod.admin_port, name, arguments)).split()
                 shared_parser().parse_args(words)       # a new command may need ARGUMENTS

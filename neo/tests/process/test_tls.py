@@ -18,9 +18,9 @@ from zodburi import resolve_uri
 from neo.client.exception import ClusterRefused
 from neo.client.Storage import Storage
 from neo.cluster.monitoring import health
-from neo.ctl import show
+from neo.cluster.monitoring.summary import summary
+from neo.configuration.certificates import issue
 from neo.local.cluster import LocalCluster
-from neo.procedures.certificates import issue
 from neo.runtime.security.tls import Certificates
 from neo.scripts import neoctl
 
@@ -168,7 +168,7 @@ def test_a_cluster_that_runs_gets_tls(folder: Path) -> None:
                         with db.transaction() as connection:
                             connection.root()['count'] = connection.root().get('count', 0) + 1
                     wait_complete(cluster)
-                return show.summary(cluster.describe())['security']
+                return summary(cluster.describe())['security']
         assert re.search(r'set `tls = connect` on A\d .*, M1 .*, M2 .*, M3 .*, S1 .*, S2',
                          round('accept'))
         assert re.search(r'Next: give certificates to C\d+( \([^)]*\))?$', round('connect'))
@@ -186,7 +186,7 @@ def test_certificates_that_end_soon_are_told(folder: Path, tmp_path: Path) -> No
     ours = {key: str(shutil.copy(file, tmp_path)) for key, file in files(folder, 'short').items()}
     with LocalCluster(tmp_path / 'cluster', storages=1, tls=ours, spawn=Fork) as cluster:
         said = ours['cert'] + ' expires on '
-        wait_for(lambda: said in show.summary(cluster.describe())['trouble'].get('S1', ''), 'S1',
+        wait_for(lambda: said in summary(cluster.describe())['trouble'].get('S1', ''), 'S1',
                  interval=.1)
         wait_for(lambda: 'WARNING ' + said in cluster.master.log(), 'the log of the master')
         Path(ours['key']).write_text('')
@@ -278,5 +278,5 @@ def test_an_admin_node_warns_of_its_upstream_certificate(folder: Path) -> None:
             *[word for key, file in ours.items() for word in ('--upstream-' + key, file)])
         cluster.start()
         cluster.wait_running()
-        wait_for(lambda: 'upstream: %s expires on ' % ours['cert'] in show.summary(
+        wait_for(lambda: 'upstream: %s expires on ' % ours['cert'] in summary(
             cluster.describe())['trouble'].get('A1', ''), 'the warning', interval=.1)

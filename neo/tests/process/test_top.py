@@ -6,7 +6,6 @@ import re
 import signal
 import subprocess
 import time
-from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -21,9 +20,9 @@ from ZODB.blob import Blob
 from ZODB.POSException import ConflictError
 from ZODB.utils import u64
 
-from ...procedures.call import Call
-from ...procedures.top import PACKING, show
+from ...commands.top import PACKING
 from ...protocol.types import Packing
+from ..ctl.prepared import command_of, connection
 from ..daemons import DEADLINE, Cluster, wait_for
 from .test_daemons import command
 
@@ -107,10 +106,9 @@ def test_a_running_pack_is_noted(cluster: Any) -> None:
         db.pack(time.time() + 1)
     running = cluster.describe()
     running.packing = (Packing('S1', 500, 0, 1),)
-    options = Namespace(topic='classes', since=None, days=None, limit=1, timeout=DEADLINE)
-    call: Any = Call(options)
-    call.ask, call.tls = lambda request: running, {}
-    assert show(call).data['notes'] == [PACKING]
+    command = command_of('top', 'classes')
+    command.cluster = connection(lambda request: running, DEADLINE)
+    assert command.run().data['notes'] == [PACKING]
 
 
 def test_compressed_records_count_as_they_are_stored(cluster: Any) -> None:

@@ -7,13 +7,16 @@ from typing import Any
 import pytest
 
 from neo.cluster.ids import moment, tid_at, tid_text
-from neo.ctl.show import Nothing
-from neo.procedures.truncation import Survey, as_options, loss_of, masters
+from neo.cluster.monitoring.summary import Nothing
+from neo.commands import truncate
+from neo.commands.base.connection import Connection, master_addresses
+from neo.commands.truncate import Removal, as_options, loss_of
 from neo.protocol.types import ClusterState
 
 from ..daemons import DEADLINE, Cluster, wait_for
 
 FIRST, SECOND, LAST = TIDS = [tid_at(1e9 + second) for second in range(3)]
+CLIENTS = Connection(None, DEADLINE, {})        # these functions ask no admin node
 
 
 @pytest.fixture(scope='module')
@@ -42,17 +45,18 @@ def packed(description: Any, tid: int) -> Any:
     return changed(description, table=description.table._replace(packed=tid))
 
 
-def survey(description: Any, tid: int, most: int | None = None) -> Survey:
-    return Survey(description, tid, DEADLINE, {}, most)
+def survey(description: Any, tid: int, most: int | None = None) -> Removal:
+    return truncate.survey(CLIENTS, description, tid, most)
 
 
 def loss(description: Any, tid: int) -> str:
-    return loss_of(description, tid, DEADLINE, {})
+    return loss_of(CLIENTS, description, tid)
 
 
 def test_only_masters_with_an_address_are_listed(cluster: Cluster, description: Any) -> None:
     unknown = [node._replace(address=None) for node in description.nodes]
-    assert masters(changed(description, nodes=[*description.nodes, *unknown])) == cluster.masters
+    description = changed(description, nodes=[*description.nodes, *unknown])
+    assert master_addresses(description) == cluster.masters
 
 
 @pytest.mark.parametrize('state', [
@@ -71,21 +75,21 @@ def test_the_preview_tries_a_cluster_that_is_about_to_serve(
 
 def test_the_transactions_after_the_tid_are_counted(description: Any) -> None:
     found = survey(description, FIRST)
-    assert found.lines() == [
-        '2 transactions would be removed, from %s to %s' % (tid_text(SECOND), tid_text(LAST))]
+    assert found.text() == (
+        '2 transactions would be removed, from %s to %s' % (tid_text(SECOND), tid_text(LAST)))
     assert found.data() == {'transactions': 2,
                             'first_tid': '%#018x' % SECOND, 'first_time': moment(SECOND),
                             'last_tid': '%#018x' % LAST, 'last_time': moment(LAST)}
 
 
 def test_the_count_has_a_limit(description: Any) -> None:
-    assert survey(description, 0, most=2).amount() == 'more than 2 transactions'
+    assert survey(description, 0, most=2).text().startswith('more than 2 transactions would')
 
 
 def test_nothing_follows_the_last_transaction(description: Any) -> None:
     found = survey(description, LAST)
-    assert found.lines() == [
-        'nothing would be removed: there is no transaction after ' + tid_text(LAST)]
+    assert found.text() == (
+        'nothing would be removed: there is no transaction after ' + tid_text(LAST))
     assert not any(found.data().values())
 
 
@@ -94,8 +98,7 @@ def test_an_empty_cluster_has_nothing_to_remove() -> None:
         cluster.wait_running()
         description = cluster.describe()
         assert survey(description, FIRST).number == 0
-        assert survey(description, 0).lines() == [
-            'nothing would be removed: there is no transaction']
+        assert survey(description, 0).text() == 'nothing would be removed: there is no transaction'
 
 
 def test_a_tid_before_the_first_transaction_is_refused(description: Any) -> None:

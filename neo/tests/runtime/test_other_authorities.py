@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from neo.procedures import certificates
-from neo.procedures.certificates import extensions, host, new_key, secret
+from neo.configuration import certificates
+from neo.configuration.certificates import extensions, host, new_key, secret
 from neo.protocol.types import NodeKind
 from neo.runtime.security.tls import Certificates, Session
 

@@ -16,8 +16,8 @@ from cryptography.x509.oid import ExtensionOID
 from neo.cluster.nodes import events
 from neo.cluster.nodes.node import Node
 from neo.cluster.nodes.roles import STORAGE
-from neo.procedures.certificates import (CLIENT, NODE, authority, init, issue, new_key, pem, save,
-                                         secret, signed)
+from neo.configuration.certificates import (CLIENT, NODE, authority, init, issue, new_key, pem,
+                                            save, secret, signed)
 from neo.protocol import limits
 from neo.protocol.codec import encode
 from neo.protocol.limits import MiB

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.nodes.events import Certified, Received
-from neo.procedures.certificates import NODE, init, issue
+from neo.configuration.certificates import NODE, init, issue
 from neo.protocol import limits
 from neo.protocol.codec import encode
 from neo.protocol.packets import Ping

@@ -41,16 +41,18 @@ from neo.client.commit.retry import BeginAgain
 from neo.client.core.client import Client
 from neo.client.exception import NoObject
 from neo.cluster.ids import tid_at
+from neo.cluster.monitoring.summary import Nothing
+from neo.commands.storages import tweak_result
 from neo.ctl.node import Ctl
-from neo.ctl.show import Nothing
 from neo.master.node import Master
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import AMOUNTS
+from neo.protocol.packets import DescribeCluster, Tweak
 from neo.protocol.types import MAX_TID, Encoding, Record
-from neo.scripts.neoctl import shared_parser
 from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.node import Storage
 
+from ..ctl.prepared import printed, request_of
 from .stage import Stage
 
 CLUSTER = 'test'
@@ -292,15 +294,23 @@ class Script:
 
     # -- operators --------------------------------------------------------------------------
     def _ctl(self, admin, *words):
-        options = shared_parser().parse_args(words)
-        command = options.entry.make(options)
+        request = request_of(words)
         address = admin.lower(), 10000
         name = 'neoctl'
-        self.stage.add(name, None, lambda engine, rnd: Ctl(rnd, address, command.request))
+        self.stage.add(name, None, lambda engine, rnd: Ctl(rnd, address, request))
+
+        def show(answer):
+            if type(request) is DescribeCluster:
+                if answer.primary is None:
+                    return [answer.reason]
+                return printed(answer, *words[1:])
+            if type(request) is Tweak:
+                return tweak_result(answer).lines
+            return [answer.message]
 
         def left(ctl):
             try:
-                lines = [ctl.failure] if ctl.failure else command.show(ctl.result)
+                lines = [ctl.failure] if ctl.failure else show(ctl.result)
             except Nothing as nothing:
                 lines = [str(nothing)]
             for line in lines:

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from aiosmtpd.smtp import SMTP, AuthResult
 
+from ...configuration.certificates import init, issue
 from ...configuration.options import ADMIN, UsageError, read
-from ...procedures.certificates import init, issue
 from ...scripts.daemon import alert_channels
 from ..pages import files
 

@@ -6,7 +6,7 @@ import pytest
 
 from neo.admin.alert_timing import LASTS, OVER, Alerts
 from neo.cluster.nodes.roles import NODE, STORAGE
-from neo.procedures.certificates import init, issue
+from neo.configuration.certificates import init, issue
 from neo.protocol.packets import ConditionChanged, DescribeCluster
 from neo.runtime.security.tls import Certificates
 from neo.scripts.daemon.certificate_watch import INTERVAL, CertificateWatch

@@ -11,7 +11,7 @@ from stat import S_IMODE
 
 import pytest
 
-from neo.procedures.certificates import CLIENT, LIST, NODE, init, issue, listed, read_certificate
+from neo.configuration.certificates import CLIENT, LIST, NODE, init, issue, listed, read_certificate
 from neo.runtime.security.secret import Secrets
 from neo.runtime.security.tls import Certificates
 from neo.scripts import neoctl

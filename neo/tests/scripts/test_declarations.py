@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from neo.cli.effects import HARMLESS
 from neo.configuration.options import DAEMONS, parser_of
-from neo.ctl.effects import HARMLESS
 from neo.scripts.backup_options import DESTROYS, TAKES
 
 PROJECT = tomllib.loads((Path(__file__).parents[3] / 'pyproject.toml').read_text())['project']

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from ...configuration import certificates
 from ...configuration.conf_syntax import UsageError
-from ...procedures import certificates
 from ...scripts import neoctl
 from ...setup.bundles import backup_secrets, sites, writing
 from ...setup.bundles.bundle import Bundle, read_bundle

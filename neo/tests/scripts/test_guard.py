@@ -11,8 +11,8 @@ from contextlib import redirect_stderr, redirect_stdout, suppress
 
 import pytest
 
-from neo.procedures import confirmation
-from neo.procedures.confirmation import Declined, count_down, guard
+from neo.cli import confirmation
+from neo.cli.confirmation import Declined, count_down, guard
 
 
 def test_a_line_is_written_each_second_for_ten_seconds(capsys):

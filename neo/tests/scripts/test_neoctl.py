@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.procedures.admin_connection import Admins
+from neo.commands.base.admins import Admins
 from neo.protocol.packets import DescribeCluster, Error, Identify, KillNode
 from neo.protocol.types import ClusterState, ErrorCode
 from neo.runtime.ask import NoAnswer

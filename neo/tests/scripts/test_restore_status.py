@@ -7,15 +7,14 @@ from pathlib import Path
 import pytest
 
 from ...configuration.conf_syntax import UsageError
-from ...scripts import neoctl
-from ...setup.deploy.restore import _with_consent
 from ...setup.install import bucket_backup
 from ...setup.install.bucket_backup import COMMAND, NEEDS_OPERATOR, RESULT
+from ..ctl.prepared import command_of
 from ..needs import need_root
 
 
 def restore(attempt: Callable[[list[str]], str | None], *arguments: str) -> None:
-    _with_consent(attempt, neoctl.parser().parse_args(['restore', '-y', *arguments]), 'test')
+    command_of('restore', '-y', *arguments).restore_with_consent(attempt, 'test')
 
 
 def test_it_succeeds_once_the_risk_is_accepted() -> None:

@@ -217,7 +217,6 @@ def test_damaged_bundles(init: Init) -> None:
 def test_install_needs_no_cryptography() -> None:
     subprocess.run([sys.executable, '-c', 'import sys; sys.modules["cryptography"] = None;'
                     ' from neo.scripts import neoctl;'
-                    ' from neo.setup import commands;'
                     ' from neo.setup.install import application, machine'], check=True)
 
 

@@ -1,8 +1,7 @@
 """The line that neoctl shows while it waits."""
 import io
 
-from ...copying.progress import IN_LOG
-from ...procedures.waiting import Line
+from ...cli.progress import IN_LOG, Line
 
 
 class Terminal(io.StringIO):
@@ -15,11 +14,11 @@ def test_on_a_terminal() -> None:
     """It changes in its place, nothing is left of a longer one, and messages are below it."""
     stream = Terminal()
     line = Line(stream)
-    line.end()                          # nothing was shown
+    line.keep()                          # nothing was shown
     for text in '12 rows', '9 rows', '10 rows':
         line.status(text)
-    line.end()
-    line.end()
+    line.keep()
+    line.keep()
     assert stream.getvalue() == '\r12 rows\r9 rows \r10 rows\n'
 
 
@@ -30,5 +29,5 @@ def test_in_a_log() -> None:
     line = Line(stream, lambda: now)
     for now, text in enumerate(['12 rows'] * 25 + ['9 rows'] * 5 + ['8 rows'] * 20):
         line.status(text)
-    line.end()
+    line.keep()
     assert IN_LOG == 10 and stream.getvalue() == '12 rows\n9 rows\n8 rows\n'

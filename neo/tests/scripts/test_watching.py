@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import pytest
 
-from ...procedures.watching import ENTER, HOME, LEAVE, Log, Screen, fitted
+from ...commands.watch import ENTER, HOME, LEAVE, Log, Screen, fitted
 
 
 def written(theirs: int) -> str:

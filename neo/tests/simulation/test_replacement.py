@@ -4,7 +4,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.monitoring import health, summary
-from neo.ctl.show import summary_lines
+from neo.commands.summary import summary_lines
 from neo.protocol.packets import (DescribeCluster, DropStorage, ForceStart, SetMaintenance,
                                   SetPolicy, Truncate)
 

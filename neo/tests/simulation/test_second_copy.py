@@ -8,7 +8,7 @@ import pytest
 
 from neo.cluster.monitoring import summary
 from neo.cluster.monitoring.may_stop import why_not_stop
-from neo.ctl import losses
+from neo.commands.base import losses
 from neo.protocol.limits import HoldLimits, PackCadence
 from neo.protocol.packets import PrepareStop, SetBypassSlow, SetPolicy
 from neo.simulation.sickness import Sickness

@@ -12,8 +12,8 @@ from ZODB.POSException import ReadOnlyError
 
 from neo.cluster.monitoring import health, summary
 from neo.cluster.table.sites import SiteRole, claim_of, is_paused, without_fence
-from neo.ctl.awaited import Abandoned
-from neo.ctl.switchover import Switched
+from neo.commands.base.waiting import Abandoned
+from neo.commands.switchover import Switched
 from neo.master.serving.sites.switchover import Switching
 from neo.protocol.limits import RESTART_CHECK, RESTART_IDLE, SWITCH_PAUSE
 from neo.protocol.packets import ForceStart, ReportTakeover, Switchover, Takeover, Truncate

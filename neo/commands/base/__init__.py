@@ -1,0 +1,1 @@
+"""What every command of neoctl is built on: its model, its runner and its connection."""

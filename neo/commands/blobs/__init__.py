@@ -1,0 +1,1 @@
+"""The commands of neoctl for blobs in S3 buckets."""

@@ -1,1 +1,0 @@
-"""The parts of neoctl that need files, a terminal or a client of their own."""

@@ -1,1 +1,0 @@
-"""The commands of neoctl that use a bucket."""

@@ -1,0 +1,1 @@
+"""The commands of neoctl that write bundles, and set machines up from them."""

@@ -1,0 +1,58 @@
+"""What the commands that write bundles or change machines have in common."""
+import sys
+from argparse import SUPPRESS
+from typing import Any
+
+from ...commands.base.arguments import argument
+from ...commands.base.command import Command, Output
+from ...configuration.command_line import typed
+from ...configuration.conf_syntax import UsageError
+from ...configuration.option_values import seconds
+from ...platforms import IS_LINUX, NEEDS_LINUX
+
+
+def timeout_option() -> Any:
+    """Declare -t.  As the field `timeout`, it is also accepted before the command."""
+    return argument('-t', '--timeout', metavar='SECONDS', type=typed(seconds), default=SUPPRESS,
+                    help='time limit of each wait for the nodes')
+
+
+class SetupCommand(Command):
+    """A command that can be repeated after an interruption.  Only the work itself can tell what
+    would be lost, so it applies -n and calls the guard."""
+
+    def run(self) -> Output:
+        from ..changes import os_error_text
+        self.check()
+        try:
+            self.act()
+        except KeyboardInterrupt as error:      # the guard has its own message
+            raise KeyboardInterrupt(str(error) or 'interrupted: repeat the command to complete it')
+        except OSError as error:
+            raise UsageError(os_error_text(error))
+        return None
+
+    def check(self) -> None:
+        """Refuse what cannot work, before anything is read."""
+        self.refuse_json()
+        self.warn_if_cluster_is_named()
+
+    def act(self) -> None:
+        raise NotImplementedError
+
+    def require_linux(self) -> None:
+        if not IS_LINUX:
+            raise UsageError(NEEDS_LINUX % self.name)
+
+    def refuse_json(self) -> None:
+        if self.is_json:
+            raise UsageError('%s has no JSON output: its exit status says whether it succeeded'
+                             % self.name)
+
+    def is_cluster_named(self) -> bool:
+        return bool(self.general_options.file or self.general_options.address)
+
+    def warn_if_cluster_is_named(self) -> None:
+        if self.is_cluster_named():
+            print('neoctl: warning: -f and -a do not choose the cluster for %s, and are ignored'
+                  % self.name, file=sys.stderr)

@@ -1,0 +1,216 @@
+"""`neoctl replace-zeo`: the commands that move a buildout site to a cluster on its own machine.
+
+Each of them can be repeated, and so can the whole.  The buildout and ZEO's files are only read.
+"""
+import json
+import os
+import shlex
+import subprocess
+import sys
+from argparse import ArgumentTypeError
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from ...cluster.durations import ambiguity
+from ...cluster.table.policies import KEEP_HISTORY, POLICIES
+from ...commands.base.arguments import argument, flag
+from ...configuration.conf_syntax import UsageError
+from ..grammar import CLUSTER, OUT
+from .base import SetupCommand
+
+if TYPE_CHECKING:
+    from ..zeo_record import Record
+
+HOST = 'localhost'
+FINISHED = """
+The cluster has all data of {source}. Do not start ZEO again.
+The first backup is still running. Do not rely on it until `neoctl print summary` shows it.
+Automatic packs follow the setting keep-history, which is `{keep_history}`.
+{out} has the cluster's keys: keep it secret, and keep a copy.
+Next, add this to {parts} in buildout.cfg, run buildout, and start Zope.
+If a part already has a storage-wrapper, put its value in the place of %s.
+
+storage-wrapper =
+    %%import neo.setup
+    <NEOInstance>
+        %%include {included}
+        %s
+    </NEOInstance>"""
+NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
+                ' Zope and ZEO, and repeat this command, which then copies only the rest. Do not'
+                ' pack ZEO before that')
+COPIED = ('note: an earlier run has copied and verified the data. History that a pack has removed'
+          ' since then is not copied again')
+MOUNTED = ('note: Zope may mount other databases. They stay outside the cluster and its backups,'
+           ' and may refer to its objects, so packs keep unreferenced objects')
+
+
+def _period(text: str) -> str:
+    """Check the period before the move begins, since it is later set without a question."""
+    try:
+        POLICIES[KEEP_HISTORY].parse(text)
+    except ValueError as error:
+        raise ArgumentTypeError(str(error))
+    if warning := ambiguity(text):
+        raise ArgumentTypeError(warning)
+    return text
+
+
+class ReplaceZeo(SetupCommand):
+    name = 'replace-zeo'
+    help = ('move a buildout site from ZEO to a new cluster on this machine, with a nightly backup'
+            ' and automatic packs')
+    details = """Run it as root. It runs `init`, `install` and `neomigrate`, and shows each command.
+        It changes neither the buildout nor ZEO's files. While ZEO is running, it copies what is
+        there, and exits with 1: repeat it once ZEO is stopped.
+
+        For another name, port or data directory, or a backup in a bucket, first run `init` for
+        `localhost` yourself."""
+
+    buildout: Path = argument(metavar='BUILDOUT', type=Path, help="the site's directory")
+    backup: str = argument('--backup', metavar='DIR', required=True,
+                           help='back up every night into this directory')
+    keep_history: str | None = argument(
+        '--keep-history', metavar='DURATION|all', type=_period,
+        help='keep at least this much history (default: the period given earlier, or 7d)')
+    user: str | None = argument(
+        '--user', metavar='NAME',
+        help="the user that runs Zope (default: the owner of the instances' var directories)")
+    python: str | None = argument(
+        '--python', metavar='FILE',
+        help="Zope's interpreter (default: that of the instances' scripts)")
+    lost_blobs: bool = flag('--lost-blobs',
+                            help='copy objects whose blob file is missing (default: copy nothing)')
+    future: bool = flag('--future', help='copy transactions that are more than a year ahead of the'
+                        ' clock, or have oids above 2^40 (default: copy nothing)')
+    directory: Path = argument(
+        '--dir', metavar='DIR', type=Path, default=OUT,
+        help='directory for the bundles and the certificate authority (default: ./%s)' % OUT)
+
+    def check(self) -> None:
+        self.require_linux()
+        if os.geteuid():
+            raise UsageError('this command changes services, and writes to /etc: run it as root')
+
+    def act(self) -> None:
+        from .. import buildout, zeo_record
+        from ..bundles import sites
+        from ..bundles.writing import bundle_path
+        from ..install.services import service_manager
+        out = self.directory
+        is_new = not (out / sites.LAYOUT).exists()
+        name, host = (CLUSTER, HOST) if is_new else _existing(out)
+        included = '/etc/neo/clients/%s/storage.conf' % name
+        server = buildout.zeo_server(self.buildout)
+        zopes = buildout.instances(self.buildout, server, included, self.user, self.python)
+        manager = service_manager()
+        backup = None if is_new else sites.read_site(out).layout.backup
+        if backup not in (None, self.backup.rstrip('/')):
+            raise UsageError('%s has a cluster that backs up into %s: give that with --backup, or'
+                             ' first change it with `neoctl init --backup DIR --dir %s`'
+                             % (out, backup, shlex.quote(str(out))))
+        if backup is None and '://' in self.backup:
+            raise UsageError('--backup: give a directory. A bucket needs a key and credentials'
+                             ' first: see "Back up off-site" in docs/backups.md')
+
+        if backup is None:
+            hosts = [host] if is_new else []
+            _step('neoctl', 'init', *hosts, '--backup', self.backup, '--dir', out, is_quiet=True)
+        record = zeo_record.read(out)
+        if self.keep_history is not None:
+            record.keep_history = self.keep_history
+            record.save(out)
+        _step('neoctl', 'install', bundle_path(out, host), is_quiet=True)
+        _step('neoctl', 'install', bundle_path(out, None), '--user', zopes.user,
+              '--python', zopes.python, is_quiet=True)
+        source = ['-s', server.data_fs]
+        if server.blob_dir:
+            source += ['--blob-dir', server.blob_dir]
+        if self.lost_blobs:
+            source.append('--lost-blobs')
+        if self.future:
+            source.append('--future')
+        copy = partial(_copy, out, record, server.data_fs, source)
+        if not buildout.is_stopped_during(server, copy):
+            raise UsageError(NOT_FINISHED)
+        record.save(out)
+
+        print('Starting the first backup', flush=True)
+        manager.back_up()
+        if zopes.may_mount:
+            print(MOUNTED, flush=True)
+        _set_policies(out, record, buildout.policies(server, zopes))
+        keep_history = _ask(out, 'summary')['policies'][KEEP_HISTORY]['value']
+        print(FINISHED.format(source=server.data_fs, out=out, included=included,
+                              keep_history=keep_history,
+                              parts=' and '.join(['[%s]' % part for part in zopes.names])))
+
+
+def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
+    """Leave a finished copy alone: after the first pack, `neomigrate` could not compare it.
+    A copy with `--lost-blobs` is not final, since the files may have been restored."""
+    def state() -> list[object]:
+        file, ids = os.stat(data_fs), _ask(out, 'ids')
+        return [*source, file.st_size, file.st_mtime_ns, ids['cluster_id'], ids['last_tid']]
+    if record.copied == state() and '--lost-blobs' not in source:
+        print(COPIED, flush=True)
+        return
+    record.copied = None
+    record.save(out)
+    _step('neomigrate', '--quick', *source, '-f', out / 'neoctl.conf')
+    record.copied = state()             # it is saved only if ZEO has stayed stopped
+
+
+def _set_policies(out: Path, record: 'Record', defaults: dict[str, str]) -> None:
+    """Leave the periods that the operator has chosen: a shorter one would remove history.  Once the
+    defaults have been set, `all` and `never` are choices too."""
+    cluster_id = _ask(out, 'ids')['cluster_id']
+    policies = _ask(out, 'summary')['policies']
+    chosen = {name for name, policy in policies.items()
+              if policy['seconds'] is not None or record.has_periods == cluster_id}
+    settings = {name: value for name, value in defaults.items() if name not in chosen}
+    if record.keep_history is not None:
+        seconds = POLICIES[KEEP_HISTORY].parse(record.keep_history)
+        if seconds is None or seconds >= (policies[KEEP_HISTORY]['seconds'] or 0):
+            settings[KEEP_HISTORY] = record.keep_history
+    for name, value in settings.items():
+        _step('neoctl', '-f', out / 'neoctl.conf', 'set', name, value, '-y', is_quiet=True)
+    record.keep_history, record.has_periods = None, cluster_id
+    record.save(out)
+
+
+def _ask(out: Path, what: str) -> Any:
+    words = ['-f', str(out / 'neoctl.conf'), '--json', 'print', what]
+    return json.loads(_run('neoctl', words, is_quiet=True))
+
+
+def _existing(out: Path) -> tuple[str, str]:
+    """Return the name of the cluster that was prepared in this directory, and its only host."""
+    from ..bundles.sites import read_site
+    layout = read_site(out).layout
+    if len(layout.hosts) > 1:
+        raise UsageError('%s has a cluster of several machines: follow docs/migration.md, or give'
+                         ' another directory with --dir' % out)
+    return layout.name, layout.hosts[0]
+
+
+def _step(program: str, *arguments: object, is_quiet: bool = False) -> None:
+    words = list(map(str, arguments))
+    print('+ ' + shlex.join([program, *words]), flush=True)
+    _run(program, words, is_quiet)
+
+
+def _run(program: str, words: list[str], is_quiet: bool) -> str:
+    """Run one of NEO's programs.  The output of a quiet one is returned, and only its notes are
+    shown: its next steps are ours."""
+    done = subprocess.run([sys.executable, '-I', '-m', 'neo.scripts.' + program, *words], text=True,
+                          stdout=subprocess.PIPE if is_quiet else None)
+    output = done.stdout or ''
+    for line in output.splitlines():
+        if done.returncode or line.startswith(('note: ', 'warning: ')):
+            print(line, flush=True)
+    if done.returncode:
+        raise UsageError('the move is not finished, so do not switch Zope yet. Correct the problem'
+                         ' above, and repeat this command')
+    return output

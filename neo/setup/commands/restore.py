@@ -1,0 +1,69 @@
+"""`neoctl restore`."""
+from collections.abc import Callable
+
+from ...cli.confirmation import guard
+from ...commands.base.arguments import argument, flag
+from ...configuration.conf_syntax import UsageError
+from ..grammar import OUT
+from .base import SetupCommand
+
+
+class Restore(SetupCommand):
+    name = 'restore'
+    help = ('restore the backup from its bucket into the new cluster, after all machines were lost'
+            ' and deployed again')
+    details = """The backup's machine does the work, and then starts the next backup. To resume,
+        repeat the same options. Without a terminal, a question needs `-y`.
+
+        Refused while applications are connected, on a standby, and if the cluster already has the
+        site's data, or 50 transactions of its own."""
+    destroys = "the new cluster's commits"
+    dry_run_help = 'only list the backups, and show the plan'
+
+    at: str | None = argument('--at', metavar='TID|TIME',
+                              help='restore this point in time (default: the latest)')
+    branch: str | None = argument('--branch', metavar='N',
+                                  help='restore this timeline (default: the newest)')
+    source: str | None = argument(
+        '--from', metavar='URL', help='restore the backup of an earlier cluster, as listed by -n'
+        ' (default: that of the latest)')
+    lost_blobs: bool = flag('--lost-blobs', help='restore all the rest if blobs are lost')
+    lost_stores: list[str] = argument(
+        '--lost-store', metavar='URL', action='append', default=[], help='with --lost-blobs:'
+        ' restore without this s3://BUCKET/PREFIX of blobs if it refuses access; can be repeated')
+    directory: str | None = argument(
+        '--dir', '--out', metavar='DIR',
+        help="directory of the bundles (default: ./%s; the backup's machine needs none)" % OUT)
+
+    def check(self) -> None:
+        self.refuse_json()
+        if self.is_cluster_named():
+            raise UsageError('restore takes no -f or -a: choose the cluster with --dir')
+
+    def act(self) -> None:
+        from ..deploy.restore import backup_machine
+        with backup_machine(self.directory) as (attempt, cluster):
+            self.restore_with_consent(attempt, cluster)
+
+    def restore_with_consent(self, attempt: Callable[[list[str]], str | None],
+                             cluster: str) -> None:
+        """The job goes ahead only if the risk is still the one that was accepted."""
+        arguments = self._job_arguments()
+        risk = attempt(arguments)
+        if risk is None:
+            return
+        guard(self, cluster, risk, 'Restore?', unasked='refuse')
+        if attempt([*arguments, '--accepted=' + risk]):
+            raise UsageError('the cluster has changed meanwhile: stop the applications, and repeat'
+                             ' this command')
+
+    def _job_arguments(self) -> list[str]:
+        values = {'--at': self.at, '--branch': self.branch, '--from': self.source}
+        arguments = ['%s=%s' % (option, value) for option, value in values.items()
+                     if value is not None]
+        arguments += ['--lost-store=' + url for url in self.lost_stores]
+        if self.dry_run:
+            arguments.append('--dry-run')
+        if self.lost_blobs:
+            arguments.append('--lost-blobs')
+        return arguments
