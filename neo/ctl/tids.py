@@ -2,26 +2,58 @@
 
 A time is in UTC, like all output of neoctl, unless it has an offset.  Times are printed in whole
 seconds, so a time includes everything that was committed within its second.
+
+`truncate` destroys data by these results, so text that has two plausible readings is refused.  All
+public functions raise ArgumentTypeError, with a message that says what to type instead.
 """
 import re
 from argparse import ArgumentTypeError
 from calendar import day_name, month_name
-from datetime import datetime, timedelta, timezone
-from typing import Any
+from collections.abc import Iterator
+from datetime import date, datetime, timedelta, timezone
+from typing import NamedTuple
 
 from ..cluster.ids import tid_at, time_of, utc
 from ..protocol.types import MAX_ID
 
 FIRST_TIME = 631152000          # 1990: no transaction is older
-ZONE = r'Z|UTC|GMT|[+-]\d\d(?::?\d\d)?'
+MICROSECOND = timedelta(microseconds=1)
+SECOND = timedelta(seconds=1)
+DAY = timedelta(days=1)
+WESTMOST = timedelta(hours=-12)         # the offsets of real time zones
+EASTMOST = timedelta(hours=14)
+
+EXAMPLES = '"2026-12-31 14:30" (UTC) or "2026-12-31 14:30 +01:00"'
+USAGE = 'give 0x…, tid:N, a UNIX timestamp or a date such as ' + EXAMPLES
+
+ZONE = r'(?P<zone>Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)'
+FRACTION = r'(?:[.,](?P<fraction>\d{1,9}))?'
+COMPACT_DATE = r'(?P<year>199\d|2\d\d\d)(?P<month>\d\d)(?P<day>\d\d)'
+COMPACT_TIME = r'(?P<hour>\d\d)(?P<minute>\d\d)(?:(?P<second>\d\d)%s)?' % FRACTION
 # The parts of a time, in any order, separated by spaces, commas, or a T before the time of day.
-PARTS = [re.compile(part, re.IGNORECASE) for part in (
+PARTS = (
     r'(?P<year>\d{4})([-/])(?P<month>\d\d?)\2(?P<day>\d\d?)',
     r'(?P<day>\d\d?)\.(?P<month>\d\d?)\.(?P<year>\d{4})',
-    r'(?P<hour>\d\d?):(?P<minute>\d\d)(:(?P<second>\d\d)([.,](?P<fraction>\d{1,9}))?)?'
-    r'(?P<zone>%s)?' % ZONE,
-    r'(?P<name>[a-z]{3,9})', r'(?P<year>\d{4})', r'(?P<day>\d\d?)(st|nd|rd|th)?',
-    r'(?P<zone>%s)' % ZONE)]
+    r'(?P<hour>\d\d?):(?P<minute>\d\d)(?::(?P<second>\d\d)%s)?%s?' % (FRACTION, ZONE),
+    COMPACT_DATE,
+    COMPACT_DATE + 'T?' + COMPACT_TIME + ZONE + '?',
+    # As repozo names its files.  The minute is required: a lone -05 might be an offset.
+    r'(?P<year>\d{4})-(?P<month>\d\d)-(?P<day>\d\d)'
+    r'-(?P<hour>\d\d)-(?P<minute>\d\d)(?:-(?P<second>\d\d))?',
+    r'(?P<name>[a-z]{3,9})',
+    r'(?P<year>\d{4})',
+    r'(?P<day>\d\d?)(?:st|nd|rd|th)?',
+    ZONE)
+
+
+class Time(NamedTuple):
+    start: datetime
+    has_clock: bool = True      # false for a date alone
+    has_seconds: bool = False   # written as a time of day with seconds
+
+
+class Unclear(Exception):
+    """The text cannot be read with certainty.  The message says what to type instead."""
 
 
 def tid(text: str) -> int:
@@ -32,85 +64,185 @@ def tid(text: str) -> int:
 def tid_to_keep(text: str) -> int:
     """Parse like `tid`, but return the last tid of a second.  Refuse a time before all transactions
     as a likely mistake, since it would remove everything."""
-    first, last = span(text)
+    last = span(text)[1]
     if not _is_id(text) and last < tid_at(FIRST_TIME):
         raise ArgumentTypeError(
             '%s is %s, before any transaction: everything would be removed. To do that, give tid:0.'
-            ' To give a date, write 2026-12-31' % (text, utc(seconds_of(text).timestamp())))
+            ' To give a date, write 2026-12-31' % (text, utc(time_of(last))))
     return last
 
 
-def _is_id(text: str) -> bool:
-    return text.lower().startswith(('tid:', '0x'))
-
-
-def span(text: str) -> tuple[int, int]:
-    """Return the first and the last tid that the text denotes."""
+def span(text: str, whole_day: bool = False) -> tuple[int, int]:
+    """Return the first and the last tid that the text denotes.  A date alone is the start of that
+    day, unless `whole_day` is true."""
+    advice = USAGE
     try:
         if _is_id(text):
-            value = text[text.find(':') + 1:]
-            first = last = int(value, 16 if value[:2].lower() == '0x' else 10)
+            first = last = _id(_with_ascii_digits(text))
         else:
-            at = seconds_of(text)
-            first = last = tid_at(at.timestamp())
-            if re.search(r':\d\d:\d\d', text):
-                step = timedelta(microseconds=1) if at.microsecond else timedelta(seconds=1)
-                last = tid_at((at + step).timestamp()) - 1
-                # Times are rounded where they are shown.
-                while datetime.fromtimestamp(time_of(last), timezone.utc) >= at + step:
-                    last -= 1
+            given = _time(_with_ascii_digits(text))
+            first = tid_at(given.start.timestamp())
+            last = _last_tid(given, whole_day)
         if 0 <= first and last <= MAX_ID:
             return first, last
+    except Unclear as error:
+        advice = str(error)
     except (ValueError, OverflowError, OSError):
         pass
-    raise ArgumentTypeError('%r is not a TID: give 0x…, tid:N, a UNIX timestamp or a date such as'
-                            ' "2026-12-31 14:30" (UTC) or "2026-12-31 14:30 +01:00"' % text)
+    raise ArgumentTypeError('%r is not a TID: %s' % (text, advice))
 
 
-def seconds_of(text: str) -> datetime:
-    """Parse a UNIX timestamp or a date; raise ValueError, OverflowError or OSError."""
+def _with_ascii_digits(text: str) -> str:
+    """Strip the text, and convert the digits of other scripts, so that one rule covers them all."""
+    return re.sub(r'\d', lambda digit: str(int(digit[0])), text.strip())
+
+
+# -- ids ------------------------------------------------------------------------------------------
+def _is_id(text: str) -> bool:
+    return text.lstrip().lower().startswith(('tid:', '0x'))
+
+
+def _id(text: str) -> int:
+    number = text.lower().removeprefix('tid:').lstrip()
+    if re.fullmatch('0x[0-9a-f_]+', number):
+        return int(number, 16)
+    if not re.fullmatch('[0-9_]+', number):
+        raise ValueError(text)
+    if number.startswith('0') and int(number) > 9:      # fsdump pads hexadecimal tids so
+        raise Unclear('write 0x%s if it is hexadecimal, or tid:%d if it is decimal'
+                      % (number, int(number)))
+    return int(number)
+
+
+# -- times ----------------------------------------------------------------------------------------
+def _last_tid(given: Time, whole_day: bool) -> int:
+    if whole_day and not given.has_clock:
+        return tid_at((given.start + DAY).timestamp()) - 1
+    if not given.has_seconds:
+        return tid_at(given.start.timestamp())
+    if given.start.microsecond:
+        end = given.start + MICROSECOND
+    else:
+        end = given.start + SECOND
+    last = tid_at(end.timestamp()) - 1
+    # Times are rounded where they are shown.
+    while datetime.fromtimestamp(time_of(last), timezone.utc) >= end:
+        last -= 1
+    return last
+
+
+def _time(text: str) -> Time:
+    if re.fullmatch('0[0-9a-fA-F]{15}', text):          # `float` would take an e for an exponent
+        raise Unclear('for a hexadecimal tid, write 0x' + text)
+    # No timestamp in seconds has 8, 12 or 14 digits and begins like a date.
+    if re.fullmatch(COMPACT_DATE + r'(\d{4}|\d{6})?', text):
+        return _date(text)
     try:
-        return datetime.fromtimestamp(float(text), timezone.utc)
+        seconds = float(text)
     except ValueError:
-        return moment(text)
+        return _date(text)
+    _check_timestamp(text, seconds)
+    return Time(datetime.fromtimestamp(seconds, timezone.utc))
 
 
-def moment(text: str) -> datetime:
-    """Parse a date in a common notation; raise ValueError."""
-    found: dict[str, Any] = {}
-    for word in re.sub(r'(?<=\d)T(?=\d)', ' ', text).replace(', ', ' ').split():
-        parts = next(filter(None, (part.fullmatch(word) for part in PARTS)), None)
-        if parts is None:
+def _check_timestamp(text: str, seconds: float) -> None:
+    """Refuse a number that was probably not meant as seconds since 1970."""
+    if seconds and seconds < FIRST_TIME:        # a year, a number of days, or 270103
+        raise Unclear('as a UNIX timestamp, it is before 1990. Give a full date, such as '
+                      + EXAMPLES)
+    if not text.isdecimal():
+        return
+    # 2027010314 is an hour in 2027, or a second in 2034.  No timestamp before 2033 looks so.
+    if len(text) in (10, 11, 13) and _begins_with_date(text):
+        raise Unclear('it may be a date or a UNIX timestamp. Write the date as in'
+                      ' "2026-12-31 14:30", or the timestamp as %s.0' % text)
+    if len(text) in (13, 16):
+        raise Unclear('a UNIX timestamp is in seconds, such as %s.%s' % (text[:10], text[10:]))
+    if len(text) == 18:
+        raise Unclear('for a decimal tid, write tid:' + text)
+
+
+def _begins_with_date(digits: str) -> bool:
+    """Return whether the digits begin with a valid date and hour."""
+    try:
+        _date('%s %s:00' % (digits[:8], digits[8:10]))
+    except ValueError:
+        return False
+    return True
+
+
+def _date(text: str) -> Time:
+    """Parse a date in a common notation, with or without a time of day."""
+    fields: dict[str, str] = {}
+    for word in _words(text):
+        found = _fields(word)
+        if found.keys() & fields.keys():
             raise ValueError(word)
-        values = {name: value for name, value in parts.groupdict().items() if value is not None}
-        if 'name' in values:
-            values = _named(values['name'])
-        if values.keys() & found.keys():
-            raise ValueError(word)
-        found.update(values)
-    zone = found.pop('zone', 'UTC')
-    fraction = found.pop('fraction', '')
-    if not {'year', 'month', 'day'} <= found.keys():
+        fields.update(found)
+    if not {'year', 'month', 'day'} <= fields.keys():
         raise ValueError('no date')
-    return datetime(**{name: int(value) for name, value in found.items()},
-                    microsecond=int(fraction[:6].ljust(6, '0')), tzinfo=_offset(zone))
+    start = datetime(
+        year=int(fields['year']),
+        month=int(fields['month']),
+        day=int(fields['day']),
+        hour=int(fields.get('hour', 0)),
+        minute=int(fields.get('minute', 0)),
+        second=int(fields.get('second', 0)),
+        microsecond=int(fields.get('fraction', '')[:6].ljust(6, '0')),
+        tzinfo=_offset(fields.get('zone', 'UTC')))
+    if 'weekday' in fields:
+        _check_weekday(start.date(), fields['weekday'])
+    return Time(start, has_clock='hour' in fields, has_seconds='second' in fields)
 
 
-def _named(name: str) -> dict[str, Any]:
-    """Parse the name of a month or a time zone; a weekday is ignored."""
+def _words(text: str) -> Iterator[str]:
+    for word in text.replace(', ', ' ').split():
+        if re.match(r'\d{8}T\d{4}', word):      # on its own, that 1430 would be a year
+            yield word
+        else:
+            yield from re.split(r'(?<=\d)T(?=\d)', word)
+
+
+def _fields(word: str) -> dict[str, str]:
+    for part in PARTS:
+        if found := re.fullmatch(part, word, re.IGNORECASE):
+            fields = {name: value for name, value in found.groupdict().items() if value is not None}
+            if 'name' in fields:
+                return _named(word)
+            return fields
+    raise ValueError(word)
+
+
+def _named(name: str) -> dict[str, str]:
+    """Parse the name of a month, a weekday or a time zone."""
     if name.upper() in ('UTC', 'GMT'):
         return {'zone': 'UTC'}
     for month in range(1, 13):
         if month_name[month].lower().startswith(name.lower()):
-            return {'month': month}
-    if any(day.lower().startswith(name.lower()) for day in day_name):
-        return {}
+            return {'month': str(month)}
+    for weekday in day_name:
+        if weekday.lower().startswith(name.lower()):
+            return {'weekday': weekday}
+    if re.fullmatch('[A-Z]{2,4}T', name):       # CST is a zone of China, Cuba and Chicago
+        raise Unclear('instead of %s, give the offset from UTC, as in "2026-12-31 14:30 +01:00"'
+                      % name)
     raise ValueError(name)
+
+
+def _check_weekday(day: date, weekday: str) -> None:
+    actual = day_name[day.weekday()]
+    if actual != weekday:
+        raise Unclear('%s is a %s. Correct the date, or omit the weekday' % (day, actual))
 
 
 def _offset(zone: str) -> timezone:
     if zone[0] not in '+-':
         return timezone.utc
     digits = zone[1:].replace(':', '').ljust(4, '0')
-    offset = timedelta(hours=int(digits[:2]), minutes=int(digits[2:]))
-    return timezone(-offset if zone[0] == '-' else offset)
+    minutes = int(digits[2:])
+    offset = timedelta(hours=int(digits[:2]), minutes=minutes)
+    if zone[0] == '-':
+        offset = -offset
+    if minutes >= 60 or not WESTMOST <= offset <= EASTMOST:     # 14:30-15:30 is a range
+        raise Unclear('%s is not an offset from UTC. Give one from -12:00 to +14:00' % zone)
+    return timezone(offset)

@@ -122,7 +122,7 @@ def test_tls_needs_all_its_files(capsys):
     'check tid:5', 'check : tid:5 1:',
     'check : 1 2 3', 'truncate', 'add ' + 'x' * 1000, 'truncate tid:x',
     'set replicas 10000000000', 'print pt 99999999999999999999', 'truncate 0', 'truncate 1e8',
-    'truncate 5 -n -y', 'truncate 20261220', 'truncate 14:30',
+    'truncate 5 -n -y', 'truncate 261220', 'truncate 14:30',
     'truncate tid:-1', 'truncate tid:0x8000000000000000', 'truncate x:5', 'truncate inf',
     'pack --days 10001', '--nonsense', '-t soon start', 'start now'])
 def test_what_makes_no_sense_is_one_line(typed, capsys):
