@@ -1,4 +1,5 @@
 """Formatting of ranges, durations, sizes and untrusted text for logs and terminals."""
+import codecs
 import json
 import re
 from collections.abc import Iterable, Sequence
@@ -10,7 +11,9 @@ RIGHT_TO_LEFT = ('\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefe'
                  '\U00010800-\U00010fff\U0001e800-\U0001efff')
 PHRASE = re.compile(f'[{RIGHT_TO_LEFT}]+(?: [{RIGHT_TO_LEFT}]+)*')
 MARKED = re.compile('%s(%s)%s' % (MARK, PHRASE.pattern, MARK))
-UNSAFE_IN_JSON = re.compile('[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u206f%s]' % RIGHT_TO_LEFT)
+SURROGATES = r'\ud800-\udfff'    # from undecodable file names; UTF-8 cannot encode them
+UNSAFE_IN_JSON = re.compile('[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u206f%s%s]'
+                            % (RIGHT_TO_LEFT, SURROGATES))
 
 
 def ranges(numbers: Iterable[int], limit: int | None = None) -> str:
@@ -71,7 +74,12 @@ def escaped(text: str) -> str:
         character if character.isprintable() else repr(character)[1:-1] for character in text])
 
 
-def json_text(data: object, indent: int | None = None) -> str:
-    """Return JSON with the same values, in which no character can reorder or start a line."""
+def json_text(data: object, indent: int | None = None, encoding: str = 'utf-8') -> str:
+    """Return JSON with the same values, in which no character can reorder or start a line.
+
+    JSON must be UTF-8.  For a stream with another `encoding`, the result is ASCII, which is both.
+    """
+    if codecs.lookup(encoding).name != 'utf-8':
+        return json.dumps(data, indent=indent)
     return UNSAFE_IN_JSON.sub(lambda found: json.dumps(found[0])[1:-1],
                               json.dumps(data, indent=indent, ensure_ascii=False))

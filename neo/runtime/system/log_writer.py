@@ -67,7 +67,7 @@ class LogWriter:
     def __init__(self, stream: TextIO, describe: Describe | None = None,
                  open_again: Callable[[], TextIO] | None = None) -> None:
         self._stream = stream
-        self._encoding = stream.encoding or 'utf-8'
+        self.encoding = stream.encoding or 'utf-8'
         self._is_pipe = _is_pipe(stream)
         self._describe = describe
         self._open_again = open_again
@@ -210,7 +210,7 @@ class LogWriter:
         return self._send(data) == len(data)
 
     def _encode(self, text: str) -> bytes:
-        return (text + '\n').encode(self._encoding, 'backslashreplace')
+        return (text + '\n').encode(self.encoding, 'backslashreplace')
 
     def _send(self, data: bytes) -> int:
         """Return how many bytes were written: fewer if the disk is full or the pipe is broken."""
@@ -239,7 +239,7 @@ class LogWriter:
         try:
             descriptor = self._stream.fileno()
         except OSError:                 # a stream in memory
-            self._stream.write(data.decode(self._encoding))
+            self._stream.write(data.decode(self.encoding))
             return len(data)
         while True:
             try:

@@ -50,7 +50,7 @@ class _Json(_Formatter):
                  'node': self._log.name, 'message': printable(record.getMessage())}
         if record.exc_info:
             found['exception'] = self.formatException(record.exc_info)
-        return json_text(found)
+        return json_text(found, encoding=self._log.encoding)
 
 
 class _Handler(journal.Handler):
@@ -117,6 +117,11 @@ class Log:
 
     def __call__(self, level, message):
         self._root.log(level, message)
+
+    @property
+    def encoding(self) -> str:
+        """That of the stream to which this process logs."""
+        return self._handler.writer.encoding
 
     def _open(self):
         return open(self._file, 'a', encoding='utf-8', opener=open_as_owner)

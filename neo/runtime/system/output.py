@@ -10,6 +10,8 @@ from contextlib import suppress
 from functools import wraps
 from typing import Any, ParamSpec, TextIO
 
+from ...cluster.formatting import json_text
+
 Arguments = ParamSpec('Arguments')
 
 
@@ -91,6 +93,11 @@ def _run(name: str, main: Callable[[], int]) -> int:
     if not status and stdout.is_result and stdout.error:
         return 1
     return status
+
+
+def print_json(data: object, indent: int | None = None) -> None:
+    """Print JSON that is valid whatever the encoding of stdout."""
+    print(json_text(data, indent, sys.stdout.encoding or 'utf-8'))
 
 
 def declare_result() -> None:
