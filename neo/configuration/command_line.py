@@ -1,13 +1,17 @@
 """The argument parser of all commands."""
 import argparse
 import re
-from collections.abc import Callable
-from difflib import get_close_matches
+from collections.abc import Callable, Mapping
 from functools import wraps
 from typing import Any, NoReturn
 
 from ..runtime.system.output import declare_result
 from .conf_syntax import one_line
+from .suggestions import Candidate, closest, in_other_program, other_programs
+
+INVALID_COMMAND = r'argument (?:COMMAND|WHAT): invalid choice: (.*) \(choose from .*\)'
+# These override a safeguard or remove something, whether or not their command names them.
+RISKY_OPTIONS = '--yes', '--force', '--expire', '--accept-data', '--reset-masters'
 
 
 class Parser(argparse.ArgumentParser):
@@ -27,18 +31,57 @@ class Parser(argparse.ArgumentParser):
         super().exit(status, message)
 
     def error(self, message: str) -> NoReturn:
-        found = re.fullmatch(r'argument (?:COMMAND|WHAT): invalid choice: (.*)'
-                             r' \(choose from (.*)\)', message, re.S)
-        if found:
-            known = {name: name for name in re.findall(r'[\w-]+', found[2])}
-            message = unknown(found[1].strip('\''), {**self.elsewhere, **known})
-        found = re.match(r'unrecognized arguments: --([\w-]+)', message)
-        if found:
-            flags = [flag[2:] for flag in self._option_string_actions if flag.startswith('--')]
-            message += ''.join([': did you mean --%s?' % name for name in get_close_matches(
-                found[1], flags, 1, .65)])
+        if found := re.fullmatch(INVALID_COMMAND, message, re.S):
+            word = found[1].strip("'")
+            message = 'there is no command ' + (word or "''")
+            message += did_you_mean(self._similar_command(word))
+        elif found := re.match(r'unrecognized arguments: --([\w-]+)', message):
+            message += did_you_mean(self._similar_option(found[1]))
+        elif found := re.match(r'unrecognized arguments: (\w\S*)', message):
+            message += did_you_mean(self.meant_by(found[1]))
         self.exit(2, '%s: %s (see %s --help)\n' % (
             self.prog.split()[0], one_line(message), self.prog))
+
+    def meant_by(self, word: str) -> str | None:
+        """Return the option or the other program that a word stands for, if it was typed like a
+        command where none is expected."""
+        if '--' + word in self._option_string_actions:
+            return '--' + word
+        if self.prog.startswith('neoctl'):      # the word is a surplus argument of a command
+            return None
+        return in_other_program(self.prog, word)
+
+    def _similar_command(self, word: str) -> str | None:
+        meanings = {**self.elsewhere, **{name: name for name in _commands(self)}}
+        candidates = [Candidate(name, command, _is_destructive(self, command))
+                      for name, command in meanings.items()]
+        return closest(word, candidates + other_programs(self.prog))
+
+    def _similar_option(self, word: str) -> str | None:
+        # A command names the options that make it destructive: "with --reset, its database".
+        named = re.findall(r'--[\w-]+', self.get_default('destroys') or '')
+        destructive = {*named, *RISKY_OPTIONS}
+        return closest(word, [Candidate(flag.removeprefix('--'), flag, flag in destructive)
+                              for flag in self._option_string_actions if flag.startswith('--')])
+
+
+def _commands(parser: argparse.ArgumentParser) -> Mapping[str, argparse.ArgumentParser]:
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            return action.choices
+    return {}
+
+
+def _is_destructive(parser: argparse.ArgumentParser, command: str) -> bool:
+    for word in command.split():
+        parser = _commands(parser).get(word, parser)
+    return bool(parser.get_default('destroys'))
+
+
+def did_you_mean(suggestion: str | None) -> str:
+    if suggestion is None:
+        return ''
+    return ': did you mean %s?' % suggestion
 
 
 def typed(convert: Callable[[str], Any]) -> Callable[[str], Any]:
@@ -50,11 +93,3 @@ def typed(convert: Callable[[str], Any]) -> Callable[[str], Any]:
         except ValueError as error:
             raise argparse.ArgumentTypeError(error)
     return converted
-
-
-def unknown(word: str, known: dict[str, str]) -> str:
-    """What to say of a command that is not one of these words, with what each means.  They are not
-    listed: some come later."""
-    close = get_close_matches(word.lower(), known, 1)
-    return 'there is no command %s%s' % (
-        word or "''", ''.join([': did you mean %s?' % known[name] for name in close]))

@@ -4,6 +4,7 @@ import os
 import re
 import shlex
 import sys
+from functools import partial
 
 from ..backup.backup import BUCKET_INTERVAL
 from ..backup.store.branches import OrLatest, Span
@@ -14,6 +15,7 @@ from ..configuration.client_options import (ENVIRONMENT, Converters, add_client_
                                             check_config, complete_client,
                                             complete_from_environment, compression, credentials,
                                             print_hints)
+from ..configuration.command_line import did_you_mean
 from ..configuration.option_sources import CREDENTIALS, Settings, host_of
 from ..configuration.option_values import boolean, integer, path, period
 from ..configuration.options import Parser, UsageError, typed
@@ -35,6 +37,8 @@ COMPARE, EXPIRE_WITH_CLUSTER = '--check with a cluster', '--expire with a cluste
 DECISION = '--make-default with --branch'
 LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|s3//|[a-z][a-z0-9]*://', re.IGNORECASE)
+# The options that people type as commands.  Others, such as `full`, are likely directory names.
+JOB_WORDS = 'list', 'check', 'restore', 'expire', 'refresh', 'help', 'version'
 REPOZO_DATE = re.compile(r'(\d{4}-\d\d-\d\d)-(\d\d)(?:-(\d\d))?(?:-(\d\d))?')
 # The options of each job, in addition to the common ones.
 TAKES = {
@@ -96,6 +100,16 @@ def oid(text: str) -> int:
     return found
 
 
+def directory(reader: Parser, text: str) -> str:
+    """Refuse a word that was meant as a command: `neobackup pack` would back up into ./pack."""
+    meant = reader.meant_by(text)
+    is_command = meant is not None and (text in JOB_WORDS or meant != '--' + text)
+    if is_command and not os.path.lexists(text):
+        raise ValueError('there is no command %s%s For a new directory of that name, write ./%s'
+                         % (text, did_you_mean(meant), text))
+    return text
+
+
 def time_to_keep(text: str) -> int:
     """Parse a retention period.  Minutes are refused, because 2m would be meant as months."""
     if not seconds_in(text) or not text.lstrip('0123456789 ').startswith(('h', 'd', 'w')):
@@ -122,8 +136,9 @@ def parser() -> Parser:
                     ' restore any point in time.', epilog=EXAMPLE, allow_abbrev=False,
                     formatter_class=argparse.RawDescriptionHelpFormatter)
     add = result.add_argument
-    add('directory', metavar='DIRECTORY', help='backup of one cluster: a directory, which is'
-        ' created if needed, or `s3://BUCKET/PREFIX`')
+    add('directory', metavar='DIRECTORY', type=typed(partial(directory, result)),
+        help='backup of one cluster: a directory, which is created if needed, or'
+        ' `s3://BUCKET/PREFIX`')
     add('--endpoint', metavar='URL', type=typed(parse_endpoint), help='address of the store of each'
         ' `s3://` in this command (default: that of the AWS configuration)')
     add('-m', '--masters', metavar='"HOST:PORT …"', help='addresses of the masters')
