@@ -235,4 +235,5 @@ def flush_log(options):
 
 def check_argument(text):
     is_tid = re.match(r'tid:|\d{4}-|\d[^:]*$', text)
-    return tid(text) if is_tid else reference(text)
+    is_partition = re.fullmatch(r'[1-9]\d{0,2}', text)      # without its colon
+    return tid(text) if is_tid and not is_partition else reference(text)

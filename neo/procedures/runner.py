@@ -5,7 +5,7 @@ from functools import cache
 from pkgutil import resolve_name
 from typing import Any, Literal
 
-from ..cluster.formatting import json_text, printable
+from ..cluster.formatting import printable
 from ..configuration.client_options import print_hints
 from ..configuration.option_sources import CREDENTIALS
 from ..ctl.arguments import Argument
@@ -15,7 +15,7 @@ from ..ctl.effects import HARMLESS, SHOWS
 from ..protocol.limits import WAIT_TIMEOUT
 from ..protocol.types import NodeKind
 from ..runtime.ask import TIMEOUT
-from ..runtime.system.output import declare_result
+from ..runtime.system.output import declare_result, print_json
 from .actions import MasterRequest, change_masters, send
 from .admin_connection import (Admins, admin_addresses, admin_protection, cluster_names,
                                required_masters, tls_files)
@@ -116,7 +116,7 @@ def _show(output: Output, is_json: bool) -> int:
     if isinstance(output, str):
         output = Result({'message': output}, [output])
     if is_json:
-        print(json_text(output.data, indent=output.indent))
+        print_json(output.data, output.indent)
     else:
         for line in output.lines:
             print(printable(line))

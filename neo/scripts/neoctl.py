@@ -8,7 +8,7 @@ from functools import cache
 from itertools import chain
 
 from .. import __version__
-from ..cluster.formatting import json_text, printable
+from ..cluster.formatting import printable
 from ..cluster.monitoring.summary import Nothing
 from ..configuration.client_options import CTL_FILE, check_config, print_hints
 from ..configuration.option_sources import CHECK_CONFIG, CREDENTIALS
@@ -24,7 +24,7 @@ from ..procedures.confirmation import Declined
 from ..procedures.runner import run
 from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.security.protection import ProtectionError
-from ..runtime.system.output import declare_result, program
+from ..runtime.system.output import declare_result, print_json, program
 from .neoctl_table import HIDDEN, PREFIXES, TABLE
 
 
@@ -116,7 +116,7 @@ def check_settings(options):
 def not_known(options, why):
     """What `--check` says without an answer: monitoring reads what is printed, and no errors."""
     if getattr(options, 'json', False):
-        print(json_text({'status': 'UNKNOWN', 'reason': why}, indent=2))
+        print_json({'status': 'UNKNOWN', 'reason': why}, indent=2)
     else:
         print('UNKNOWN: %s' % printable(why))
     return UNKNOWN
