@@ -27,7 +27,8 @@ EVERYTHING = Selection(None, None)
 
 
 def _selection_or_tid(text: str) -> Selection | int:
-    if re.match(r'tid:|\d{4}-|\d[^:]*$', text):
+    lacks_colon = re.fullmatch(r'[1-9]\d{0,2}', text)       # a partition, rather than a timestamp
+    if re.match(r'tid:|\d{4}-|\d[^:]*$', text) and not lacks_colon:
         return tid(text)
     partition, colon, node = text.partition(':')
     if not colon:

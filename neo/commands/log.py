@@ -42,7 +42,7 @@ class Log(Query):
         '--since', type=zodb_ids.first_tid, metavar='TIME',
         help='only from then on: "2026-12-31 14:30" (UTC), a UNIX timestamp or a tid')
     until: int | None = argument('--until', type=zodb_ids.last_tid, metavar='TIME',
-                                 help='only up to then')
+                                 help='only up to then; a date alone includes that day')
     user: str | None = argument(
         '--user', metavar='NAME',
         help="only those of this user, with or without the path of Zope's user folder")

@@ -10,7 +10,7 @@ from itertools import chain
 from .. import __version__
 from ..cli.confirmation import Declined
 from ..cli.effects import declare
-from ..cluster.formatting import json_text, printable
+from ..cluster.formatting import printable
 from ..cluster.monitoring.summary import Nothing
 from ..commands.base import completion, runner
 from ..commands.base.admins import Admins, admin_addresses, settings_of, tls_files
@@ -23,7 +23,7 @@ from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError
                                      tls_options, typed)
 from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.security.protection import ProtectionError
-from ..runtime.system.output import declare_result, program
+from ..runtime.system.output import declare_result, print_json, program
 from .neoctl_table import HIDDEN, PREFIXES, TABLE
 
 
@@ -115,7 +115,7 @@ def check_settings(options):
 def not_known(options, why):
     """What `--check` says without an answer: monitoring reads what is printed, and no errors."""
     if getattr(options, 'json', False):
-        print(json_text({'status': 'UNKNOWN', 'reason': why}, indent=2))
+        print_json({'status': 'UNKNOWN', 'reason': why}, indent=2)
     else:
         print('UNKNOWN: %s' % printable(why))
     return UNKNOWN

@@ -2,10 +2,10 @@
 from collections.abc import Callable
 from contextlib import ExitStack
 
-from ...cluster.formatting import json_text, printable
+from ...cluster.formatting import printable
 from ...configuration.client_options import print_hints
 from ...configuration.option_sources import CREDENTIALS
-from ...runtime.system.output import declare_result
+from ...runtime.system.output import declare_result, print_json
 from .admins import (Admins, admin_addresses, admin_protection, cluster_names, required_masters,
                      tls_files)
 from .command import ClusterCommand, Command, Output, Result
@@ -55,7 +55,7 @@ def _show(output: Output, is_json: bool) -> int:
     if isinstance(output, str):
         output = Result({'message': output}, [output])
     if is_json:
-        print(json_text(output.data, indent=output.indent))
+        print_json(output.data, output.indent)
     else:
         for line in output.lines:
             print(printable(line))
