@@ -7,6 +7,7 @@ seconds, so a time includes everything that was committed within its second.
 public functions raise ArgumentTypeError, with a message that says what to type instead.
 """
 import re
+import time
 from argparse import ArgumentTypeError
 from calendar import day_name, month_name
 from collections.abc import Iterator
@@ -152,8 +153,7 @@ def _check_timestamp(text: str, seconds: float) -> None:
                       + EXAMPLES)
     if not text.isdecimal():
         return
-    # 2027010314 is an hour in 2027, or a second in 2034.  No timestamp before 2033 looks so.
-    if len(text) in (10, 11, 13) and _begins_with_date(text):
+    if may_be_date(text, time.time()):
         raise Unclear('it may be a date or a UNIX timestamp. Write the date as in'
                       ' "2026-12-31 14:30", or the timestamp as %s.0' % text)
     if len(text) in (13, 16):
@@ -162,8 +162,13 @@ def _check_timestamp(text: str, seconds: float) -> None:
         raise Unclear('for a decimal tid, write tid:' + text)
 
 
-def _begins_with_date(digits: str) -> bool:
-    """Return whether the digits begin with a valid date and hour."""
+def may_be_date(digits: str, now: float) -> bool:
+    """Return whether the digits begin with a valid date and hour, and are no likely timestamp.
+
+    2027010314 is an hour in 2027, or a second in 2034.  From then on, scripts produce such numbers.
+    """
+    if len(digits) not in (10, 11, 13) or int(digits) <= now + DAY.total_seconds():
+        return False
     try:
         _date('%s %s:00' % (digits[:8], digits[8:10]))
     except ValueError:

@@ -3,7 +3,7 @@ from argparse import ArgumentTypeError
 
 import pytest
 
-from neo.cli.tids import span, tid, tid_to_keep
+from neo.cli.tids import may_be_date, span, tid, tid_to_keep
 from neo.cluster.ids import moment, tid_at, tid_text
 
 WHEN = 1797773400               # 2026-12-20 13:30:00 UTC
@@ -49,7 +49,7 @@ def test_a_time_before_all_transactions_is_a_slip(text: str) -> None:
 @pytest.mark.parametrize('text, advice', [
     ('2027', 'Give a full date'), ('7', 'Give a full date'), ('-3600', 'Give a full date'),
     ('270103', 'Give a full date'), ('03012027', 'Give a full date'),
-    ('2027_01_03', 'Give a full date'), ('2027010314', 'or the timestamp as 2027010314.0'),
+    ('2027_01_03', 'Give a full date'), ('2999010314', 'or the timestamp as 2999010314.0'),
     ('1797773400123', 'in seconds, such as 1797773400.123'),
     ('295764907536162304', 'write tid:295764907536162304'),
     ('0412345678e00001', 'write 0x0412345678e00001'),
@@ -63,6 +63,11 @@ def test_a_doubtful_text_is_refused_with_advice(text: str, advice: str) -> None:
         with pytest.raises(ArgumentTypeError) as refusal:
             parse(text)
         assert advice in str(refusal.value)
+
+
+def test_a_timestamp_is_never_mistaken_for_a_date_once_it_has_come() -> None:
+    assert may_be_date('2027010314', now=WHEN)
+    assert not may_be_date('2027010314', now=2027010314)
 
 
 @pytest.mark.parametrize('text', ['2026-12-20', '20261220', '20 Dec 2026'])
