@@ -17,6 +17,7 @@ RISKY_OPTIONS = '--yes', '--force', '--expire', '--accept-data', '--reset-master
 class Parser(argparse.ArgumentParser):
     """Says what is wrong in one line."""
     elsewhere: dict[str, str] = {}      # words that are no commands, and what is meant
+    options_elsewhere: dict[str, str] = {}      # the same for the options of a command
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """A command refuses what it does not know itself: it can tell what was meant."""
@@ -58,6 +59,8 @@ class Parser(argparse.ArgumentParser):
         return closest(word, candidates + other_programs(self.prog))
 
     def _similar_option(self, word: str) -> str | None:
+        if word in self.options_elsewhere:
+            return self.options_elsewhere[word]
         # A command names the options that make it destructive: "with --reset, its database".
         named = re.findall(r'--[\w-]+', self.get_default('destroys') or '')
         destructive = {*named, *RISKY_OPTIONS}

@@ -74,7 +74,7 @@ def _similarity(word: str, name: str) -> float:
 
 
 def _is_abbreviation(word: str, name: str) -> bool:
-    return len(word) >= SHORTEST and name.startswith(word)
+    return len(word) > 1 and name.startswith(word)
 
 
 def _is_part(word: str, name: str) -> bool:

@@ -72,6 +72,7 @@ def add_commands(parser: Parser, general: argparse.ArgumentParser) -> None:
         sub.set_defaults(command_class=command)
         add_arguments(sub, command.arguments)
         declare(sub, command.destroys, command.dry_run_help)
+    parser.options_elsewhere = {'check': 'print summary --check'}   # not --check-config
     parser.elsewhere = {'status': 'print summary'}
     for prefix in 'set', 'print':
         parser.elsewhere.update({word: prefix + ' ' + word for word in after[prefix].choices})

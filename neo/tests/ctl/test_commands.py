@@ -134,7 +134,7 @@ def test_what_makes_no_sense_is_one_line(typed, capsys):
 @pytest.mark.parametrize('typed, meant', [
     ('drop S1 --nwo', 'drop --now'), ('truncate 0x0 --dryrun', 'truncate --dry-run'),
     ('print node --jsno', 'print node --json'), ('pack --dys 7', 'pack --days'),
-    ('--jsn print node', '--json')])
+    ('--jsn print node', '--json'), ('--js print node', '--json')])
 def test_a_misspelt_option(typed, meant, capsys):
     """It is answered with the one of that command which was probably meant."""
     with pytest.raises(SystemExit):
@@ -142,6 +142,11 @@ def test_a_misspelt_option(typed, meant, capsys):
     command, _, option = meant.rpartition('--')
     out, err = capsys.readouterr()
     assert ': did you mean --%s? (see neoctl %s--help)\n' % (option, command) in err
+
+
+def test_monitoring_is_not_led_to_the_check_of_the_configuration(capsys):
+    assert neoctl.main([*NOBODY, '--check', 'print', 'summary']) == 3
+    assert 'did you mean print summary --check?' in capsys.readouterr().out
 
 
 def test_a_wrong_date_leads_to_the_help_of_that_command(capsys):
