@@ -6,7 +6,7 @@ in memory.
 """
 from array import array
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 from os import pread
 from tempfile import TemporaryFile
@@ -42,6 +42,7 @@ class Graph(Marks):
         self._log = TemporaryFile(prefix='neo-inspect-')    # an oid, then its parent, and so on
         self._parents = {ROOT: ROOT}    # the part of the log that has been looked up
         self._unreadable: set[int] = set()
+        self._entrances: deque[tuple[int, int]] = deque()   # postponed objects, with their parents
         self.objects = 0
         self.reachable = 0
         self.is_from_index = False
@@ -51,9 +52,12 @@ class Graph(Marks):
         super().close()
         self._log.close()
 
-    def build(self, detours: dict[int, int]) -> None:
-        """Read all references, and follow them from the root.  The search enters the `detours`,
-        each given with a referrer, only at its end.  Raise NEOStorageError."""
+    def build(self, detours: Iterable[int]) -> None:
+        """Read all references, and follow them from the root.  Raise NEOStorageError.
+
+        The search enters the `detours` last, so that paths avoid them where they can.  They have no
+        effect on what is reachable.
+        """
         self._check_root()
         index = self._index()
         try:
@@ -131,16 +135,14 @@ class Graph(Marks):
                 'more than %d objects cannot be read, such as %#x' % (MOST, oid)))
 
     # -- the search -------------------------------------------------------------------------------
-    def _search(self, detours: dict[int, int]) -> None:
+    def _search(self, detours: Iterable[int]) -> None:
         if not self.exists(ROOT):
             return
-        postponed = [oid for oid in detours if self.exists(oid) and oid != ROOT]
-        for oid in postponed:
+        for oid in filter(self.exists, detours):
             self._pages[oid >> BITS][oid & MASK] = WAITING
-        self._search_from(ROOT, ROOT)
-        for oid in postponed:
-            if self.is_reached(detours[oid]):   # or the scan could not read the way to it
-                self._search_from(oid, detours[oid])
+        self._entrances.append((ROOT, ROOT))
+        while self._entrances:          # a search adds the detours that it meets
+            self._search_from(*self._entrances.popleft())
 
     def _search_from(self, start: int, parent: int) -> None:
         self._pages[start >> BITS][start & MASK] = REACHED
@@ -173,6 +175,9 @@ class Graph(Marks):
                     following[target >> BITS].append(target & MASK)
                     log.append(target)
                     log.append(oid)
+                elif known == WAITING:
+                    pages[target >> BITS][target & MASK] = REACHED
+                    self._entrances.append((target, oid))
                 elif known == NOTHING and not (self.is_from_index and target in CHUNK_OIDS):
                     self._dangling.extend((oid, target))
 

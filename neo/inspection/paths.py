@@ -78,10 +78,10 @@ class Paths:
         return found
 
 
-def registries(snapshot: Snapshot) -> dict[int, int]:
-    """Return the component registries of the sites near the root, each with its site.  Through
-    their intids, the way to a page is shorter than through its folders."""
-    found: dict[int, int] = {}
+def registries(snapshot: Snapshot) -> set[int]:
+    """Return the component registries of the sites near the root.  Through their intids, the way to
+    a page is shorter than through its folders."""
+    found: set[int] = set()
     near = {ROOT: 0}                    # with the number of steps
     queue = [ROOT]
     for oid in islice(queue, NEAR_OBJECTS):
@@ -90,11 +90,12 @@ def registries(snapshot: Snapshot) -> dict[int, int]:
             if link.kind != 'strong' or not link.steps:
                 continue
             if link.steps in REGISTRIES:
-                found.setdefault(link.oid, oid)
+                found.add(link.oid)
             elif near[oid] < NEAR_STEPS and link.oid not in near and not _is_private(link.steps):
                 near[link.oid] = near[oid] + 1
                 queue.append(link.oid)
-    return found
+    # Other applications use the same attribute names, such as for a pointer to a state machine.
+    return found - near.keys()
 
 
 def _is_private(steps: Steps) -> bool:

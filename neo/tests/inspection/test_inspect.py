@@ -3,7 +3,7 @@ import re
 import subprocess
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from random import Random
 from typing import Any
 
@@ -12,10 +12,13 @@ from BTrees.IOBTree import IOBTree
 from persistent.wref import WeakRef
 from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
+from ZODB.POSException import POSKeyError
+from ZODB.serialize import referencesf
 from ZODB.utils import p64, u64
 
 from ...client.exception import NEOStorageError
 from ...inspection.graph import Graph
+from ...inspection.paths import registries
 from ...inspection.snapshot import Snapshot
 from ...protocol.limits import INDEX_SPAN
 from ..advice import advised
@@ -170,6 +173,58 @@ def test_random_graphs_with_and_without_the_index(site: Site, caplog: Any, seed:
                     [it for it in graph if oid in graph[it]])
         site.db.pack(time.time() + 86400)
         graph = {oid: graph[oid] for oid in depths}
+
+
+def test_a_back_pointer_with_the_name_of_a_registry_hides_nothing(site: Site) -> None:
+    machine = site.root['workflow'] = Page()
+    draft = machine.draft = Page(_sm=machine, guard=Page())
+    site.commit()
+    site.lose(draft.guard)
+    row, = site.ask('inspect', '--dangling', status=1)['dangling']
+    assert row['path'] == 'workflow/draft/guard'
+    assert site.ask('inspect', oid_of(draft), '--path')['path'] == 'workflow/draft'
+
+
+@pytest.mark.parametrize('seed', range(3))
+def test_reachable_is_what_a_pack_keeps_whatever_the_detours(site: Site, seed: int) -> None:
+    chance = Random(seed)
+    pages = [Page() for _ in range(150)]
+    for page in pages:
+        site.connection.add(page)
+        for name in chance.sample(['_sm', '_components', '__parent__', 'a', 'b'], 2):
+            target = chance.choice(pages)
+            setattr(page, name, chance.choice([target, target, target, [target], WeakRef(target)]))
+    site.root.update(zip(['_sm', 'a', 'b'], chance.sample(pages, 3)))
+    site.commit()
+    for page in chance.sample(pages, 10):
+        site.lose(page)
+    oids = [0, *[u64(page._p_oid) for page in pages]]
+    storage = site.cluster.client()
+
+    def search() -> list[tuple[set[int], list[tuple[int, int]]]]:
+        storage.sync()
+        snapshot = Snapshot(storage.internals, False)
+        results = []
+        for detours in [], registries(snapshot), chance.sample(oids, 50), oids:
+            with closing(Graph(snapshot, lambda *_: None)) as graph:
+                graph.build(detours)
+                reached = set(filter(graph.is_reached, oids))
+                assert graph.reachable == len(reached)
+                for oid in reached - {0}:
+                    assert graph.chain(oid)[-2] in graph.referrers(oid)
+                results.append((reached, sorted(graph.dangling())))
+        return results
+    without_index = search()
+    site.db.pack(time.time() + 1)
+    with_index = search()
+    kept = {}
+    for oid in oids:
+        with suppress(POSKeyError):
+            kept[oid] = referencesf(storage.load(p64(oid))[0])
+    dangling = {(oid, u64(it)) for oid in kept for it in kept[oid] if u64(it) not in kept}
+    assert dangling and 10 < len(kept) < 140
+    for result in *without_index, *with_index:
+        assert result == (set(kept), sorted(dangling))
 
 
 def test_zlibstorage() -> None:
