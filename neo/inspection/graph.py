@@ -23,9 +23,14 @@ from ..client.packing.unreadable import MOST, ROOT
 from ..jobs.collect_every.unreadable_references import (OID, Opaque, check_root, references,
                                                         unwrapped)
 from ..protocol.types import CHUNKS, StoredRecord
+from .pickles import first
+from .pruning import prune
 from .snapshot import Snapshot
 
 LOGGED_AT_ONCE = 1 << 15        # oids
+# Bytes from which the scan saves memory, at the cost of time.  Smaller records take up to 40 MB.
+VERY_LARGE = 4 << 20
+MAPPING_ATTRIBUTES = b'data', b'_container'         # what `check_root` looks for
 CHUNK_OIDS = range(CHUNKS, CHUNKS + (1 << 48))      # the index lists them as references of blobs
 UNKNOWABLE = ('the references between objects cannot be known: %s. If the application encrypts its'
               ' records, only the application can follow them')
@@ -80,10 +85,11 @@ class Graph(Marks):
         if root is None:
             return
         try:
-            if root.problem:
-                raise Opaque(root.problem)
-            check_root(self._snapshot.cluster.reads.revision(ROOT, root.tid or 0))
-        except Opaque as error:
+            data = unwrapped(self._snapshot.data(root))
+            if len(data) >= VERY_LARGE and (pruned := prune(data, first(0), MAPPING_ATTRIBUTES)):
+                data = pruned.record
+            check_root(data)
+        except (BrokenData, Opaque) as error:
             raise NEOStorageError(UNKNOWABLE % ('the root object cannot be read (%s)' % error))
 
     def _index(self) -> Index:
@@ -223,6 +229,10 @@ class Graph(Marks):
                             wanted.add(parent)
             end = start
 
+    def is_traced(self, oid: int) -> bool:
+        """Return whether the object is on a chain that `trace` has prepared."""
+        return oid in self._parents
+
     def chain(self, oid: int) -> list[int]:
         """Return a short series of objects from the root to this one, which is reachable."""
         self.trace([oid])
@@ -234,8 +244,11 @@ class Graph(Marks):
 
 def _targets(data: bytes) -> bytes:
     """Return the oids of the strong references, joined.  Raise Opaque."""
+    data = unwrapped(data)
+    if len(data) >= VERY_LARGE and (pruned := prune(data, first(0))):
+        return pruned.strong_oids
     try:
-        oids = of_record(unwrapped(data))
+        oids = of_record(data)
         joined = b''.join(oids)
     except Exception as error:
         raise Opaque(str(error)) from None

@@ -1,4 +1,5 @@
 """Turns a chain of objects into a path of attribute names and keys."""
+from collections.abc import Callable
 from functools import lru_cache
 from heapq import nsmallest
 from itertools import islice, pairwise
@@ -6,7 +7,7 @@ from typing import NamedTuple
 
 from ..client.packing.unreadable import ROOT
 from .graph import Graph
-from .pickles import Link, Steps
+from .pickles import Link, Steps, first
 from .snapshot import CACHED, Snapshot
 
 ZOPE_ROOT = 'OFS.Application.Application'       # Zope's own paths begin below it
@@ -15,6 +16,7 @@ ENDS = 50                       # objects that are named at each end of a longer
 GAP = '…'
 REGISTRIES = ('_components',), ('_sm',)         # in Zope, and in zope.site
 NEAR_STEPS, NEAR_OBJECTS = 3, 200               # how far from the root sites are looked for
+NEAR_LINKS = 1000                               # of each large record among those
 PARENT = '__parent__',
 EXAMINED = 10_000               # referrers of a missing object
 
@@ -29,9 +31,11 @@ class Hop(NamedTuple):
 class Paths:
 
     def __init__(self, snapshot: Snapshot, graph: Graph) -> None:
-        self._load, self._graph = snapshot.load, graph
+        self._snapshot = snapshot
+        self._graph = graph
         self.to = lru_cache(CACHED)(self._to)
-        self._targets = lru_cache(CACHED)(self._links_by_target)
+        # For each referrer, the links that have been read so far, by target.
+        self._known_links: Callable[[int], dict[int, list[Link]]] = lru_cache(CACHED)(lambda _: {})
 
     def _to(self, oid: int) -> list[Hop]:
         """Return the way from the root to a reachable object."""
@@ -52,7 +56,7 @@ class Paths:
 
     def hop(self, referrer: int, oid: int) -> Hop:
         """Name a reference, also to a missing object."""
-        links = self._targets(referrer).get(oid, [])
+        links = self._links(referrer, oid)
         name = self.class_of(oid) or next((it.class_name for it in links if it.class_name), '')
         named = [link.steps for link in links if link.steps is not None]
         unnamed = '<%s %#x>' % (name.rpartition('.')[2] or 'object', oid)
@@ -60,7 +64,7 @@ class Paths:
         return Hop(oid, name, min(named, key=_is_private, default=(unnamed,)))
 
     def class_of(self, oid: int) -> str:
-        found = self._load(oid)
+        found = self._snapshot.load(oid)
         return found.class_name if found else ''
 
     def _first(self, oid: int, steps: Steps) -> Hop:
@@ -69,13 +73,24 @@ class Paths:
     def _hops(self, chain: list[int]) -> list[Hop]:
         return [self.hop(referrer, oid) for referrer, oid in pairwise(chain)]
 
-    def _links_by_target(self, oid: int) -> dict[int, list[Link]]:
-        found: dict[int, list[Link]] = {}
-        loaded = self._load(oid)
-        for link in loaded.links if loaded else ():
-            if link.kind == 'strong':
-                found.setdefault(link.oid, []).append(link)
-        return found
+    def _links(self, referrer: int, oid: int) -> list[Link]:
+        """Return the strong references from one object to another."""
+        graph = self._graph
+
+        def is_wanted(position: int, target: int | None) -> bool:
+            # Reading a large record takes seconds, so keep what the other paths will need too.
+            if target is None:
+                return False
+            return target == oid or graph.is_traced(target) or not graph.exists(target)
+
+        known = self._known_links(referrer)
+        if oid not in known:
+            found: dict[int, list[Link]] = {oid: []}
+            for link in self._snapshot.links(referrer, is_wanted):
+                if link.kind == 'strong':
+                    found.setdefault(link.oid, []).append(link)
+            known.update(found)
+        return known[oid]
 
 
 def registries(snapshot: Snapshot) -> set[int]:
@@ -85,8 +100,7 @@ def registries(snapshot: Snapshot) -> set[int]:
     near = {ROOT: 0}                    # with the number of steps
     queue = [ROOT]
     for oid in islice(queue, NEAR_OBJECTS):
-        loaded = snapshot.load(oid)
-        for link in loaded.links if loaded else ():
+        for link in snapshot.links(oid, first(NEAR_LINKS)):
             if link.kind != 'strong' or not link.steps:
                 continue
             if link.steps in REGISTRIES:

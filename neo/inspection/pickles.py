@@ -9,7 +9,10 @@ from io import BytesIO
 from typing import Any, Literal, NamedTuple
 
 from ..jobs.collect_every.unreadable_references import OID, Opaque, unwrapped
+from .pruning import Wanted, prune
 
+LARGE = 256 << 10               # bytes; such a record is pruned before it is unpickled
+NAME_ATTRIBUTES = b'id', b'__name__'
 KEY = '(key)'                   # the step to an object that is a key, or a member of a set
 LONGEST_NAME = 100              # characters
 # These classes keep their items in an attribute, which a path leaves out.
@@ -31,8 +34,9 @@ class Link(NamedTuple):
 
 class Contents(NamedTuple):
     class_name: str
-    links: list[Link]
+    links: list[Link]               # of a large record, maybe only the wanted ones
     own_name: str | None            # by which its container knows it
+    omitted: int = 0                # further links
 
 
 class Placeholder:
@@ -42,10 +46,12 @@ class Placeholder:
     arguments: tuple[Any, ...]
     state: Any
     items: list[tuple[Any, Any]]
+    length: int
 
     def __new__(cls, /, *arguments: Any, **keywords: Any) -> 'Placeholder':
         made = super().__new__(cls)
         made.arguments, made.state, made.items = arguments, None, []
+        made.length = 0
         return made
 
     def __call__(self, *arguments: Any) -> 'Placeholder':
@@ -58,7 +64,9 @@ class Placeholder:
         self.items.append((key, value))
 
     def append(self, value: Any) -> None:
-        self[len(self.items)] = value
+        if value is not None:           # a pruned list consists mostly of padding
+            self[self.length] = value
+        self.length += 1
 
 
 class Target:
@@ -89,9 +97,24 @@ class InertUnpickler(pickle.Unpickler):
         return self.targets[-1]
 
 
-def contents_of(data: bytes) -> Contents:
+def first(count: int) -> Wanted:
+    """Select the first references of a record."""
+    return lambda position, oid: position < count
+
+
+def class_of(data: bytes) -> str:
+    """Return the class name without reading the state, or '' if it is unknown."""
+    try:
+        return _class_name(InertUnpickler(unwrapped(data)).load())
+    except Exception:
+        return ''
+
+
+def contents_of(data: bytes, wanted: Wanted) -> Contents:
     """Raise Opaque if the record is not in ZODB's format."""
-    unpickler = InertUnpickler(unwrapped(data))
+    data = unwrapped(data)
+    pruned = prune(data, wanted, NAME_ATTRIBUTES) if len(data) >= LARGE else None
+    unpickler = InertUnpickler(pruned.record if pruned else data)
     try:
         class_name, state = _class_name(unpickler.load()), unpickler.load()
     except Exception:
@@ -105,7 +128,8 @@ def contents_of(data: bytes) -> Contents:
     links = [named.get(target, target.link) for target in unpickler.targets]
     if class_name.startswith(CONTAINERS):
         links = [_without_item_attribute(link) for link in links]
-    return Contents(class_name, list(dict.fromkeys(links)), _own_name(state))
+    omitted = pruned.reference_count - len(links) if pruned else 0
+    return Contents(class_name, list(dict.fromkeys(links)), _own_name(state), omitted)
 
 
 # -- references and classes, in the forms that ZODB.serialize describes --------------------------

@@ -12,24 +12,27 @@ from ..cluster.records.references import class_name
 from ..jobs.collect_every.unreadable_references import Opaque
 from ..protocol.limits import LOAD_WINDOW
 from ..protocol.types import MAX_OID, Encoding, Revision
-from .pickles import Contents, Link, contents_of
+from .pickles import Contents, Link, class_of, contents_of
+from .pruning import Wanted
 
 CACHED = 256                    # objects: paths share their beginnings
+CACHED_RECORD = 64 << 10        # bytes as stored; a larger record is loaded again
 FOREIGN = "its record is encrypted, or not in ZODB's format for another reason"
 PACKED = 'a pack has removed the state that was being read. Run the command again'
 REVERTED = 'the cluster has gone back in time while it was being read. Run the command again'
 
+Stored = tuple[int, bytes]
+
 
 class Object(NamedTuple):
-    """A revision.  If there is a `problem`, its references are unknown."""
+    """What is known of a revision without unpickling its state."""
     oid: int
     tid: int | None                 # None if it is corrupt
     class_name: str
     bytes: int | None               # as stored, with a blob's file
     blob: blob_record.Blob | None
-    links: list[Link]
-    own_name: str | None
-    problem: str
+    problem: str                    # why it is corrupt
+    record: Stored | None              # the encoding and the data, if they are small
 
 
 class Snapshot:
@@ -64,20 +67,47 @@ class Snapshot:
         before = 1 + (self.tid if tid is None else tid)
         try:
             record = self.cluster.access.repeat(stored, oid, before)
-            data = decompress(record.encoding, record.data)
+            name = class_name(record.encoding, record.data)
+            if not name:                # pickled in a rare form
+                name = class_of(decompress(record.encoding, record.data))
             blob = blob_record.parse(record.data) if record.encoding == Encoding.BLOB else None
         except (NoObject, NoRevision):
             return None
         except BrokenData as error:
-            return Object(oid, None, '', None, None, [], None, str(error))
+            return Object(oid, None, '', None, None, str(error), None)
+        size = len(record.data) + (blob.size if blob else 0)
+        cached = (record.encoding, record.data) if len(record.data) <= CACHED_RECORD else None
+        return Object(oid, record.tid, name, size, blob, '', cached)
+
+    def data(self, found: Object) -> bytes:
+        """Return the record as the application gets it.  Raise BrokenData."""
+        if found.tid is None:
+            raise BrokenData(found.problem)
+        if found.record is not None:
+            return decompress(*found.record)
         try:
-            contents, problem = contents_of(data), ''
+            record = self.cluster.access.repeat(stored, found.oid, found.tid + 1)
+        except (NoObject, NoRevision):
+            raise NEOStorageError(PACKED) from None
+        return decompress(record.encoding, record.data)
+
+    def contents(self, found: Object, wanted: Wanted) -> tuple[Contents, str]:
+        """Return at least the `wanted` references, or else the reason why they are unknown."""
+        try:
+            return contents_of(self.data(found), wanted), ''
+        except BrokenData as error:
+            problem = str(error)
         except Opaque:
-            contents, problem = Contents('', [], None), FOREIGN
-        return Object(oid, record.tid,
-                      contents.class_name or class_name(record.encoding, record.data),
-                      len(record.data) + (blob.size if blob else 0), blob, contents.links,
-                      contents.own_name, problem)
+            problem = FOREIGN
+        return Contents('', [], None), problem
+
+    def links(self, oid: int, wanted: Wanted) -> list[Link]:
+        """Return at least the `wanted` references, or none if the object cannot be read."""
+        found = self.load(oid)
+        if found is None:
+            return []
+        contents, _ = self.contents(found, wanted)
+        return contents.links
 
     def revisions(self, oid: int, last: int) -> Iterator[Revision]:
         """Yield those up to tid `last`, newest first.  A deletion has the size 0."""

@@ -84,15 +84,19 @@ def _is_incomplete(call: Call) -> bool:
 
 
 def _add_object(found: Data, snapshot: 'Snapshot', oid: int, limit: int) -> None:
+    from ..inspection.pickles import Contents, first
     from ..inspection.transactions import Log
     current, log = snapshot.load(oid), Log(snapshot)
-    links = current.links if current else []
+    contents, problem = Contents('', [], None), ''
+    if current:
+        contents, problem = snapshot.contents(current, first(limit))
+    links = contents.links
     revisions = list(islice(snapshot.revisions(oid, snapshot.tid), limit + 1))
     found.update(oid=id_text(oid), exists=current is not None, bytes=current and current.bytes,
-                 id=current and current.own_name, problem=current and current.problem or None,
+                 id=contents.own_name, problem=problem or None,
                  blob=current and _blob(snapshot, current),
                  revisions=[], more_revisions=len(revisions) > limit, references=[],
-                 reference_count=None if current and current.problem else len(links))
+                 reference_count=None if problem else len(links) + contents.omitted)
     found['class'] = current and current.class_name or None
     for tid, stored in revisions[:limit]:
         transaction = log.transaction(tid)

@@ -19,8 +19,10 @@ from persistent.mapping import PersistentMapping
 from persistent.wref import WeakRef
 from ZODB.utils import load_current, p64, u64
 
-from ...inspection.pickles import Link, contents_of
+from ...inspection.pickles import Link, contents_of, first
 from ...jobs.collect_every.unreadable_references import Opaque
+
+ALL = first(10 ** 9)
 
 
 class Item(Persistent):
@@ -66,7 +68,7 @@ def connection() -> Iterator[Any]:
 def links(connection: Any, stored: Any) -> list[Link]:
     connection.root()['stored'] = stored
     connection.transaction_manager.commit()
-    return contents_of(load_current(connection.db().storage, stored._p_oid)[0]).links
+    return contents_of(load_current(connection.db().storage, stored._p_oid)[0], ALL).links
 
 
 def slotted(child: Any) -> Slotted:
@@ -111,7 +113,7 @@ def test_the_nodes_of_a_btree_have_no_name(connection: Any, tree: Any) -> None:
     buckets = links(connection, stored)
     assert len(buckets) > 1 and {link.steps for link in buckets} == {()}
     found = [link for bucket in buckets for link in contents_of(
-        load_current(connection.db().storage, p64(bucket.oid))[0]).links]
+        load_current(connection.db().storage, p64(bucket.oid))[0], ALL).links]
     assert [link.oid for link in found if link.steps == ()] == [link.oid for link in buckets[1:]]
     assert {link.steps: link.oid for link in found if link.steps} == {
         (key,): u64(item._p_oid) for key, item in stored.items()}
@@ -132,16 +134,16 @@ def test_a_record_of_python_2() -> None:
     data = (b'((U\x07OFS.FooU\x06FoldertNt.}q\x01(U\x02idU\x04caf\xe9U\x03sub(U\x08'
             + p64(0xf0d) + b'cOFS.Image\nImage\ntQU\x03old]U\x08' + p64(7) + b'aQU\x03ins'
             b'(cold\nStyle\no}U\x01xU\x08' + p64(8) + b'Qsbu.')
-    assert contents_of(data) == ('OFS.Foo.Folder', [
+    assert contents_of(data, ALL) == ('OFS.Foo.Folder', [
         Link(0xf0d, 'strong', 'OFS.Image.Image', '', ('sub',)), Link(7, 'weak', '', '', ('old',)),
-        Link(8, 'strong', '', '', ('ins', 'x'))], 'caf\\xe9')
-    assert contents_of(b'.z' + zlib.compress(data)) == contents_of(data)
+        Link(8, 'strong', '', '', ('ins', 'x'))], 'caf\\xe9', 0)
+    assert contents_of(b'.z' + zlib.compress(data), ALL) == contents_of(data, ALL)
 
 
 def test_nothing_is_imported_or_called(tmp_path: Any) -> None:
     made = tmp_path / 'made'
     data = b'cwave\nWave_read\n.cos\nmkdir\n(V%b\ntR.' % bytes(made)
-    assert contents_of(data).class_name == 'wave.Wave_read'
+    assert contents_of(data, ALL).class_name == 'wave.Wave_read'
     assert not made.exists() and 'wave' not in sys.modules
 
 
@@ -155,10 +157,10 @@ def test_a_cycle_ends_and_a_deep_reference_has_no_name() -> None:
     pickler.persistent_id = lambda it: it if isinstance(it, bytes) else None
     pickler.dump(Item)
     pickler.dump(state)
-    assert contents_of(file.getvalue()).links == [Link(5, 'strong', '', '', None)]
+    assert contents_of(file.getvalue(), ALL).links == [Link(5, 'strong', '', '', None)]
 
 
 @pytest.mark.parametrize('data', [b'', b'.egAAAA', b'.zno', b'N.', b'N.C\x03abcQ.'])
 def test_other_formats_are_refused(data: bytes) -> None:
     with pytest.raises(Opaque):
-        contents_of(data)
+        contents_of(data, ALL)
