@@ -204,6 +204,7 @@ class Job:
         source, side = self._source, self._target.side
         return Report(
             source=source.name, target=side.name, last=transfer.last, transactions=transfer.total,
+            is_target_a_cluster=self._target.is_cluster,
             state=None if self._plan.history else transfer.description(),
             is_incomplete=self._is_incomplete, has_placeholders=source.facts().placeholders,
             skipped=transfer.skipped, unread=0 if transfer.checked else transfer.copied,

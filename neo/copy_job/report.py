@@ -2,6 +2,8 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
+LIST_LOST_BLOBS = 'To list the lost files that are in use, run `neoctl inspect --dangling`'
+
 
 class Preview(NamedTuple):
     """What a refresh would do."""
@@ -12,6 +14,7 @@ class Preview(NamedTuple):
 class Report:
     source: str
     target: str
+    is_target_a_cluster: bool
     last: int                   # 0 if the source is empty
     transactions: int
     state: str | None           # what a copy without history holds, in words

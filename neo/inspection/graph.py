@@ -8,13 +8,15 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
+from itertools import compress
 from os import pread
 from tempfile import TemporaryFile
 
+from ..client.blobs.detection import STATELESS, has_blob_class
 from ..client.exception import BrokenData, NEOStorageError
 from ..client.history.background import ObjectsPage
 from ..client.history.iteration import Pages, chunks
-from ..client.packing.blocks import LIVE, Entry
+from ..client.packing.blocks import LIVE, Block, Entry
 from ..client.packing.fingerprint import STANDARD, fingerprint
 from ..client.packing.index import Index, Misleading
 from ..client.packing.marks import BITS, FOUND, MASK, NOTHING, REACHED, WAITING, Marks
@@ -22,7 +24,7 @@ from ..client.packing.references import of_record
 from ..client.packing.unreadable import MOST, ROOT
 from ..jobs.collect_every.unreadable_references import (OID, Opaque, check_root, references,
                                                         unwrapped)
-from ..protocol.types import CHUNKS, StoredRecord
+from ..protocol.types import CHUNKS, Encoding, StoredRecord
 from .pickles import first
 from .pruning import prune
 from .snapshot import Snapshot
@@ -31,6 +33,8 @@ LOGGED_AT_ONCE = 1 << 15        # oids
 # Bytes from which the scan saves memory, at the cost of time.  Smaller records take up to 40 MB.
 VERY_LARGE = 4 << 20
 MAPPING_ATTRIBUTES = b'data', b'_container'         # what `check_root` looks for
+# The sizes of a blob's pickle, as the versions of ZODB write it, and as zodb-pgjsonb does.
+BLOB_PICKLE_SIZES = frozenset([*range(18, 27), 33])
 CHUNK_OIDS = range(CHUNKS, CHUNKS + (1 << 48))      # the index lists them as references of blobs
 UNKNOWABLE = ('the references between objects cannot be known: %s. If the application encrypts its'
               ' records, only the application can follow them')
@@ -47,6 +51,7 @@ class Graph(Marks):
         self._log = TemporaryFile(prefix='neo-inspect-')    # an oid, then its parent, and so on
         self._parents = {ROOT: ROOT}    # the part of the log that has been looked up
         self._unreadable: set[int] = set()
+        self._lost_blobs: set[int] = set()
         self._entrances: deque[tuple[int, int]] = deque()   # postponed objects, with their parents
         self.objects = 0
         self.reachable = 0
@@ -118,6 +123,8 @@ class Graph(Marks):
             for oid, tid, size, targets in older:       # applications read these revisions
                 changes[oid - base] = Entry(tid, LIVE, size, targets) if size else None
             live = block.changed(changes)
+            if is_trusted:
+                index.describe_again(base, _possible_lost_blobs(live))
             self.find_block(base, live)
             self._count(len(live))
 
@@ -127,7 +134,10 @@ class Graph(Marks):
             if data is None:
                 continue
             try:
-                targets = _targets(decode(encoding, checksum, data, oid, tid))
+                plain = decode(encoding, checksum, data, oid, tid)
+                if len(plain) < STATELESS and encoding != Encoding.BLOB and has_blob_class(plain):
+                    self._lost_blobs.add(oid)
+                targets = _targets(plain)
             except (BrokenData, Opaque):
                 self._note_unreadable(oid)
                 targets = b''
@@ -203,6 +213,10 @@ class Graph(Marks):
         """Return the objects whose references are unknown."""
         return sorted(filter(self.is_reached if only_reachable else self.exists, self._unreadable))
 
+    def lost_blobs(self) -> list[int]:
+        """Return the reachable blobs whose current revision has no file."""
+        return sorted(filter(self.is_reached, self._lost_blobs))
+
     def referrers(self, oid: int) -> Iterator[int]:
         """Yield the objects with a strong reference to this one."""
         for number in sorted(self._pages):
@@ -233,6 +247,11 @@ class Graph(Marks):
         """Return whether the object is on a chain that `trace` has prepared."""
         return oid in self._parents
 
+    def parent(self, oid: int) -> int:
+        """Return the object before this one on its chain."""
+        self.trace([oid])
+        return self._parents[oid]
+
     def chain(self, oid: int) -> list[int]:
         """Return a short series of objects from the root to this one, which is reachable."""
         self.trace([oid])
@@ -240,6 +259,13 @@ class Graph(Marks):
         while chain[-1] != ROOT:
             chain.append(self._parents[chain[-1]])
         return chain[::-1]
+
+
+def _possible_lost_blobs(block: Block) -> dict[int, int]:
+    """Return slots with their tids.  The index knows no classes, but few other records have exactly
+    the size of a blob without a file."""
+    has_size = map(BLOB_PICKLE_SIZES.__contains__, block.sizes)
+    return dict(compress(zip(block.slots, block.tids), has_size))
 
 
 def _targets(data: bytes) -> bytes:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from ..client.packing.unreadable import ROOT
 from .graph import Graph
-from .pickles import Link, Steps, first
+from .pickles import Link, Steps, first, is_leaf
 from .snapshot import CACHED, Snapshot
 
 ZOPE_ROOT = 'OFS.Application.Application'       # Zope's own paths begin below it
@@ -17,6 +17,7 @@ GAP = '…'
 REGISTRIES = ('_components',), ('_sm',)         # in Zope, and in zope.site
 NEAR_STEPS, NEAR_OBJECTS = 3, 200               # how far from the root sites are looked for
 NEAR_LINKS = 1000                               # of each large record among those
+LARGEST_SITE = 1 << 20                          # bytes; a nicer path is not worth seconds
 PARENT = '__parent__',
 EXAMINED = 10_000               # referrers of a missing object
 
@@ -34,6 +35,7 @@ class Paths:
         self._snapshot = snapshot
         self._graph = graph
         self.to = lru_cache(CACHED)(self._to)
+        self._trees: dict[int, int] = {}        # nodes of BTrees, with their roots
         # For each referrer, the links that have been read so far, by target.
         self._known_links: Callable[[int], dict[int, list[Link]]] = lru_cache(CACHED)(lambda _: {})
 
@@ -62,6 +64,27 @@ class Paths:
         unnamed = '<%s %#x>' % (name.rpartition('.')[2] or 'object', oid)
         # Attributes such as `__parent__` come last.
         return Hop(oid, name, min(named, key=_is_private, default=(unnamed,)))
+
+    def tree_of(self, referrer: int, oid: int) -> int | None:
+        """Return the root of the BTree if this reference links two of its nodes.  The referrer must
+        be reachable."""
+        if not self._links_nodes(referrer, oid):
+            return None
+        # Behind a missing interior node, the way leads through hundreds of buckets.
+        nodes = [referrer]
+        while nodes[-1] not in self._trees:
+            node = nodes[-1]
+            parent = self._graph.parent(node)
+            if node != ROOT and self._links_nodes(parent, node):
+                nodes.append(parent)
+            else:
+                self._trees[node] = node
+        root = self._trees[nodes[-1]]
+        self._trees.update(dict.fromkeys(nodes, root))
+        return None if is_leaf(self.class_of(root)) else root
+
+    def _links_nodes(self, referrer: int, oid: int) -> bool:
+        return any(link.steps == () for link in self._links(referrer, oid))
 
     def class_of(self, oid: int) -> str:
         found = self._snapshot.load(oid)
@@ -100,6 +123,9 @@ def registries(snapshot: Snapshot) -> set[int]:
     near = {ROOT: 0}                    # with the number of steps
     queue = [ROOT]
     for oid in islice(queue, NEAR_OBJECTS):
+        near_object = snapshot.load(oid)
+        if near_object is None or (near_object.bytes or 0) > LARGEST_SITE:
+            continue
         for link in snapshot.links(oid, first(NEAR_LINKS)):
             if link.kind != 'strong' or not link.steps:
                 continue

@@ -124,7 +124,7 @@ def contents_of(data: bytes, wanted: Wanted) -> Contents:
     elif isinstance(state, tuple) and (node := _tree_node(class_name, state)) is not None:
         named = dict(node)
     else:
-        named = dict(_walk([(state, ())]))
+        named = dict(_walk([(state, ())], finds_tree=True))
     links = [named.get(target, target.link) for target in unpickler.targets]
     if class_name.startswith(CONTAINERS):
         links = [_without_item_attribute(link) for link in links]
@@ -205,14 +205,18 @@ def _without_item_attribute(link: Link) -> Link:
     return link
 
 
-def _walk(values: list[tuple[Any, Steps]]) -> Iterator[tuple[Target, Link]]:
-    """Yield the references within these values, each with the steps that reach it first."""
+def _walk(values: list[tuple[Any, Steps]],
+          finds_tree: bool = False) -> Iterator[tuple[Target, Link]]:
+    """Yield the references within these values, each with the steps that reach it first.  With
+    `finds_tree`, recognize the state of a BTree that a subclass has combined with attributes."""
     seen = set()
     for value, steps in values:         # the list grows
         if isinstance(value, COMPOUND) and id(value) not in seen:
             seen.add(id(value))
             if isinstance(value, Target):
                 yield value, value.link._replace(steps=steps or None)
+            elif finds_tree and (node := _wrapped_tree_node(value)):
+                yield from node
             else:
                 values += _parts(value, steps)
 
@@ -252,17 +256,27 @@ def _tree_node(class_name: str, state: tuple[Any, ...]) -> list[tuple[Target, Li
     """Name the references of a BTree's node, or return None if the state is something else.  A
     subclass of a BTree is recognized by the shape of its state."""
     match state:
-        case (((tuple(items), *_),),) if not _is_leaf(class_name):       # with its only bucket
+        case (((tuple(items), *_),),) if not is_leaf(class_name):        # with its only bucket
             return _leaf(items, _is_set(class_name, items))
-        case (tuple(items), *following) if _is_leaf(class_name):
+        case (tuple(items), *following) if is_leaf(class_name):
             return _leaf(items, _is_set(class_name, items)) + _inner(following)
-        case (tuple(items), Target() as first) if len(items) % 2 and all(
+        case (tuple(items), Target() as bucket) if len(items) % 2 and all(
                 isinstance(child, Target) for child in items[::2]):
-            return _inner([*items[::2], first]) + _leaf(items[1::2], True)
+            return _inner([*items[::2], bucket]) + _leaf(items[1::2], True)
     return None
 
 
-def _is_leaf(class_name: str) -> bool:
+def _wrapped_tree_node(value: Any) -> list[tuple[Target, Link]] | None:
+    if not isinstance(value, tuple):
+        return None
+    match value:
+        case ((Target() as child, *_), Target() as bucket) if is_leaf(bucket.link.class_name):
+            if child.link.oid == bucket.link.oid or not is_leaf(child.link.class_name):
+                return _tree_node('', value)
+    return None
+
+
+def is_leaf(class_name: str) -> bool:
     return class_name.startswith('BTrees.') and 'Tree' not in class_name.rpartition('.')[2]
 
 

@@ -8,7 +8,7 @@ from ..client.encoding.compression import decompress
 from ..client.exception import BrokenData, NEOStorageError, NoObject, NoRevision
 from ..client.internals import Internals
 from ..client.load.reads import stored
-from ..cluster.records.references import class_name
+from ..cluster.records.references import BLOB, class_name
 from ..jobs.collect_every.unreadable_references import Opaque
 from ..protocol.limits import LOAD_WINDOW
 from ..protocol.types import MAX_OID, Encoding, Revision
@@ -33,6 +33,11 @@ class Object(NamedTuple):
     blob: blob_record.Blob | None
     problem: str                    # why it is corrupt
     record: Stored | None              # the encoding and the data, if they are small
+
+    @property
+    def is_lost_blob(self) -> bool:
+        """Return whether it is a blob without a file, as `--lost-blobs` copies it."""
+        return self.class_name == BLOB and self.blob is None
 
 
 class Snapshot:

@@ -33,6 +33,10 @@ INDEXED = ('Records that have not changed since the last pack were not read agai
            ' among them were not noticed.')
 UNREADABLE = ('%s cannot be read, such as %s. They are corrupt or encrypted, and what they refer to'
               ' is not known.')
+PART_OF_TREE = ('Do not replace a missing part of a BTree: an empty one hides other entries. See'
+                ' "Rebuild a BTree" in docs/investigate.md.')
+LOST_BLOBS = ('A blob without a file raises NoBlobFile. See "Replace a lost file" in'
+              ' docs/investigate.md.')
 
 
 def run(call: Call) -> Result:
@@ -54,8 +58,7 @@ def run(call: Call) -> Result:
                 _add_paths(found, graph, paths, options.oid, options.limit or LINES)
         snapshot.check()
     if options.dangling:
-        return Result(found, _dangling_lines(found),
-                      int(bool(found['dangling_count'] or found['unreadable'])))
+        return Result(found, _dangling_lines(found), int(_has_faults(found)))
     return Result(found, _object_lines(found))
 
 
@@ -66,8 +69,8 @@ COMMAND = Entry(
              help='as a message of ZODB shows it, such as 0x2a'),
     flag('--path', help='also show a path to it from the root, and the objects that refer to it.'
          ' The object may be missing'),
-    flag('--dangling', help='list the references from reachable objects to missing ones. Exit with'
-         ' 1 if there are any, or if some objects cannot be checked'),
+    flag('--dangling', help='list the references from reachable objects to missing ones, and the'
+         ' blobs without a file. Exit with 1 if there are any, or if some objects cannot be checked'),
     argument('--limit', type=partial(up_to, 10 ** 9, 'number'), metavar='N',
              help='lines in each table (default: %d; with --dangling, all)' % LINES),
     details="It reads one snapshot, and does not need your application's code. `--path` and"
@@ -81,6 +84,10 @@ def _is_incomplete(call: Call) -> bool:
     description = call.describe()
     return is_restoring(description) or any(
         problem.job in (COPY, MIGRATION) for problem in description.jobs)
+
+
+def _has_faults(found: Data) -> bool:
+    return bool(found['dangling_count'] or found['lost_blob_count'] or found['unreadable'])
 
 
 def _add_object(found: Data, snapshot: 'Snapshot', oid: int, limit: int) -> None:
@@ -98,6 +105,9 @@ def _add_object(found: Data, snapshot: 'Snapshot', oid: int, limit: int) -> None
                  revisions=[], more_revisions=len(revisions) > limit, references=[],
                  reference_count=None if problem else len(links) + contents.omitted)
     found['class'] = current and current.class_name or None
+    found['lost_blob'] = current is not None and current.is_lost_blob
+    if found['lost_blob']:
+        found['notes'].append(LOST_BLOBS)
     for tid, stored in revisions[:limit]:
         transaction = log.transaction(tid)
         # Only a blob is larger than its record, and only an old revision has a deleted one's class.
@@ -116,7 +126,10 @@ def _add_object(found: Data, snapshot: 'Snapshot', oid: int, limit: int) -> None
             'oid': id_text(link.oid), 'class': target and target.class_name or link.class_name
             or None, 'name': None if link.steps is None else '/'.join(link.steps),
             'weak': link.kind == 'weak', 'database': link.database or None,
-            'exists': target is not None if is_local else None})
+            'exists': target is not None if is_local else None,
+            'lost_blob': target is not None and target.is_lost_blob})
+    if any(row['name'] == '' and not row['exists'] for row in found['references']):
+        found['notes'].append(PART_OF_TREE)
 
 
 def _blob(snapshot: 'Snapshot', current: 'Object') -> Data | None:
@@ -163,9 +176,19 @@ def _add_paths(found: Data, graph: 'Graph', paths: 'Paths', oid: int, limit: int
                     'name': '/'.join(paths.hop(referrer, oid).steps),
                     'path': text_of(paths.to(referrer)) if graph.is_reached(referrer) else None}
                    for referrer in shown])
+    found['btree'] = None
+    if hops and not found['exists']:
+        found['btree'] = _tree(paths, hops[-2].oid, oid)
+    if found['btree']:
+        found['notes'].append(PART_OF_TREE)
     if found['class'] is None and shown:
         found['class'] = paths.hop(shown[0], oid).class_name or None
     _add_unreadable(found, graph.unreadable(only_reachable=False))
+
+
+def _tree(paths: 'Paths', referrer: int, oid: int) -> str | None:
+    root = paths.tree_of(referrer, oid)
+    return None if root is None else id_text(root)
 
 
 def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None,
@@ -173,7 +196,8 @@ def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None
     from ..inspection.paths import text_of
     dangling = graph.dangling()
     shown = dangling[:limit]
-    graph.trace([referrer for referrer, _ in shown])
+    lost_blobs = graph.lost_blobs()
+    graph.trace([referrer for referrer, _ in shown] + lost_blobs[:limit])
     found.update(objects=graph.objects, reachable=graph.reachable, dangling_count=len(dangling),
                  missing_count=len({oid for _, oid in dangling}), dangling=[])
     for done, (referrer, oid) in enumerate(shown):
@@ -182,12 +206,28 @@ def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None
         hops, last = paths.to(referrer), paths.hop(referrer, oid)
         found['dangling'].append({
             'oid': id_text(oid), 'class': last.class_name or None, 'path': text_of([*hops, last]),
+            'btree': _tree(paths, referrer, oid),
             'referrer': {'oid': id_text(referrer), 'class': hops[-1].class_name or None,
                          'path': text_of(hops)}})
     found['dangling'].sort(key=itemgetter('oid'))
+    if any(row['btree'] for row in found['dangling']):
+        found['notes'].append(PART_OF_TREE)
+    found['lost_blob_count'] = len(lost_blobs)
+    _add_lost_blobs(found, paths, lost_blobs[:limit], line)
     _add_unreadable(found, graph.unreadable(only_reachable=True))
     if graph.is_from_index:
         found['notes'].append(INDEXED)
+
+
+def _add_lost_blobs(found: Data, paths: 'Paths', oids: list[int], line: 'Line') -> None:
+    from ..inspection.paths import text_of
+    found['lost_blobs'] = []
+    for done, oid in enumerate(oids):
+        if line.is_due():
+            line.show('naming blobs: %d of %d' % (done, len(oids)))
+        found['lost_blobs'].append({'oid': id_text(oid), 'path': text_of(paths.to(oid))})
+    if oids:
+        found['notes'].append(LOST_BLOBS)
 
 
 def _add_unreadable(found: Data, oids: list[int]) -> None:
@@ -243,11 +283,15 @@ def _facts(found: Data) -> Iterator[tuple[str, str]]:
         store = found['blob']['store']
         yield 'blob', '%s, in %s' % (size(found['blob']['bytes']),
                                      'the cluster' if store == 'cluster' else store)
+    elif found['lost_blob']:
+        yield 'blob', 'its file is LOST'
     if found['problem']:
         yield 'problem', '%s, so its references cannot be known' % found['problem']
     if 'path' in found:
         none = 'none was found' if found['unreadable'] else 'none: the root does not lead to it'
         yield 'path', found['path'] or none
+    if found.get('btree'):
+        yield 'BTree', short_oid(found['btree'])
 
 
 def _reference_name(row: Data) -> str:
@@ -256,6 +300,8 @@ def _reference_name(row: Data) -> str:
         remarks.append('in the database ' + row['database'])
     elif not row['exists']:
         remarks.append('MISSING')
+    elif row['lost_blob']:
+        remarks.append('its file is LOST')
     return _name(row) + (' (%s)' % ', '.join(remarks) if remarks else '')
 
 
@@ -271,9 +317,18 @@ def _dangling_lines(found: Data) -> list[str]:
                                 count(found['missing_count'], 'missing object'))
     verdict += ' among %s, of %d in all' % (count(found['reachable'], 'reachable object'),
                                             found['objects'])
+    path: Column = '<path', lambda row: row['path']
     columns: list[Column] = [
         ('<missing', OID[1]), CLASS,
-        ('<referrer', lambda row: short_oid(row['referrer']['oid'])),
-        ('<path', lambda row: row['path'])]
-    listed = table(_title('Dangling references', rows, total), rows, columns) if rows else []
-    return paragraphs([listed, [verdict, *found['notes']]])
+        ('<referrer', lambda row: short_oid(row['referrer']['oid'])), path]
+    if any(row['btree'] for row in rows):
+        columns.insert(-1, ('<BTree', lambda row: short_oid(row['btree']) if row['btree'] else '-'))
+    parts = []
+    if rows:
+        parts.append(table(_title('Dangling references', rows, total), rows, columns))
+    verdicts = [verdict]
+    if blobs := found['lost_blobs']:
+        title = _title('Blobs without a file', blobs, found['lost_blob_count'])
+        parts.append(table(title, blobs, [OID, path]))
+        verdicts.append('%s without a file' % count(found['lost_blob_count'], 'reachable blob'))
+    return paragraphs([*parts, verdicts + found['notes']])

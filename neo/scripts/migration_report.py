@@ -3,7 +3,7 @@ import sys
 
 from ..cluster.formatting import count, printable
 from ..cluster.table.policies import PLACEHOLDERS
-from ..copy_job.report import Report
+from ..copy_job.report import LIST_LOST_BLOBS, Report
 from ..runtime.system.output import is_result_lost
 
 
@@ -51,6 +51,8 @@ def _losses(report: Report, source: str, target: str) -> list[str]:
         lines.append('%s has %s without a file (%#x in %#018x, for example). Their objects were'
                      ' copied, but their data is lost'
                      % (source, count(len(report.lost_blobs), 'blob'), oid, tid))
+        if report.is_target_a_cluster:
+            lines.append(LIST_LOST_BLOBS)
     lines += map(printable, report.left_behind)
     if report.unchecked:
         lines.append('not checked as an application reads them: %s' % '; '.join(report.unchecked))

@@ -25,7 +25,7 @@ from ..cluster.table.policies import PLACEHOLDERS
 from ..copy_job.console import Console, Stop
 from ..copy_job.job import Job
 from ..copy_job.plan import Plan
-from ..copy_job.report import Preview, Report
+from ..copy_job.report import LIST_LOST_BLOBS, Preview, Report
 from ..copy_job.sources.backup import BackupSource
 from ..copy_job.targets.base import Target
 from ..copy_job.targets.cluster import RestoredCluster
@@ -150,6 +150,8 @@ class RestoreJob:
                                                    tid_text(done.last))
         print('%s %s%s: %s' % (printable(done.target), outcome,
                                self.report_losses(source, done.target), contents))
+        if source.blobs.lost and done.is_target_a_cluster:
+            self.notify(LIST_LOST_BLOBS)
 
     def report_losses(self, source: BackupSource, name: str) -> str:
         """List all losses, and return what the last line has to add."""

@@ -94,6 +94,10 @@ class Index:
         if self._updates:
             self._trim(numbers)
 
+    def describe_again(self, base: int, tids: dict[int, int]) -> None:
+        """Pass the records of these slots, each given with its tid, to `describe`."""
+        self._load_around_damage(base, dict.fromkeys(tids), sorted(tids), tids)
+
     # -- what is current ------------------------------------------------------------------------
     def _list(self, base: int) -> tuple[dict[int, int], int]:
         """Return the current tid of each slot, and the first oid of a later block."""

@@ -174,7 +174,8 @@ def test_lost_blobs_are_backed_up_and_restored_on_request(single: Site, store: S
         store.inject(refused)
         assert 'without a file' not in fails(*restore, '--lost-blobs')
         store.heal()
-        assert 'has 2 blobs without a file' in succeeds(*restore, '--lost-blobs')
+        said = succeeds(*restore, '--lost-blobs')
+        assert 'has 2 blobs without a file' in said and 'neoctl inspect --dangling' in said
         assert files(other.client()) == {**left, 3: b'corrupt'}
 
     client.put(missing, b'missing')

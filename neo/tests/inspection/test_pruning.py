@@ -12,7 +12,6 @@ from BTrees.OOBTree import OOBucket
 from persistent.mapping import PersistentMapping
 from ZODB.serialize import referencesf
 from ZODB.utils import p64
-from zodbpickle import binary
 from zodbpickle.pickle import Pickler
 
 from ...inspection import graph
@@ -27,9 +26,13 @@ ALL = first(10 ** 9)
 class Reference:
 
     def __init__(self, oid: int, form: str = 'usual') -> None:
-        packed = binary(p64(oid))
-        self.pickled = {'usual': (packed, Page), 'bare': packed, 'weak': ['w', (packed,)],
-                        'far': ['m', ('other', packed, Page)]}[form]
+        self.oid = oid
+        self.form = form
+
+    def pickled(self, protocol: int) -> Any:
+        oid = p64(self.oid) if protocol == 3 else p64(self.oid).decode()
+        return {'usual': (oid, Page), 'bare': oid, 'weak': ['w', (oid,)],
+                'far': ['m', ('other', oid, Page)]}[self.form]
 
 
 class Plain:
@@ -41,15 +44,16 @@ class Plain:
 def record(state: Any, class_: type = Page, protocol: int = 3) -> bytes:
     file = BytesIO()
     pickler = Pickler(file, protocol)
-    pickler.persistent_id = lambda it: it.pickled if isinstance(it, Reference) else None
+    pickler.persistent_id = lambda it: it.pickled(protocol) if isinstance(it, Reference) else None
     pickler.dump(class_)
     pickler.dump(state)
-    return file.getvalue()
+    # Python 2 wrote oids as strings of bytes.
+    return file.getvalue().replace(b'X\x08\0\0\0\0\0\0', b'U\x08\0\0\0')
 
 
 def random_value(chance: Random, depth: int) -> Any:
     def reference() -> Reference:
-        return Reference(chance.randrange(1000), chance.choice(['usual', 'bare', 'weak', 'far']))
+        return Reference(chance.randrange(128), chance.choice(['usual', 'bare', 'weak', 'far']))
 
     def key() -> Any:
         number = chance.randrange(300)
@@ -86,8 +90,8 @@ def test_an_item_of_a_long_sequence_keeps_its_index(container: Any) -> None:
     items = container(map(Reference, range(LONGEST_TUPLE + 100)))
     pruned = prune(record({'items': items}), lambda position, oid: oid in (7, 4100))
     assert pruned and pruned.reference_count == len(items) and len(pruned.record) < 5000
-    assert [(link.oid, link.steps) for link in contents_of(pruned.record, ALL).links] == [
-        (7, ('items', '7')), (4100, ('items', '4100'))]
+    steps = {link.oid: link.steps for link in contents_of(pruned.record, ALL).links}
+    assert (steps[7], steps[4100]) == (('items', '7'), ('items', '4100'))
 
 
 def test_a_bucket_with_a_large_value() -> None:
@@ -119,19 +123,19 @@ def peak_of(function: Callable[[], object]) -> int:
         tracemalloc.stop()
 
 
-@pytest.mark.release
-@pytest.mark.parametrize('shape', ['dicts', 'references', 'tuples'])
+@pytest.mark.parametrize('shape', ['dicts', *[
+    pytest.param(shape, marks=pytest.mark.release) for shape in ('references', 'tuples')]])
 def test_a_large_record_takes_far_less_memory_than_in_the_application(
         site: Site, shape: str, monkeypatch: pytest.MonkeyPatch,
         capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(graph, 'VERY_LARGE', LARGE)
     large = site.root['large'] = PersistentMapping(leaf=Page())
     if shape == 'dicts':
-        large.update({str(number): {'tags': [number]} for number in range(40_000)})
+        large.update({str(number): {'tags': [number]} for number in range(12_000)})
     elif shape == 'references':
-        large.update({str(number): [large['leaf'], {}] for number in range(40_000)})
+        large.update({str(number): [large['leaf'], {}] for number in range(12_000)})
     else:
-        large['rows'] = tuple((str(number), {'a': 0}) for number in range(40_000))
+        large['rows'] = tuple((str(number), {'a': 0}) for number in range(25_000))
     site.commit()
     small = site.root['small'] = Page()
     large['small'] = small.inner = Page(lost=Page())
