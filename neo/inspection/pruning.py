@@ -80,6 +80,22 @@ class Pruner:
         self._memo = array('i')
         self._reference_count = 0
         self._strong_oids = bytearray()
+
+    def run(self) -> Pruned:
+        record = bytearray()
+        position = 0
+        for _part in 'class', 'state':
+            position = self._read_pickle(position)
+            (value,), _ = self._pop(0)
+            self._write(value, record)
+            record.append(STOP)
+        if position != len(self._data):
+            raise Unusual
+        return Pruned(bytes(record), self._reference_count, bytes(self._strong_oids))
+
+    def _actions(self) -> dict[int, Callable[[], None]]:
+        """Return what to do for the opcodes that combine values.  As an attribute, this would form
+        a cycle that keeps the record in memory."""
         stack, marks = self._stack, self._marks
         actions: dict[bytes, Callable[[], None]] = {
             pickle.TUPLE: lambda: self._make_tuple(marks.pop()),
@@ -95,23 +111,11 @@ class Pruner:
             pickle.OBJ: lambda: self._call(marks.pop(), pickle.MARK, pickle.OBJ),
             pickle.BUILD: self._set_state,
             pickle.BINPERSID: self._make_reference}
-        self._actions = {opcode[0]: action for opcode, action in actions.items()}
-
-    def run(self) -> Pruned:
-        record = bytearray()
-        position = 0
-        for _part in 'class', 'state':
-            position = self._read_pickle(position)
-            (value,), _ = self._pop(0)
-            self._write(value, record)
-            record.append(STOP)
-        if position != len(self._data):
-            raise Unusual
-        return Pruned(bytes(record), self._reference_count, bytes(self._strong_oids))
+        return {opcode[0]: action for opcode, action in actions.items()}
 
     def _read_pickle(self, position: int) -> int:
         """Leave its value on the stack, and return where it ends."""
-        data, stack, memo, actions = self._data, self._stack, self._memo, self._actions
+        data, stack, memo, actions = self._data, self._stack, self._memo, self._actions()
         # This loop runs millions of times, so the frequent opcodes come first, and call nothing.
         while True:
             opcode = data[position]

@@ -70,7 +70,8 @@ COMMAND = Entry(
     flag('--path', help='also show a path to it from the root, and the objects that refer to it.'
          ' The object may be missing'),
     flag('--dangling', help='list the references from reachable objects to missing ones, and the'
-         ' blobs without a file. Exit with 1 if there are any, or if some objects cannot be checked'),
+         ' blobs without a file. Exit with 1 if there are any, or if some objects cannot be'
+         ' checked'),
     argument('--limit', type=partial(up_to, 10 ** 9, 'number'), metavar='N',
              help='lines in each table (default: %d; with --dangling, all)' % LINES),
     details="It reads one snapshot, and does not need your application's code. `--path` and"

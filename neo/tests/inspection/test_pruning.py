@@ -1,15 +1,16 @@
 """A pruned record gives the same answers as the whole one, in a fraction of the memory."""
+import json
 import tracemalloc
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from datetime import date
+from functools import partial
 from io import BytesIO
 from random import Random
 from typing import Any
 
 import pytest
 from BTrees.OOBTree import OOBucket
-from persistent.mapping import PersistentMapping
 from ZODB.serialize import referencesf
 from ZODB.utils import p64
 from zodbpickle.pickle import Pickler
@@ -123,28 +124,55 @@ def peak_of(function: Callable[[], object]) -> int:
         tracemalloc.stop()
 
 
-@pytest.mark.parametrize('shape', ['dicts', *[
-    pytest.param(shape, marks=pytest.mark.release) for shape in ('references', 'tuples')]])
-def test_a_large_record_takes_far_less_memory_than_in_the_application(
-        site: Site, shape: str, monkeypatch: pytest.MonkeyPatch,
-        capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize('shape', [
+    pytest.param('dicts', marks=pytest.mark.long),
+    *[pytest.param(shape, marks=pytest.mark.release) for shape in ('references', 'tuples')]])
+def test_a_large_record_takes_far_less_memory_than_unpickling(
+        shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(graph, 'VERY_LARGE', LARGE)
-    large = site.root['large'] = PersistentMapping(leaf=Page())
+    state: Any
     if shape == 'dicts':
-        large.update({str(number): {'tags': [number]} for number in range(12_000)})
+        state = {'%030d' % number: {'tags': [number]} for number in range(6000)}
     elif shape == 'references':
-        large.update({str(number): [large['leaf'], {}] for number in range(12_000)})
+        state = {str(number): Reference(number) for number in range(15_000)}
     else:
-        large['rows'] = tuple((str(number), {'a': 0}) for number in range(25_000))
+        state = tuple((str(number), number) for number in range(30_000))
+    data = record({'data': state, 'last': Reference(1)})
+    assert len(data) > LARGE
+    unpickled = peak_of(partial(referencesf, data))
+    assert peak_of(partial(contents_of, data, first(20))) < unpickled / 2
+    assert peak_of(partial(graph._targets, data)) < unpickled / 2
+
+
+def test_answers_about_large_records(site: Site, monkeypatch: pytest.MonkeyPatch,
+                                     capsys: pytest.CaptureFixture[str]) -> None:
+    monkeypatch.setattr(graph, 'VERY_LARGE', LARGE)
+    site.root['padding'] = 'x' * LARGE
+    large = site.root['large'] = Page(id='name', padding='x' * LARGE)
+    large.items = {'key%d' % number: Page(body=Page()) for number in range(30)}
     site.commit()
-    small = site.root['small'] = Page()
-    large['small'] = small.inner = Page(lost=Page())
+    site.lose(large.items['key25'])
+    site.lose(large.items['key28'].body)
+
+    def ask(*words: str) -> Any:
+        main(['-a', str(site.cluster.admin_port), '--json', 'inspect', *words])
+        return json.loads(capsys.readouterr().out)
+    found = ask(oid_of(large))
+    assert (found['id'], found['reference_count']) == ('name', 30)
+    assert [row['name'] for row in found['references']] == [
+        'items/key%d' % number for number in range(20)]
+    assert ask(oid_of(large.items['key29']), '--path')['path'] == 'large/items/key29'
+    assert sorted(row['path'] for row in ask('--dangling')['dangling']) == [
+        'large/items/key25', 'large/items/key28/body']
+
+
+def test_the_state_of_a_neighbor_is_not_unpickled(site: Site) -> None:
+    # This record is too small to be pruned.
+    large = site.root['large'] = Page(rows=[{} for _ in range(20_000)])
     site.commit()
-    site.lose(small.inner.lost)
-    large._p_invalidate()
-    application = peak_of(large._p_activate)
-    command = ['-a', str(site.cluster.admin_port), 'inspect']
-    main([*command, oid_of(small)])     # imports the modules
-    for words in ['0'], [oid_of(large)], [oid_of(small.inner), '--path'], ['--dangling']:
-        assert peak_of(lambda: main([*command, *words])) < application / 2, words
-    assert 'large/small/lost' in capsys.readouterr().out
+    command = partial(main, ['-a', str(site.cluster.admin_port), 'inspect', '0'])
+    command()                           # imports the modules
+    with_neighbor = peak_of(command)
+    large.rows = []
+    site.commit()
+    assert with_neighbor - peak_of(command) < 800_000

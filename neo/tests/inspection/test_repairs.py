@@ -231,7 +231,8 @@ def test_lost_files_are_listed_until_they_are_replaced(tmp_path: Path) -> None:
             printed = site.ctl(*command, '--limit', 2).stdout
             assert 'Blobs without a file (2 of 3)' in printed and 'Replace a lost file' in printed
             assert 'blob     its file is LOST' in site.ctl('inspect', oid_of(kept)).stdout
-            assert 'file (its file is LOST)' in site.ctl('inspect', oid_of(site.root['kept'])).stdout
+            printed = site.ctl('inspect', oid_of(site.root['kept'])).stdout
+            assert 'file (its file is LOST)' in printed
             assert not site.ask('inspect', oid_of(site.root['empty']))['lost_blob']
 
             site.root['uploaded'].file = Blob(b'again')
