@@ -6,15 +6,17 @@ in memory.
 """
 from array import array
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
+from itertools import compress
 from os import pread
 from tempfile import TemporaryFile
 
+from ..client.blobs.detection import STATELESS, has_blob_class
 from ..client.exception import BrokenData, NEOStorageError
 from ..client.history.background import ObjectsPage
 from ..client.history.iteration import Pages, chunks
-from ..client.packing.blocks import LIVE, Entry
+from ..client.packing.blocks import LIVE, Block, Entry
 from ..client.packing.fingerprint import STANDARD, fingerprint
 from ..client.packing.index import Index, Misleading
 from ..client.packing.marks import BITS, FOUND, MASK, NOTHING, REACHED, WAITING, Marks
@@ -22,10 +24,17 @@ from ..client.packing.references import of_record
 from ..client.packing.unreadable import MOST, ROOT
 from ..jobs.collect_every.unreadable_references import (OID, Opaque, check_root, references,
                                                         unwrapped)
-from ..protocol.types import CHUNKS, StoredRecord
+from ..protocol.types import CHUNKS, Encoding, StoredRecord
+from .pickles import first
+from .pruning import prune
 from .snapshot import Snapshot
 
 LOGGED_AT_ONCE = 1 << 15        # oids
+# Bytes from which the scan saves memory, at the cost of time.  Smaller records take up to 40 MB.
+VERY_LARGE = 4 << 20
+MAPPING_ATTRIBUTES = b'data', b'_container'         # what `check_root` looks for
+# The sizes of a blob's pickle, as the versions of ZODB write it, and as zodb-pgjsonb does.
+BLOB_PICKLE_SIZES = frozenset([*range(18, 27), 33])
 CHUNK_OIDS = range(CHUNKS, CHUNKS + (1 << 48))      # the index lists them as references of blobs
 UNKNOWABLE = ('the references between objects cannot be known: %s. If the application encrypts its'
               ' records, only the application can follow them')
@@ -42,6 +51,8 @@ class Graph(Marks):
         self._log = TemporaryFile(prefix='neo-inspect-')    # an oid, then its parent, and so on
         self._parents = {ROOT: ROOT}    # the part of the log that has been looked up
         self._unreadable: set[int] = set()
+        self._lost_blobs: set[int] = set()
+        self._entrances: deque[tuple[int, int]] = deque()   # postponed objects, with their parents
         self.objects = 0
         self.reachable = 0
         self.is_from_index = False
@@ -51,9 +62,12 @@ class Graph(Marks):
         super().close()
         self._log.close()
 
-    def build(self, detours: dict[int, int]) -> None:
-        """Read all references, and follow them from the root.  The search enters the `detours`,
-        each given with a referrer, only at its end.  Raise NEOStorageError."""
+    def build(self, detours: Iterable[int]) -> None:
+        """Read all references, and follow them from the root.  Raise NEOStorageError.
+
+        The search enters the `detours` last, so that paths avoid them where they can.  They have no
+        effect on what is reachable.
+        """
         self._check_root()
         index = self._index()
         try:
@@ -76,10 +90,11 @@ class Graph(Marks):
         if root is None:
             return
         try:
-            if root.problem:
-                raise Opaque(root.problem)
-            check_root(self._snapshot.cluster.reads.revision(ROOT, root.tid or 0))
-        except Opaque as error:
+            data = unwrapped(self._snapshot.data(root))
+            if len(data) >= VERY_LARGE and (pruned := prune(data, first(0), MAPPING_ATTRIBUTES)):
+                data = pruned.record
+            check_root(data)
+        except (BrokenData, Opaque) as error:
             raise NEOStorageError(UNKNOWABLE % ('the root object cannot be read (%s)' % error))
 
     def _index(self) -> Index:
@@ -108,6 +123,8 @@ class Graph(Marks):
             for oid, tid, size, targets in older:       # applications read these revisions
                 changes[oid - base] = Entry(tid, LIVE, size, targets) if size else None
             live = block.changed(changes)
+            if is_trusted:
+                index.describe_again(base, _possible_lost_blobs(live))
             self.find_block(base, live)
             self._count(len(live))
 
@@ -117,7 +134,10 @@ class Graph(Marks):
             if data is None:
                 continue
             try:
-                targets = _targets(decode(encoding, checksum, data, oid, tid))
+                plain = decode(encoding, checksum, data, oid, tid)
+                if len(plain) < STATELESS and encoding != Encoding.BLOB and has_blob_class(plain):
+                    self._lost_blobs.add(oid)
+                targets = _targets(plain)
             except (BrokenData, Opaque):
                 self._note_unreadable(oid)
                 targets = b''
@@ -131,16 +151,14 @@ class Graph(Marks):
                 'more than %d objects cannot be read, such as %#x' % (MOST, oid)))
 
     # -- the search -------------------------------------------------------------------------------
-    def _search(self, detours: dict[int, int]) -> None:
+    def _search(self, detours: Iterable[int]) -> None:
         if not self.exists(ROOT):
             return
-        postponed = [oid for oid in detours if self.exists(oid) and oid != ROOT]
-        for oid in postponed:
+        for oid in filter(self.exists, detours):
             self._pages[oid >> BITS][oid & MASK] = WAITING
-        self._search_from(ROOT, ROOT)
-        for oid in postponed:
-            if self.is_reached(detours[oid]):   # or the scan could not read the way to it
-                self._search_from(oid, detours[oid])
+        self._entrances.append((ROOT, ROOT))
+        while self._entrances:          # a search adds the detours that it meets
+            self._search_from(*self._entrances.popleft())
 
     def _search_from(self, start: int, parent: int) -> None:
         self._pages[start >> BITS][start & MASK] = REACHED
@@ -173,6 +191,9 @@ class Graph(Marks):
                     following[target >> BITS].append(target & MASK)
                     log.append(target)
                     log.append(oid)
+                elif known == WAITING:
+                    pages[target >> BITS][target & MASK] = REACHED
+                    self._entrances.append((target, oid))
                 elif known == NOTHING and not (self.is_from_index and target in CHUNK_OIDS):
                     self._dangling.extend((oid, target))
 
@@ -191,6 +212,10 @@ class Graph(Marks):
     def unreadable(self, only_reachable: bool) -> list[int]:
         """Return the objects whose references are unknown."""
         return sorted(filter(self.is_reached if only_reachable else self.exists, self._unreadable))
+
+    def lost_blobs(self) -> list[int]:
+        """Return the reachable blobs whose current revision has no file."""
+        return sorted(filter(self.is_reached, self._lost_blobs))
 
     def referrers(self, oid: int) -> Iterator[int]:
         """Yield the objects with a strong reference to this one."""
@@ -218,6 +243,15 @@ class Graph(Marks):
                             wanted.add(parent)
             end = start
 
+    def is_traced(self, oid: int) -> bool:
+        """Return whether the object is on a chain that `trace` has prepared."""
+        return oid in self._parents
+
+    def parent(self, oid: int) -> int:
+        """Return the object before this one on its chain."""
+        self.trace([oid])
+        return self._parents[oid]
+
     def chain(self, oid: int) -> list[int]:
         """Return a short series of objects from the root to this one, which is reachable."""
         self.trace([oid])
@@ -227,10 +261,20 @@ class Graph(Marks):
         return chain[::-1]
 
 
+def _possible_lost_blobs(block: Block) -> dict[int, int]:
+    """Return slots with their tids.  The index knows no classes, but few other records have exactly
+    the size of a blob without a file."""
+    has_size = map(BLOB_PICKLE_SIZES.__contains__, block.sizes)
+    return dict(compress(zip(block.slots, block.tids), has_size))
+
+
 def _targets(data: bytes) -> bytes:
     """Return the oids of the strong references, joined.  Raise Opaque."""
+    data = unwrapped(data)
+    if len(data) >= VERY_LARGE and (pruned := prune(data, first(0))):
+        return pruned.strong_oids
     try:
-        oids = of_record(unwrapped(data))
+        oids = of_record(data)
         joined = b''.join(oids)
     except Exception as error:
         raise Opaque(str(error)) from None

@@ -9,7 +9,10 @@ from io import BytesIO
 from typing import Any, Literal, NamedTuple
 
 from ..jobs.collect_every.unreadable_references import OID, Opaque, unwrapped
+from .pruning import Wanted, prune
 
+LARGE = 256 << 10               # bytes; such a record is pruned before it is unpickled
+NAME_ATTRIBUTES = b'id', b'__name__'
 KEY = '(key)'                   # the step to an object that is a key, or a member of a set
 LONGEST_NAME = 100              # characters
 # These classes keep their items in an attribute, which a path leaves out.
@@ -31,8 +34,9 @@ class Link(NamedTuple):
 
 class Contents(NamedTuple):
     class_name: str
-    links: list[Link]
+    links: list[Link]               # of a large record, maybe only the wanted ones
     own_name: str | None            # by which its container knows it
+    omitted: int = 0                # further links
 
 
 class Placeholder:
@@ -42,10 +46,12 @@ class Placeholder:
     arguments: tuple[Any, ...]
     state: Any
     items: list[tuple[Any, Any]]
+    length: int
 
     def __new__(cls, /, *arguments: Any, **keywords: Any) -> 'Placeholder':
         made = super().__new__(cls)
         made.arguments, made.state, made.items = arguments, None, []
+        made.length = 0
         return made
 
     def __call__(self, *arguments: Any) -> 'Placeholder':
@@ -58,7 +64,9 @@ class Placeholder:
         self.items.append((key, value))
 
     def append(self, value: Any) -> None:
-        self[len(self.items)] = value
+        if value is not None:           # a pruned list consists mostly of padding
+            self[self.length] = value
+        self.length += 1
 
 
 class Target:
@@ -89,9 +97,24 @@ class InertUnpickler(pickle.Unpickler):
         return self.targets[-1]
 
 
-def contents_of(data: bytes) -> Contents:
+def first(count: int) -> Wanted:
+    """Select the first references of a record."""
+    return lambda position, oid: position < count
+
+
+def class_of(data: bytes) -> str:
+    """Return the class name without reading the state, or '' if it is unknown."""
+    try:
+        return _class_name(InertUnpickler(unwrapped(data)).load())
+    except Exception:
+        return ''
+
+
+def contents_of(data: bytes, wanted: Wanted) -> Contents:
     """Raise Opaque if the record is not in ZODB's format."""
-    unpickler = InertUnpickler(unwrapped(data))
+    data = unwrapped(data)
+    pruned = prune(data, wanted, NAME_ATTRIBUTES) if len(data) >= LARGE else None
+    unpickler = InertUnpickler(pruned.record if pruned else data)
     try:
         class_name, state = _class_name(unpickler.load()), unpickler.load()
     except Exception:
@@ -101,11 +124,12 @@ def contents_of(data: bytes) -> Contents:
     elif isinstance(state, tuple) and (node := _tree_node(class_name, state)) is not None:
         named = dict(node)
     else:
-        named = dict(_walk([(state, ())]))
+        named = dict(_walk([(state, ())], finds_tree=True))
     links = [named.get(target, target.link) for target in unpickler.targets]
     if class_name.startswith(CONTAINERS):
         links = [_without_item_attribute(link) for link in links]
-    return Contents(class_name, list(dict.fromkeys(links)), _own_name(state))
+    omitted = pruned.reference_count - len(links) if pruned else 0
+    return Contents(class_name, list(dict.fromkeys(links)), _own_name(state), omitted)
 
 
 # -- references and classes, in the forms that ZODB.serialize describes --------------------------
@@ -181,14 +205,18 @@ def _without_item_attribute(link: Link) -> Link:
     return link
 
 
-def _walk(values: list[tuple[Any, Steps]]) -> Iterator[tuple[Target, Link]]:
-    """Yield the references within these values, each with the steps that reach it first."""
+def _walk(values: list[tuple[Any, Steps]],
+          finds_tree: bool = False) -> Iterator[tuple[Target, Link]]:
+    """Yield the references within these values, each with the steps that reach it first.  With
+    `finds_tree`, recognize the state of a BTree that a subclass has combined with attributes."""
     seen = set()
     for value, steps in values:         # the list grows
         if isinstance(value, COMPOUND) and id(value) not in seen:
             seen.add(id(value))
             if isinstance(value, Target):
                 yield value, value.link._replace(steps=steps or None)
+            elif finds_tree and (node := _wrapped_tree_node(value)):
+                yield from node
             else:
                 values += _parts(value, steps)
 
@@ -228,17 +256,27 @@ def _tree_node(class_name: str, state: tuple[Any, ...]) -> list[tuple[Target, Li
     """Name the references of a BTree's node, or return None if the state is something else.  A
     subclass of a BTree is recognized by the shape of its state."""
     match state:
-        case (((tuple(items), *_),),) if not _is_leaf(class_name):       # with its only bucket
+        case (((tuple(items), *_),),) if not is_leaf(class_name):        # with its only bucket
             return _leaf(items, _is_set(class_name, items))
-        case (tuple(items), *following) if _is_leaf(class_name):
+        case (tuple(items), *following) if is_leaf(class_name):
             return _leaf(items, _is_set(class_name, items)) + _inner(following)
-        case (tuple(items), Target() as first) if len(items) % 2 and all(
+        case (tuple(items), Target() as bucket) if len(items) % 2 and all(
                 isinstance(child, Target) for child in items[::2]):
-            return _inner([*items[::2], first]) + _leaf(items[1::2], True)
+            return _inner([*items[::2], bucket]) + _leaf(items[1::2], True)
     return None
 
 
-def _is_leaf(class_name: str) -> bool:
+def _wrapped_tree_node(value: Any) -> list[tuple[Target, Link]] | None:
+    if not isinstance(value, tuple):
+        return None
+    match value:
+        case ((Target() as child, *_), Target() as bucket) if is_leaf(bucket.link.class_name):
+            if child.link.oid == bucket.link.oid or not is_leaf(child.link.class_name):
+                return _tree_node('', value)
+    return None
+
+
+def is_leaf(class_name: str) -> bool:
     return class_name.startswith('BTrees.') and 'Tree' not in class_name.rpartition('.')[2]
 
 
