@@ -81,7 +81,7 @@ def _declare(cls, code, routes, since, writes=False):
 
 
 def _older(fields, types):
-    """Compile converters for each protocol version in which the packet has other fields.
+    """Make converters for each protocol version in which the packet has other fields.
 
     `older_values` return the fields of that version.  `from_older` complete one of its frames,
     which is not checked yet.
@@ -90,15 +90,21 @@ def _older(fields, types):
     older_values, from_older = {}, {}
     for version in differing(types):
         there = ''.join(', ' + name for name, t in zip(names, types) if t.since <= version)
-        older_values[version] = _compile('older_values(self)', [
+        _add_converter(older_values, version, 'older_values(self)', [
             '%s = self.values()' % ''.join(name + ', ' for name in names),
-            'return (%s)' % ''.join(it + ', ' for it in shortened(types, names, version))],
-            scope_of(()))
-        from_older[version] = _compile('from_older(frame)', [
+            'return (%s)' % ''.join(it + ', ' for it in shortened(types, names, version))])
+        _add_converter(from_older, version, 'from_older(frame)', [
             '_code, _id%s = frame' % there,
-            'return (_code, _id, %s)' % ', '.join(completed(fields, types, names, version))],
-            scope_of(()))
+            'return (_code, _id, %s)' % ', '.join(completed(fields, types, names, version))])
     return {'older_values': older_values, 'from_older': from_older}
+
+
+def _add_converter(converters, version, signature, lines):
+    """It is compiled at its first use: most processes never meet an older release."""
+    def convert_first(value):
+        converters[version] = _compile(signature, lines, scope_of(()))
+        return converters[version](value)
+    converters[version] = convert_first
 
 
 def _sizes(types):
