@@ -52,20 +52,25 @@ def _holders(cluster: Connection) -> tuple[list[Holder], list[str]]:
         return [Holder(info, []) for info in registered], []
     from ..jobs.blob_upkeep.found_pins import find_pins
     listed, problems = find_pins(description, settings_of(description), cluster.timeout)
-    pins = {name: [pin for pin in found if pin.is_removable] for name, found in listed.items()}
-    staying = {name: tuple([url_of(pin.bucket) for pin in found if not pin.is_removable])
-               for name, found in listed.items()}
-    claims = Counter(info.pin for info in registered)       # a disputed pin is listed by itself
-    undisputed = [info if claims[info.pin] == 1 else info._replace(pin='') for info in registered]
-    holders = [Holder(info, pins.pop(info.pin, []), stays_in=staying.get(info.pin, ()))
-               for info in undisputed]
-    for name, found in pins.items():
-        if not any(pin.is_owned for pin in found):
-            continue
-        kind = HoldKind.BACKUP if found[0].is_of_backup else HoldKind.STANDBY
-        info = HolderInfo(kind, name, found[0].pin.holder, 0, 0, 0, 0, name)
-        holders.append(Holder(info, found, is_registered=False, stays_in=staying[name]))
+    claims = Counter(info.pin for info in registered)
+    holders = []
+    for info in registered:
+        if claims[info.pin] > 1:        # a disputed pin is listed by itself
+            info = info._replace(pin='')
+        holders.append(_holder(info, listed.pop(info.pin, []), is_registered=True))
+    for name, pins in listed.items():
+        removable = [found for found in pins if found.is_removable]
+        if any(found.is_owned for found in removable):
+            kind = HoldKind.BACKUP if removable[0].is_of_backup else HoldKind.STANDBY
+            info = HolderInfo(kind, name, removable[0].pin.holder, 0, 0, 0, 0, name)
+            holders.append(_holder(info, pins, is_registered=False))
     return holders, problems
+
+
+def _holder(info: HolderInfo, pins: list['FoundPin'], is_registered: bool) -> Holder:
+    removable = [found for found in pins if found.is_removable]
+    stays_in = tuple(url_of(found.bucket) for found in pins if not found.is_removable)
+    return Holder(info, removable, is_registered, stays_in)
 
 
 class PrintHolds(Query):
@@ -98,11 +103,12 @@ def _line(data: Data) -> str:
     if history := data['history']:
         since = 'the history after ' + history['time'] if history['time'] else 'all history'
         keeps.insert(0, '%s, until %s' % (since, history['until']))
-    return ' | '.join([
-        data['name'], data['kind'], data['id'],
-        'last contact ' + (data['last_contact'] or 'unknown'),
-        'copied up to ' + data['copied']['time'] if data['copied'] else 'no progress reported',
-        'keeps ' + ('; '.join(keeps) or 'nothing')])
+    contact = 'last contact ' + (data['last_contact'] or 'unknown')
+    progress = 'no progress reported'
+    if data['copied']:
+        progress = 'copied up to ' + data['copied']['time']
+    kept = 'keeps ' + ('; '.join(keeps) or 'nothing')
+    return ' | '.join([data['name'], data['kind'], data['id'], contact, progress, kept])
 
 
 class Retire(ClusterCommand):

@@ -6,7 +6,7 @@ from ..cluster.monitoring import summary
 from ..cluster.table.sites import SiteRole, is_paused, role_of
 from ..protocol import packets
 from ..protocol.packets import DescribeCluster
-from ..protocol.types import ClusterState, SiteStatus
+from ..protocol.types import ClusterState, SiteReport, SiteStatus, Table
 from .base.command import ClusterCommand, Output, Risk
 from .base.waiting import Abandoned, Awaited, wait
 
@@ -55,15 +55,17 @@ class Switched(Awaited):
         return text
 
     def _progress(self, description: DescribeCluster.Answer, status: SiteStatus) -> str | None:
-        here, there = description.table, status.other
+        here = description.table
+        there = status.other
         assert here is not None
         old, new = (there, here) if self._promotes else (here, there)
-        if old and new and (role_of(old), role_of(new)) == (SiteRole.STANDBY, SiteRole.ACTIVE) and (
-                old.site.epoch == new.site.epoch > self._epoch):
+        if old and new and self._is_complete(old, new):
             assert there is not None
-            names = [there.cluster, description.cluster]
+            active, standby = there.cluster, description.cluster
+            if self._promotes:
+                active, standby = standby, active
             self.done = 'cluster %s is the active site in epoch %d, and cluster %s its standby' % (
-                names[self._promotes], new.site.epoch, names[not self._promotes])
+                active, new.site.epoch, standby)
             return None
         if new and role_of(new) is SiteRole.ACTIVE:
             return 'the new site accepts writes; waiting for the old one to become its standby'
@@ -77,3 +79,8 @@ class Switched(Awaited):
             return 'waiting for a report of the other site' if old is None else 'waiting'
         raise Abandoned('the switchover was given up, and the sites keep their roles: %s' % (
             status.attempt.text if status.attempt else 'the primary master has changed'))
+
+    def _is_complete(self, old: Table | SiteReport, new: Table | SiteReport) -> bool:
+        if role_of(old) != SiteRole.STANDBY or role_of(new) != SiteRole.ACTIVE:
+            return False
+        return bool(old.site.epoch == new.site.epoch > self._epoch)

@@ -198,10 +198,14 @@ def _lines(found: Data, limit: int) -> list[str]:
         parts += [*_writers(found), _transactions(found)]
     if found.get('conflicts'):
         parts += _conflicts(found['conflicts'], limit)
-    parts.append([*[COUNTED] * ('transactions' in found or 'classes' in found),
-                  *[HISTORY] * ('classes' in found),
-                  *[WAITED] * bool(found.get('conflicts') and found['conflicts']['classes']),
-                  *found['notes']])
+    explanations = []
+    if 'transactions' in found or 'classes' in found:
+        explanations.append(COUNTED)
+    if 'classes' in found:
+        explanations.append(HISTORY)
+    if found.get('conflicts') and found['conflicts']['classes']:
+        explanations.append(WAITED)
+    parts.append(explanations + found['notes'])
     return paragraphs(parts)
 
 
