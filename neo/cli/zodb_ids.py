@@ -14,6 +14,7 @@ from . import tids
 HEXADECIMAL = r'''(?is)['"]?0x(?P<digits>[0-9a-f]+)L?\b(?P<remark>.*)'''
 SIXTEEN_DIGITS = r'(?i)[0-9a-f]{16}'                    # as in fsdump
 BYTES = r'''(?s)b?(['"])(.*)\1|b?(\\.*)'''              # a shell may remove the quotes
+MEMORY_ADDRESS = r' object at 0x[0-9a-f]+>'             # an object's repr ends with its connection
 UNDO_ID = r'[A-Za-z0-9+/]{11}='
 BUSHY_LEVELS = 8                # directories in the path of a blob: one for each byte of its oid
 
@@ -120,6 +121,7 @@ def _is_remark(rest: str, digits: str, kind: Kind) -> bool:
     has_more_digits = len(digits) < 16 and re.match(r'(?i)(?:[ ,;:]|, )[0-9a-f]+(?:$|[ ,;:])', rest)
     # A ConflictError lists its serials after the oid.
     same_kind = re.split(r'(?i)\b(?:%s)\b' % kind.other_labels, rest)[0]
+    same_kind = re.sub(MEMORY_ADDRESS, '', same_kind)
     has_second_id = re.search(r'(?i)\b(?:0x[0-9a-f]|[0-9a-f]{16}\b)', same_kind)
     return bool(is_separate) and not (is_arithmetic or has_more_digits or has_second_id)
 

@@ -74,6 +74,13 @@ def test_a_remark_may_follow() -> None:
     assert exact_tid('%#018x 214 objects' % TID) == TID
 
 
+def test_the_end_of_the_repr_of_a_persistent_object() -> None:
+    ending = 'oid 0x0540 in <ZODB.Connection.Connection object at 0x7f04d63f5b50>>'
+    assert oid(ending) == 0x540
+    with pytest.raises(ArgumentTypeError):
+        oid('0x7f04d5fbd0f0 ' + ending)
+
+
 @pytest.mark.parametrize('text', [
     '0x00/…/0x01', '.../0x01', '0x1a/0x2b', 'blobs/0x00', '0x2a/junk', '%#018x.blob' % TID,
     '0x2a 0x2b', '0x2a,43', '0x2a-0x30', '0x2a..0x30', '0x2a + 1', '0x1a 2b', '0010', "'20270103'",
