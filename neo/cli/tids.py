@@ -93,6 +93,16 @@ def span(text: str, whole_day: bool = False) -> tuple[int, int]:
     raise ArgumentTypeError('%r is not a TID: %s' % (text, advice))
 
 
+def is_future(tid: int, last_tid: int) -> bool:
+    """Return whether it is later than now, and than the last transaction, which may be ahead."""
+    return bool(tid > max(tid_at(time.time()), last_tid))
+
+
+def future_text(tid: int) -> str:
+    return ('%s is in the future. Times are in UTC, unless an offset is given:'
+            ' "2026-12-31 14:30 +01:00"' % utc(time_of(tid)))
+
+
 def _with_ascii_digits(text: str) -> str:
     """Strip the text, and convert the digits of other scripts, so that one rule covers them all."""
     return re.sub(r'\d', lambda digit: str(int(digit[0])), text.strip())

@@ -17,7 +17,7 @@ from .base.arguments import argument, flag, id_or_name
 from .base.command import ClusterCommand, Output, Query, Result, Risk
 from .base.connection import Connection
 from .base.losses import table_of
-from .blobs.common import settings_of
+from .blobs.common import blob_settings
 
 if TYPE_CHECKING:
     from ..jobs.blob_upkeep.found_pins import FoundPin
@@ -51,7 +51,7 @@ def _holders(cluster: Connection) -> tuple[list[Holder], list[str]]:
     if not Policies.of(description.table.policies).blobs.buckets:
         return [Holder(info, []) for info in registered], []
     from ..jobs.blob_upkeep.found_pins import find_pins
-    listed, problems = find_pins(description, settings_of(description), cluster.timeout)
+    listed, problems = find_pins(description, blob_settings(description), cluster.timeout)
     claims = Counter(info.pin for info in registered)
     holders = []
     for info in registered:

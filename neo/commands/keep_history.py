@@ -11,9 +11,8 @@ from ..cluster.table.policies import KEEP_HISTORY, POLICIES
 from ..protocol.packets import DescribeCluster, PlanHistory, SetPolicy
 from ..runtime.ask import NoAnswer
 from .base.command import ClusterCommand, Output, Result, Risk
-from .base.losses import kept_history
+from .base.losses import COUNTED, kept_history
 from .base.periods import Period, policy_argument
-from .truncate import COUNTED
 
 POLICY = POLICIES[KEEP_HISTORY]
 NOT_SHORTER = 'nothing would be lost: that is not shorter than the current setting'

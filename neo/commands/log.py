@@ -1,6 +1,5 @@
 """`neoctl log`: who committed what, and when."""
 import sys
-import time
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING
@@ -8,8 +7,9 @@ from typing import TYPE_CHECKING
 from ..cli import zodb_ids
 from ..cli.progress import Line
 from ..cli.tables import Data, id_text, short, short_oid, size
+from ..cli.tids import future_text, is_future
 from ..cluster.formatting import count, printable
-from ..cluster.ids import tid_at, time_of, utc
+from ..cluster.ids import time_of, utc
 from ..cluster.monitoring.summary import Nothing
 from ..protocol.types import MAX_ID
 from ..runtime.system.output import is_result_lost
@@ -79,9 +79,8 @@ class Log(Query):
         from ..inspection import transactions
         last = MAX_ID if self.until is None else self.until
         search = transactions.Search(self.since or 0, last, self.oid, self.user, self.grep)
-        if search.first > max(tid_at(time.time()), snapshot.tid):
-            raise Nothing('%s is in the future. Times are in UTC, unless an offset is given:'
-                          ' "2026-12-31 14:30 +01:00"' % utc(time_of(search.first)))
+        if is_future(search.first, snapshot.tid):
+            raise Nothing(future_text(search.first))
 
         def watch(tid: int) -> None:
             if line.is_due():

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from ..cli.progress import Line, progress_line
 from ..cli.tables import (CLASS, DESCRIPTION, OID, TIME, USER, Column, Data, number_column,
                           paragraphs, size, size_column, table, text_column)
-from ..cli.tids import tid
+from ..cli.tids import future_text, is_future, tid
 from ..cluster.durations import UNITS
 from ..cluster.formatting import count, duration
 from ..cluster.ids import tid_at, time_of, utc
@@ -65,9 +65,8 @@ class Top(Query):
         found: Data = {'since': None if since is None else utc(time_of(since)), 'notes': []}
         description = self.cluster.describe()
         master_addresses(description)   # it refuses a cluster that is not running
-        if since is not None and since > max(tid_at(time.time()), description.last_tid):
-            raise summary.Nothing('%s is in the future. Times are in UTC, unless an offset is'
-                                  ' given: "2026-12-31 14:30 +01:00"' % found['since'])
+        if since is not None and is_future(since, description.last_tid):
+            raise summary.Nothing(future_text(since))
         if self.topic in (None, 'conflicts'):
             self._add_conflicts(found)
         if self.topic != 'conflicts':

@@ -21,10 +21,9 @@ from .base.arguments import argument
 from .base.command import ClusterCommand, Misused, Output, Result, Risk
 from .base.connection import Connection, master_addresses
 from .base.consent import confirm
-from .base.losses import bypassed_copy, kept_history
+from .base.losses import COUNTED, bypassed_copy, kept_history
 
 AGAIN = .5                      # seconds between two attempts during an automatic pack
-COUNTED = 100_000               # limit before a confirmation: the operator is waiting
 
 
 class Truncate(ClusterCommand):

@@ -7,6 +7,8 @@ from ...cluster.table.policies import KEEP_HISTORY, POLICIES
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import Policies
 
+COUNTED = 100_000               # most transactions to count while the operator waits for a question
+
 
 def table_of(description: DescribeCluster.Answer) -> PartitionTable:
     """Raises Nothing if there is no table: the primary would refuse the command too."""

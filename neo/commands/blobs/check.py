@@ -8,7 +8,7 @@ from ...cluster.table.blob_settings import live_buckets, url_of
 from ..base.arguments import flag
 from ..base.command import ClusterCommand, Output, Result
 from ..base.connection import Connection
-from .common import counter, forgotten_lines, forgotten_losses, scanning, settings_of
+from .common import blob_settings, counter, forgotten_lines, forgotten_losses, scanning
 
 if TYPE_CHECKING:
     from ...jobs.blob_upkeep.checking import Fault
@@ -33,7 +33,7 @@ class BlobsCheck(ClusterCommand):
 def check_buckets(cluster: Connection, contents: bool) -> Result:
     from ...jobs.blob_upkeep.checking import BucketCheck
     description = cluster.describe()
-    settings = settings_of(description)
+    settings = blob_settings(description)
     with scanning(cluster, description) as (storage, line):
         done = BucketCheck(storage, live_buckets(settings), counter(line), contents).run()
         losses = forgotten_losses(storage, settings, line)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 SHOWN = 10                      # oids in a line
 
 
-def settings_of(description: DescribeCluster.Answer) -> BlobSettings:
+def blob_settings(description: DescribeCluster.Answer) -> BlobSettings:
     """Raises Nothing."""
     if description.primary is None or description.table is None:
         raise Nothing(description.reason or 'the cluster has not been created yet')

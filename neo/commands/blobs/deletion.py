@@ -14,7 +14,7 @@ from ..base.command import ClusterCommand, Output, Risk
 from ..base.connection import storage_errors
 from ..base.losses import table_of
 from ..base.periods import Period, period_argument
-from .common import settings_of
+from .common import blob_settings
 
 
 def _grace(text: str) -> int:
@@ -80,7 +80,7 @@ class BlobsResume(ClusterCommand):
         from ZODB.POSException import StorageError
         texts = [self.cluster.ask(SetDeletion(None, False, None)).message]
         description = self.cluster.describe()
-        buckets = live_buckets(settings_of(description))
+        buckets = live_buckets(blob_settings(description))
         foreign = []
         for bucket in buckets:
             try:
@@ -134,7 +134,7 @@ class BlobsUnpin(ClusterCommand):
     def run(self) -> Output:
         from ...jobs.bucket_deletion import pins
         description = self.cluster.describe()
-        settings = settings_of(description)
+        settings = blob_settings(description)
         if not pins.NAME.fullmatch(self.pin) or not settings.buckets:
             raise Nothing('there is no such pin: see `neoctl print blobs`')
         assert description.cluster_id is not None

@@ -10,7 +10,7 @@ from ...protocol.types import BlobSettings, Bucket
 from ..base.arguments import argument, flag
 from ..base.command import ClusterCommand, Output, Result, Risk
 from ..base.connection import storage_errors
-from .common import counter, loss_data, loss_text, scanning, settings_of
+from .common import blob_settings, counter, loss_data, loss_text, scanning
 
 if TYPE_CHECKING:
     from ...jobs.blob_upkeep.losses import Loss
@@ -40,7 +40,7 @@ class BlobsForget(ClusterCommand):
         from ...jobs.blob_upkeep.losses import loss_of
         self.cleanup.enter_context(storage_errors())
         description = self.cluster.describe()
-        settings = settings_of(description)
+        settings = blob_settings(description)
         self.bucket = self._named_bucket(settings)
         self._send(dry_run=True)        # the primary may refuse, before the long part
         with scanning(self.cluster, description) as (storage, line):

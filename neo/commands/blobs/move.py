@@ -14,7 +14,7 @@ from ...protocol.types import BlobSettings
 from ...runtime.ask import NoAnswer
 from ..base.arguments import argument, flag, number
 from ..base.command import ClusterCommand, Output, Result
-from .common import forgotten_lines, forgotten_losses, scanning, settings_of
+from .common import blob_settings, forgotten_lines, forgotten_losses, scanning
 
 if TYPE_CHECKING:
     from ...client.internals import Internals
@@ -45,7 +45,7 @@ class BlobsMove(ClusterCommand):
 
         from ...jobs.blob_upkeep.moving import Move
         description = self.cluster.describe()
-        settings_of(description)        # it refuses a cluster that does not exist yet
+        blob_settings(description)        # it refuses a cluster that does not exist yet
         with scanning(self.cluster, description, read_only=dry_run) as (storage, line):
             if not dry_run:
                 _check_may_commit(storage.internals)

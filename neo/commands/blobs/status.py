@@ -10,7 +10,7 @@ from ...cluster.table.policies import BLOB_GRACE
 from ...protocol.types import BlobSettings, Bucket
 from ..base.command import Output, Query, Result
 from ..base.periods import value_words
-from .common import location_text, settings_of
+from .common import blob_settings, location_text
 
 
 class PrintBlobs(Query):
@@ -19,7 +19,7 @@ class PrintBlobs(Query):
 
     def run(self) -> Output:
         description = self.cluster.describe()
-        settings = settings_of(description)
+        settings = blob_settings(description)
         deletion = summary.policies(description).get(BLOB_GRACE)
         if deletion:
             deletion['suspended'] = settings.suspended or None

@@ -15,7 +15,7 @@ from ..base.arguments import argument, flag
 from ..base.command import ClusterCommand, Misused, Output
 from ..base.connection import storage_errors
 from ..base.losses import table_of
-from .common import counter, scanning, settings_of
+from .common import blob_settings, counter, scanning
 
 if TYPE_CHECKING:
     from ...client.blobs.bucket.prefix import BucketClient
@@ -62,7 +62,7 @@ class SetBlobStore(ClusterCommand):
             return self.cluster.ask(packets.SetBlobStore(None, None, False)).message
         from ...client.blobs.bucket.prefix import BucketClient
         self.description = self.cluster.describe()
-        self.settings = settings_of(self.description)
+        self.settings = blob_settings(self.description)
         wanted = self._named_bucket(*self.store)
         with storage_errors(), closing(BucketClient(wanted, self.cluster.timeout)) as client:
             return self._switch_to(client)

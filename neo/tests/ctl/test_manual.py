@@ -64,6 +64,13 @@ def test_each_command_is_in_exactly_one_group() -> None:
     assert sorted([name for names in TASKS.values() for name in names]) == sorted(COMMANDS)
 
 
+def test_no_field_overwrites_a_general_option() -> None:
+    shared = {'json', 'timeout'}        # these mean the same before and after the command
+    general = {action.dest for action in PARSER._actions} | {'what', 'settings', 'command_class'}
+    for command in sum(TABLE.values(), []):
+        assert not command.arguments.keys() & general - shared, command.name
+
+
 def test_the_help_lists_commands_by_task() -> None:
     text = neoctl.parser().format_help()
     assert 'positional arguments' not in text
