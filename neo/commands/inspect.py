@@ -33,6 +33,8 @@ UNREADABLE = ('%s cannot be read, such as %s. They are corrupt or encrypted, and
               ' is not known.')
 PART_OF_TREE = ('Do not replace a missing part of a BTree: an empty one hides other entries. See'
                 ' "Rebuild a BTree" in docs/investigate.md.')
+TREES = 'For that script, set %s.'
+MISSING = 'See "Replace a missing object" in docs/investigate.md.'
 LOST_BLOBS = ('A blob without a file raises NoBlobFile. See "Replace a lost file" in'
               ' docs/investigate.md.')
 
@@ -178,8 +180,7 @@ def _add_paths(found: Data, graph: 'Graph', paths: 'Paths', oid: int, limit: int
     found['btree'] = None
     if hops and not found['exists']:
         found['btree'] = _tree(paths, hops[-2].oid, oid)
-    if found['btree']:
-        found['notes'].append(PART_OF_TREE)
+        _add_repairs(found, [found['btree']])
     if found['class'] is None and shown:
         found['class'] = paths.hop(shown[0], oid).class_name or None
     _add_unreadable(found, graph.unreadable(only_reachable=False))
@@ -188,6 +189,14 @@ def _add_paths(found: Data, graph: 'Graph', paths: 'Paths', oid: int, limit: int
 def _tree(paths: 'Paths', referrer: int, oid: int) -> str | None:
     root = paths.tree_of(referrer, oid)
     return None if root is None else id_text(root)
+
+
+def _add_repairs(found: Data, trees: list[str | None]) -> None:
+    """Point to the manual.  `trees` has the BTree of each missing object, if it is part of one."""
+    if settings := ['`oid = %s`' % short_oid(tree) for tree in dict.fromkeys(trees) if tree]:
+        found['notes'] += PART_OF_TREE, TREES % ', then '.join(settings)
+    if None in trees:
+        found['notes'].append(MISSING)
 
 
 def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None,
@@ -209,8 +218,7 @@ def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None
             'referrer': {'oid': id_text(referrer), 'class': hops[-1].class_name or None,
                          'path': text_of(hops)}})
     found['dangling'].sort(key=itemgetter('oid'))
-    if any(row['btree'] for row in found['dangling']):
-        found['notes'].append(PART_OF_TREE)
+    _add_repairs(found, [row['btree'] for row in found['dangling']])
     found['lost_blob_count'] = len(lost_blobs)
     _add_lost_blobs(found, paths, lost_blobs[:limit], line)
     _add_unreadable(found, graph.unreadable(only_reachable=True))

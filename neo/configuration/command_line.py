@@ -7,7 +7,7 @@ from typing import Any, NoReturn
 
 from ..runtime.system.output import declare_result
 from .conf_syntax import one_line
-from .suggestions import Candidate, closest, in_other_program, other_programs
+from .suggestions import SURPLUS, Candidate, closest, in_other_program, other_programs
 
 INVALID_COMMAND = r'argument (?:COMMAND|WHAT): invalid choice: (.*) \(choose from .*\)'
 # These override a safeguard or remove something, whether or not their command names them.
@@ -38,6 +38,8 @@ class Parser(argparse.ArgumentParser):
             message += did_you_mean(self._similar_command(word))
         elif found := re.match(r'unrecognized arguments: --([\w-]+)', message):
             message += did_you_mean(self._similar_option(found[1]))
+        elif re.match(r'unrecognized arguments: [^-]', message) and self.prog in SURPLUS:
+            message += did_you_mean(SURPLUS[self.prog])
         elif found := re.match(r'unrecognized arguments: (\w\S*)', message):
             message += did_you_mean(self.meant_by(found[1]))
         self.exit(2, '%s: %s (see %s --help)\n' % (

@@ -19,7 +19,8 @@ MIGRATE = 'the program neomigrate'
 INSTEAD = {
     'neoctl': {'backup': BACKUP, 'dump': BACKUP, 'snapshot': BACKUP,
                'migrate': MIGRATE, 'import': MIGRATE, 'export': MIGRATE, 'copy': MIGRATE,
-               'verify': '`neobackup --check` for a backup, or `neomigrate --verify` for a copy'},
+               'verify': '`neobackup --check` for a backup, or `neomigrate --verify` for a copy',
+               'dangling': 'inspect --dangling', 'fsck': 'inspect --dangling', 'help': '--help'},
     'neobackup': {'migrate': MIGRATE, 'import': MIGRATE, 'verify': '--check'},
     'neomigrate': {'backup': BACKUP, 'restore': BACKUP}}
 # The commands of neoctl that people try in other programs.  `start` and `stop` are not among them:
@@ -27,6 +28,8 @@ INSTEAD = {
 NEOCTL_COMMANDS = {
     'status': 'print summary',
     **{name: name for name in ('pack', 'truncate', 'inspect', 'drain', 'drop', 'tweak', 'deploy')}}
+# What an operator means who gives these commands an argument that they do not take.
+SURPLUS = {'neoctl restore': 'the program neobackup, with --restore'}
 
 
 class Candidate(NamedTuple):

@@ -12,7 +12,8 @@ from ...platforms import IS_LINUX, NEEDS_LINUX
 
 
 def timeout_option() -> Any:
-    """Declare -t.  As the field `timeout`, it is also accepted before the command."""
+    """Declare -t.  As the field `timeout`, it is also accepted before the command, so a default
+    here would overwrite it.  Each wait has its own default."""
     return argument('-t', '--timeout', metavar='SECONDS', type=typed(seconds), default=SUPPRESS,
                     help='time limit of each wait for the nodes')
 

@@ -144,6 +144,12 @@ def test_a_misspelt_option(typed, meant, capsys):
     assert ': did you mean --%s? (see neoctl %s--help)\n' % (option, command) in err
 
 
+def test_a_directory_is_restored_by_another_program(capsys):
+    with pytest.raises(SystemExit):
+        parsed('restore', '/backup')
+    assert 'did you mean the program neobackup, with --restore?' in capsys.readouterr().err
+
+
 def test_monitoring_is_not_led_to_the_check_of_the_configuration(capsys):
     assert neoctl.main([*NOBODY, '--check', 'print', 'summary']) == 3
     assert 'did you mean print summary --check?' in capsys.readouterr().out

@@ -44,7 +44,9 @@ class Site:
 
     def __init__(self, cluster: Any, storage: Any = None) -> None:
         self.cluster = cluster
-        self.db = ZODB.DB(cluster.client() if storage is None else storage)
+        if storage is None:             # it must see what other clients have just repaired
+            storage = cluster.client(server_sync=True)
+        self.db = ZODB.DB(storage)
         self.connection = self.db.open()
         self.root = self.connection.root()
 

@@ -139,7 +139,7 @@ def test_missing_objects_are_those_that_fsrefs_finds(site: Site, tmp_path: Any) 
     assert packed.returncode == 0 and 'refers to 2 missing objects' in packed.stderr
     command = advised(packed.stderr, '`neoctl inspect --dangling`', 'packing/collector.py')
     indexed = site.ask(*command, status=1)
-    assert indexed['dangling'] == found['dangling'] and 'not read again' in indexed['notes'][0]
+    assert indexed['dangling'] == found['dangling'] and 'not read again' in indexed['notes'][-1]
     missing = site.ask('inspect', body, '--path')
     assert (missing['class'], missing['revisions']) == (PAGE, [])
 
@@ -199,7 +199,7 @@ def test_reachable_is_what_a_pack_keeps_whatever_the_detours(site: Site, seed: i
     for page in chance.sample(pages, 10):
         site.lose(page)
     oids = [0, *[u64(page._p_oid) for page in pages]]
-    storage = site.cluster.client()
+    storage = site.cluster.client(server_sync=True)
 
     def search() -> list[tuple[set[int], list[tuple[int, int]]]]:
         storage.sync()
@@ -244,7 +244,7 @@ def test_what_cannot_be_read_is_never_called_fine(site: Site, is_corrupt: bool) 
     else:
         spoil(site.db.storage, page._p_oid)
     found = site.ask('inspect', '--dangling', status=1)
-    assert found['unreadable'] == [oid_of(page)] and 'is not known' in found['notes'][0]
+    assert found['unreadable'] == [oid_of(page)] and 'is not known' in found['notes'][-1]
     assert [row['oid'] for row in found['dangling']] == [lost]
     found = site.ask('inspect', oid_of(page), '--path')
     assert ('corrupt' if is_corrupt else 'encrypted') in found['problem']

@@ -1,5 +1,6 @@
 """`neoctl inspect` finds the damage, and the manual's scripts repair it."""
 import code
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from importlib import import_module
@@ -15,7 +16,9 @@ from ZODB.blob import Blob
 from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
+from ZODB.utils import u64
 
+from ...commands.inspect import MISSING
 from ..advice import advised
 from ..commands import run_command
 from ..daemons import Cluster
@@ -32,10 +35,11 @@ class Console(code.InteractiveConsole):
         raise
 
 
-def paste(cluster: Cluster, script: str, **names: Any) -> None:
+def paste(cluster: Cluster, script: str, oid: bytes, **names: Any) -> None:
     """Type a script of the manual into a new console."""
     with closing(ZODB.DB(cluster.client())) as db:
-        console = Console({'connection': db.open(transaction.TransactionManager()), **names})
+        connection = db.open(transaction.TransactionManager())
+        console = Console({'connection': connection, 'oid': u64(oid), **names})
         for line in files('investigate.md')[script].splitlines():
             is_incomplete = console.push(line)
         assert not is_incomplete
@@ -99,6 +103,7 @@ def lose_and_rebuild(site: Site, trees: dict[str, tuple[Any, list[Any]]]) -> Non
             site.lose(node)
     found = site.ask('inspect', '--dangling', status=1)
     assert 'Rebuild a BTree' in found['notes'][0]
+    assert all('`oid = %#x`' % u64(tree._p_oid) in found['notes'][1] for tree, _ in trees.values())
     assert {(row['path'], row['btree']) for row in found['dangling']} == {
         (name, oid_of(tree)) for name, (tree, _) in trees.items()}
     for _ in range(2):
@@ -167,7 +172,7 @@ def test_only_a_part_of_a_tree_has_the_advice(site: Site) -> None:
     site.commit()
     for stored in whole, alone:
         found = site.ask('inspect', site.lose(stored), '--path')
-        assert (found['btree'], found['notes']) == (None, [])
+        assert (found['btree'], found['notes']) == (None, [MISSING])
     lost = site.lose(buckets_of(tree)[2])
     printed = site.ctl('inspect', lost, '--path').stdout
     assert 'BTree    %#x\n' % int(oid_of(tree), 16) in printed and 'Rebuild a BTree' in printed
@@ -188,6 +193,25 @@ def test_a_tree_with_an_empty_replacement_is_repaired(site: Site) -> None:
     site.db.storage.sync()
     site.commit()
     assert list(tree) == expected
+
+
+def test_an_interior_node_is_not_rebuilt(site: Site) -> None:
+    tree = site.root['tree'] = Shallow({key: key for key in range(100)})
+    site.commit()
+    with pytest.raises(AssertionError, match='only a part of a BTree'):
+        paste(site.cluster, 'rebuild a BTree', oid=children_of(tree)[0]._p_oid)
+
+
+def test_a_replacement_can_be_repeated(site: Site) -> None:
+    page = site.root['page'] = Page()
+    site.commit()
+    site.lose(page)
+    assert site.ask('inspect', '--dangling', status=1)['notes'] == [MISSING]
+    site.db.storage.pack(time.time() + 1, None, gc=False)      # or an undo would be the cure
+    for text in 'first', 'second':
+        paste(site.cluster, 'replace a missing object', page._p_oid, replacement=Page(text=text))
+    assert site.ask('inspect', '--dangling')['notes'] == []
+    assert b'first' in site.db.storage.load(page._p_oid)[0]
 
 
 def test_a_rebuild_does_not_drop_a_concurrent_change(site: Site) -> None:

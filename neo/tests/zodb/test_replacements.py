@@ -32,7 +32,7 @@ LENGTH = ObjectWriter().serialize(Length(1))
 def cure(cluster, oid, replacement):
     with closing(ZODB.DB(cluster.client())) as db:
         exec(files('investigate.md')['replace a missing object'],
-             {'oid': oid, 'replacement': replacement, 'connection': db.open()})
+             {'oid': u64(oid), 'replacement': replacement, 'connection': db.open()})
 
 
 @pytest.mark.parametrize('kind', ['plain', *[
