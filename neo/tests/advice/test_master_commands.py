@@ -6,7 +6,7 @@ from neo.simulation.simulation import Simulation, StateStore
 
 from ..simulation.test_back_in_time import restore, with_a_copy
 from ..simulation.test_forcing import goes_on
-from ..simulation.test_master_changes import exits, spare
+from ..simulation.test_master_changes import exits, shown, spare
 from ..simulation.test_masters import ALL, primary, spares
 from . import advised
 from .following import Simulated
@@ -120,6 +120,13 @@ def test_the_only_master_moves(stateful):
                          ADDRESS='m2:10000'))
     site.check_intact('S1', 'S2')
     assert primary(site.sim) == 'M2' and site.sim.world.node('M1') is None
+
+
+def test_a_dry_run_adds_no_master():
+    site = Written(stateful=('M1',))
+    spare(site.sim)
+    assert 'the masters would be' in site.neoctl('add', 'master', 'm2:10000', '-n')
+    assert list(shown(site.sim)) == ['M1']
 
 
 def test_a_waiting_master_is_added():

@@ -18,6 +18,7 @@ from ..simulation.test_following import described, write
 from ..simulation.test_switchover import run, until_granted, vote
 from . import advised
 from .sites import Pair, apart, pair  # noqa: F401
+from .test_holds import Terminal
 
 
 def copy_disk(pair: Pair) -> None:
@@ -55,6 +56,15 @@ def test_a_lost_site(pair: Pair) -> None:
                             'that cluster is permanently lost, run `neoctl takeover`')
     pair.lyon(*words)
     pair.check(pair.b, roaming.commit(pair, application))
+
+
+def test_a_late_answer_does_not_switch_back(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    def meanwhile() -> None:
+        pair.lyon.ask(Switchover(False, None))
+        pair.run_for(10)
+    status, said = pair.paris.run('switchover', terminal=Terminal(monkeypatch, meanwhile))
+    assert status == 1 and 'changed roles meanwhile' in said
+    pair.check(pair.b)
 
 
 def test_an_application_that_finds_only_a_drill(pair: Pair) -> None:

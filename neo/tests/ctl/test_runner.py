@@ -1,7 +1,9 @@
 """The runner and its use of the guard, with a real master and admin node in steps."""
 # ruff: noqa: F811
 import json
+import os
 from collections.abc import Iterator
+from contextlib import redirect_stdout
 
 import pytest
 
@@ -13,13 +15,16 @@ from neo.commands.base.consent import confirm
 from neo.commands.base.runner import run
 from neo.protocol.packets import DescribeCluster
 from neo.protocol.limits import WAIT_TIMEOUT
+from neo.protocol.types import Cut
 from neo.runtime.ask import TIMEOUT
+from neo.runtime.system.output import program
 from neo.scripts.neoctl import shared_parser
 
 from ..advice.following import Stepped, _Admins
 from ..advice.written import Written
 from ..master.test_finalize import settled
 from ..scripts.test_guard import terminal  # noqa: F401
+from ..simulation.test_master_changes import shown as shown_masters
 from .prepared import command_of, connection
 
 
@@ -124,6 +129,19 @@ def test_a_dry_run_never_reaches_the_action(command_class, typed, shown, capsys)
     assert capsys.readouterr().out == shown + '\n'
 
 
+@pytest.mark.parametrize('typed, status', [('finalize -n', 1), ('finalize', 0)])
+def test_lost_output_fails_only_a_run_that_exists_to_print(typed, status):
+    command = Previewed(shared_parser().parse_args(typed.split()))
+    reading, writing = os.pipe()
+    os.close(reading)
+    with open(writing, 'w') as closed_pipe, redirect_stdout(closed_pipe):
+        assert program('neoctl')(run)(command, lambda *_: None) == status
+
+
+def test_a_result_has_its_own_data(neoctl):
+    assert json.loads(neoctl('print', 'holds', '--json')) == {'holds': [], 'problems': []}
+
+
 def test_nodes_are_looked_up(neoctl):
     assert 'there is no node nobody' in neoctl.refused('kill', 'nobody')
     assert 'there is no node nobody' in neoctl.refused('drop', 'nobody')
@@ -131,7 +149,9 @@ def test_nodes_are_looked_up(neoctl):
 
 
 def test_a_master_is_not_dropped_like_a_storage():
-    assert '"warnings": [' in Written(masters=3).neoctl('drop', 'M3', '-n', '--json')
+    site = Written(masters=3)
+    assert '"warnings": [' in site.neoctl('drop', 'M3', '-n', '--json')
+    assert 'M3' in shown_masters(site.sim)
 
 
 def test_the_action_follows_only_consent(neoctl, terminal):
@@ -163,12 +183,14 @@ def test_consent_is_for_one_cluster(neoctl):
         command = command_of('finalize')
         command.cluster = connection(lambda request: next(answers))
         return confirm(command, Risk(lambda _: loss))
-    one, other, starting = [neoctl.ask(DescribeCluster()) for _ in range(3)]
+    one, other, starting, truncated = [neoctl.ask(DescribeCluster()) for _ in range(4)]
     other.cluster_id, starting.table = b'x' * 16, None
+    truncated.table = one.table._replace(cuts=(Cut(b'former', b'history', 0, 0, ()),))
     assert confirmed('all', one, starting) and confirmed('all', starting, one)
     assert not confirmed('', one, other)
-    with pytest.raises(Declined):
-        confirmed('all', one, other)
+    for after in other, truncated:
+        with pytest.raises(Declined):
+            confirmed('all', one, after)
 
 
 def test_minutes_that_may_be_months(neoctl, terminal):
@@ -176,6 +198,8 @@ def test_minutes_that_may_be_months(neoctl, terminal):
     command_of(*typed).prepare()        # without a terminal
     status, said = neoctl.run(*typed, terminal=terminal('no\n'))
     assert status == 1 and 'not months' in said and 'nothing was changed' in said
+    assert 'Do you mean 6 minutes?' in said
+    assert 'months' not in neoctl.run('set', 'blob-grace', '6d', terminal=terminal('no\n')).output
     for answer, *flags in ['yes\n'], ['no\n', '-y'], ['no\n', '-n']:
         terminal(answer)
         command_of(*typed, *flags).prepare()

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from ...cli.confirmation import Declined
 from ...configuration.conf_syntax import UsageError
 from ...setup.install import bucket_backup
 from ...setup.install.bucket_backup import COMMAND, NEEDS_OPERATOR, RESULT
@@ -21,6 +22,13 @@ def test_it_succeeds_once_the_risk_is_accepted() -> None:
     risks = ['1 transaction is removed', None]
     restore(lambda _: risks.pop(0))
     assert not risks
+
+
+def test_a_script_accepts_no_risk_without_yes() -> None:
+    risks = ['1 transaction is removed', None]
+    with pytest.raises(Declined, match='add -y'):
+        command_of('restore').restore_with_consent(lambda _: risks.pop(0), 'test')
+    assert risks == [None]
 
 
 def test_it_fails_if_the_risk_has_changed_since_it_was_accepted() -> None:
