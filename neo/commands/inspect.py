@@ -66,7 +66,7 @@ class Inspect(Query):
             if _is_incomplete(self.cluster.describe()):
                 found['notes'].append(INCOMPLETE)
             if self.oid is None:
-                with _graph(snapshot, line) as (graph, paths):
+                with _graph(snapshot, line, finds_lost_blobs=True) as (graph, paths):
                     _add_dangling(found, graph, paths, self.limit, line)
             else:
                 _add_object(found, snapshot, self.oid, self.limit or LINES)
@@ -142,7 +142,8 @@ def _blob(snapshot: 'Snapshot', current: 'Object') -> Data | None:
 
 
 @contextmanager
-def _graph(snapshot: 'Snapshot', line: 'Line') -> Iterator[tuple['Graph', 'Paths']]:
+def _graph(snapshot: 'Snapshot', line: 'Line',
+           finds_lost_blobs: bool = False) -> Iterator[tuple['Graph', 'Paths']]:
     from ..inspection.graph import Graph
     from ..inspection.paths import Paths, registries
     total, _ = snapshot.cluster.measure()
@@ -151,7 +152,7 @@ def _graph(snapshot: 'Snapshot', line: 'Line') -> Iterator[tuple['Graph', 'Paths
         if line.is_due():
             line.show('%s: %d%%, %d objects' % (step, min(99, 100 * done / max(total, 1)), done))
     try:
-        with closing(Graph(snapshot, watch)) as graph:
+        with closing(Graph(snapshot, watch, finds_lost_blobs)) as graph:
             graph.build(registries(snapshot))
             if graph.objects and not graph.reachable:
                 raise Nothing('the root object is missing, so no object is reachable')

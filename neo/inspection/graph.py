@@ -43,11 +43,13 @@ Watcher = Callable[[str, int], None]    # called with the step, and the objects 
 
 
 class Graph(Marks):
-    """Call `build` first, and `close` in the end."""
+    """Call `build` first, and `close` in the end.  `lost_blobs` needs `finds_lost_blobs`, which
+    loads many small records in spite of the index."""
 
-    def __init__(self, snapshot: Snapshot, watch: Watcher) -> None:
+    def __init__(self, snapshot: Snapshot, watch: Watcher, finds_lost_blobs: bool = False) -> None:
         super().__init__()
         self._snapshot, self._watch = snapshot, watch
+        self._finds_lost_blobs = finds_lost_blobs
         self._log = TemporaryFile(prefix='neo-inspect-')    # an oid, then its parent, and so on
         self._parents = {ROOT: ROOT}    # the part of the log that has been looked up
         self._unreadable: set[int] = set()
@@ -123,7 +125,7 @@ class Graph(Marks):
             for oid, tid, size, targets in older:       # applications read these revisions
                 changes[oid - base] = Entry(tid, LIVE, size, targets) if size else None
             live = block.changed(changes)
-            if is_trusted:
+            if is_trusted and self._finds_lost_blobs:
                 index.describe_again(base, _possible_lost_blobs(live))
             self.find_block(base, live)
             self._count(len(live))
@@ -215,6 +217,7 @@ class Graph(Marks):
 
     def lost_blobs(self) -> list[int]:
         """Return the reachable blobs whose current revision has no file."""
+        assert self._finds_lost_blobs
         return sorted(filter(self.is_reached, self._lost_blobs))
 
     def referrers(self, oid: int) -> Iterator[int]:
