@@ -116,7 +116,7 @@ def _id(text: str, kind: Kind) -> int | None:
 def _is_remark(rest: str, digits: str, kind: Kind) -> bool:
     """Return whether `rest`, which follows the `digits` of an id, leaves its meaning alone.  A time
     or a class does, as in ZODB's messages."""
-    is_separate = re.match(r'''['"]?(?:$|[\s,;:()\]>]|\.(?:$|\s))''', rest)
+    is_separate = re.match(r'''['"]?(?:$|[\s,;:()\]>}`?|]|\.(?:$|\s))''', rest)
     is_arithmetic = re.match(r'\s*[-+]\s*\d', rest)
     has_more_digits = len(digits) < 16 and re.match(r'(?i)(?:[ ,;:]|, )[0-9a-f]+(?:$|[ ,;:])', rest)
     # A ConflictError lists its serials after the oid.

@@ -30,8 +30,9 @@ from .pruning import prune
 from .snapshot import Snapshot
 
 LOGGED_AT_ONCE = 1 << 15        # oids
-# Bytes from which the scan saves memory, at the cost of time.  Smaller records take up to 40 MB.
-VERY_LARGE = 4 << 20
+# Bytes from which the scan saves memory, at the cost of time.  A smaller record takes about as
+# much memory as in the application.
+VERY_LARGE = 32 << 20
 MAPPING_ATTRIBUTES = b'data', b'_container'         # what `check_root` looks for
 # The sizes of a blob's pickle, as the versions of ZODB write it, and as zodb-pgjsonb does.
 BLOB_PICKLE_SIZES = frozenset([*range(18, 27), 33])
@@ -265,7 +266,7 @@ class Graph(Marks):
 
 
 def _possible_lost_blobs(block: Block) -> dict[int, int]:
-    """Return slots with their tids.  The index knows no classes, but few other records have exactly
+    """Return slots with their tids.  The index knows no classes, but most records do not have
     the size of a blob without a file."""
     has_size = map(BLOB_PICKLE_SIZES.__contains__, block.sizes)
     return dict(compress(zip(block.slots, block.tids), has_size))

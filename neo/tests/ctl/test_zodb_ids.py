@@ -71,6 +71,8 @@ def test_a_remark_may_follow() -> None:
     conflict = str(ConflictError(oid=p64(0x2a), serials=(p64(TID), p64(TID - 1))))
     for text in conflict.partition('(')[2], '0x2a (Folder)', '0x2a.', '0x2a     120 B  a.B':
         assert oid(text) == 0x2a, text
+    for mark in '`}?|':
+        assert oid('0x2a' + mark) == 0x2a
     assert exact_tid('%#018x 214 objects' % TID) == TID
 
 
