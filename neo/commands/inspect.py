@@ -35,6 +35,7 @@ PART_OF_TREE = ('Do not replace a missing part of a BTree: an empty one hides ot
                 ' "Rebuild a BTree" in docs/investigate.md.')
 TREES = 'For that script, set %s.'
 MISSING = 'See "Replace a missing object" in docs/investigate.md.'
+ADD_PATH = 'To see what refers to it, and how to repair that, add --path.'
 LOST_BLOBS = ('A blob without a file raises NoBlobFile. See "Replace a lost file" in'
               ' docs/investigate.md.')
 
@@ -75,6 +76,8 @@ class Inspect(Query):
                 if self.path:
                     with _graph(snapshot, line) as (graph, paths):
                         _add_paths(found, graph, paths, self.oid, self.limit or LINES)
+                elif not found['exists']:
+                    found['notes'].append(ADD_PATH)
             snapshot.check()
         if self.dangling:
             return Result(found, _dangling_lines(found), int(_has_faults(found)))

@@ -17,7 +17,6 @@ from ZODB.serialize import referencesf
 from ZODB.utils import p64, u64
 
 from ...client.exception import NEOStorageError
-from ...client.packing.index import Index
 from ...inspection.graph import Graph
 from ...inspection.paths import registries
 from ...inspection.snapshot import Snapshot
@@ -275,18 +274,21 @@ def test_a_snapshot_ignores_later_commits_and_notices_a_pack(site: Site) -> None
         snapshot.check()
 
 
-def test_only_the_search_for_lost_blobs_loads_indexed_records(
-        site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_the_search_for_lost_blobs_loads_indexed_records(site: Site) -> None:
+    class Counting(Graph):
+        loaded = 0
+
+        def _describe(self, records: list[Any]) -> list[Any]:
+            self.loaded += len(records)
+            return super()._describe(records)
     site.root['trees'] = [IOBTree() for _ in range(5)]      # each has the size of a lost blob
     site.commit()
     assert site.ctl('pack', '-y').returncode == 0
-    loaded: list[int] = []
-    monkeypatch.setattr(Index, 'describe_again', lambda index, base, tids: loaded.extend(tids))
     snapshot = Snapshot(site.cluster.client().internals, False)
     for finds_lost_blobs, expected in (False, 0), (True, 5):
-        with closing(Graph(snapshot, lambda *_: None, finds_lost_blobs)) as graph:
+        with closing(Counting(snapshot, lambda *_: None, finds_lost_blobs)) as graph:
             graph.build({})
-            assert graph.is_from_index and len(loaded) == expected
+            assert graph.is_from_index and graph.loaded == expected
 
 
 def test_a_snapshot_notices_a_truncation(site: Site) -> None:

@@ -18,7 +18,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
 from ZODB.utils import u64
 
-from ...commands.inspect import MISSING
+from ...commands.inspect import ADD_PATH, MISSING
 from ..advice import advised
 from ..commands import run_command
 from ..daemons import Cluster
@@ -38,11 +38,15 @@ class Console(code.InteractiveConsole):
 def paste(cluster: Cluster, script: str, oid: bytes, **names: Any) -> None:
     """Type a script of the manual into a new console."""
     with closing(ZODB.DB(cluster.client())) as db:
-        connection = db.open(transaction.TransactionManager())
-        console = Console({'connection': connection, 'oid': u64(oid), **names})
-        for line in files('investigate.md')[script].splitlines():
-            is_incomplete = console.push(line)
-        assert not is_incomplete
+        paste_beside(db.open(transaction.TransactionManager()), script, oid, **names)
+
+
+def paste_beside(connection: Any, script: str, oid: bytes, **names: Any) -> None:
+    """The same in a console that has this connection."""
+    console = Console({'connection': connection, 'oid': u64(oid), **names})
+    for line in files('investigate.md')[script].splitlines():
+        is_incomplete = console.push(line)
+    assert not is_incomplete
 
 
 @pytest.fixture
@@ -202,15 +206,20 @@ def test_an_interior_node_is_not_rebuilt(site: Site) -> None:
         paste(site.cluster, 'rebuild a BTree', oid=children_of(tree)[0]._p_oid)
 
 
-def test_a_replacement_can_be_repeated(site: Site) -> None:
-    page = site.root['page'] = Page()
+def test_the_scripts_can_be_mixed_and_repeated_in_one_console(site: Site) -> None:
+    page = Page()
+    tree = site.root['tree'] = OOBTree({'page': page})
     site.commit()
-    site.lose(page)
+    lost = site.lose(page)
     assert site.ask('inspect', '--dangling', status=1)['notes'] == [MISSING]
+    assert site.ask('inspect', lost)['notes'] == [ADD_PATH]
     site.db.storage.pack(time.time() + 1, None, gc=False)      # or an undo would be the cure
     for text in 'first', 'second':
-        paste(site.cluster, 'replace a missing object', page._p_oid, replacement=Page(text=text))
+        paste_beside(site.connection, 'rebuild a BTree', tree._p_oid)
+        paste_beside(site.connection, 'replace a missing object', page._p_oid,
+                     replacement=Page(text=text))
     assert site.ask('inspect', '--dangling')['notes'] == []
+    assert site.ask('inspect', lost, '--path')['path'] == 'tree/page'
     assert b'first' in site.db.storage.load(page._p_oid)[0]
 
 
