@@ -14,6 +14,7 @@ from ..runtime.system.output import protect_streams
 
 # These pass millions of records, which hold no cycles.
 COPYING = 'neobackup', 'neomigrate'
+TOOLS = *COPYING, 'neoctl'
 DAEMONS = 'neomaster', 'neostorage', 'neoadmin'
 YOUNG_OBJECTS = 20_000          # between two garbage collections
 KEPT_HEAP = 4 << 20             # bytes
@@ -37,11 +38,13 @@ def run(command: str) -> int:
     heeded = signal.getsignal(signal.SIGINT) is signal.default_int_handler
     if heeded:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
-    if command in COPYING:
-        gc.set_threshold(0)             # imports leave little garbage
+    if command in TOOLS:
+        gc.disable()                    # imports leave little garbage
     main = import_module('neo.scripts.' + command).main
-    if command in COPYING:
+    if command in TOOLS:
         gc.freeze()                     # neither collections nor the exit look at the modules
+        gc.enable()
+    if command in COPYING:
         gc.set_threshold(YOUNG_OBJECTS)
         bytes(KEPT_HEAP)                # as in neostorage.keep_free_heap
     if heeded:
