@@ -148,10 +148,10 @@ class RestoreJob:
         outcome = 'has the incomplete data' if done.is_incomplete else 'is restored and compared'
         contents = done.state or '%s, up to %s' % (count(done.transactions, 'transaction'),
                                                    tid_text(done.last))
-        print('%s %s%s: %s' % (printable(done.target), outcome,
-                               self.report_losses(source, done.target), contents))
+        exception = self.report_losses(source, done.target)
         if source.blobs.lost and done.is_target_a_cluster:
             self.notify(LIST_LOST_BLOBS)
+        print('%s %s%s: %s' % (printable(done.target), outcome, exception, contents))
 
     def report_losses(self, source: BackupSource, name: str) -> str:
         """List all losses, and return what the last line has to add."""
