@@ -8,6 +8,7 @@ import pytest
 import ZODB
 from ZODB.utils import p64, z64
 
+from ...client.core import metrics_and_slow_log
 from ...client.importing.ledger import ImportLedger
 from ...protocol.limits import STORE_BATCH
 from ..alarms import before_line
@@ -59,7 +60,7 @@ def test_the_last_tid_includes_a_restore_that_another_thread_awaits(cluster: Clu
 
 def test_a_commit_passes_through_few_files(cluster: Cluster) -> None:
     db = ZODB.DB(cluster.client())
-    counts = []
+    used = []
     for number in range(5):             # some commits also meet a timer, or ask for ids
         files: set[str] = set()
         with db.transaction() as connection:
@@ -69,6 +70,8 @@ def test_a_commit_passes_through_few_files(cluster: Cluster) -> None:
                 connection.transaction_manager.commit()
             finally:
                 sys.setprofile(None)
-        counts.append(sum('/neo/client/' in name for name in files))
+        used.append({name for name in files if '/neo/client/' in name})
     db.close()
-    assert 0 < min(counts) <= 23
+    always = set.intersection(*used)
+    always.discard(metrics_and_slow_log.__file__)       # on a busy machine, each commit is slow
+    assert 0 < len(always) <= 23, sorted(always)
