@@ -11,7 +11,7 @@ from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
 from .counts import Counts
 from .records import Past, difference, digest, lacks_what_was_packed, without_pointers
-from .sides import Batch, DamagedSource, MigrationError, reason
+from .sides import Batch, DamagedSource, MigrationError, SourcePacked, reason
 
 # How many transactions `--quick` compares.
 QUICK = 1000
@@ -159,9 +159,8 @@ class Migration:
         facts = self._final_facts()
         facts = facts._replace(packed=max(facts.packed, packed))
         if facts.packed > max(self._facts.packed, self.last):
-            raise MigrationError('%s was packed up to %s during the copy, so %s may lack objects.'
-                                 ' Run the same command again' % (
-                                     source.name, tid_text(facts.packed), destination.name))
+            raise SourcePacked('%s was packed up to %s during the copy, so %s may lack objects'
+                               % (source.name, tid_text(facts.packed), destination.name))
         if self.last:
             self.dropped = [*destination.adopt_settings(facts),
                             *destination.adopt_pack(facts.up_to(self.last))]

@@ -51,6 +51,14 @@ class DamagedSource(MigrationError):
         self.damage = damage
 
 
+class SourcePacked(MigrationError):
+    """A pack has removed what was about to be read.  The source is intact, and its later
+    transactions complete the copy."""
+
+    def __init__(self, event: str) -> None:
+        super().__init__('%s. Run the same command again' % event)
+
+
 def reason(error):
     """Why something failed, in one line."""
     if isinstance(error, OSError) and error.filename:

@@ -8,6 +8,7 @@ import io
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from itertools import takewhile
 
 from ZODB.POSException import POSError, POSKeyError
@@ -18,7 +19,7 @@ from ..cluster.formatting import count
 from ..cluster.ids import tid_text
 from ..copying.migration import Differ, Interrupted, Migration, reading
 from ..copying.records import Past, difference, is_rest_of
-from ..copying.sides import MigrationError
+from ..copying.sides import MigrationError, SourcePacked
 from ..copying.witness import Witness
 
 PAUSE = 0.25            # seconds between two polls of an idle source
@@ -43,6 +44,7 @@ class Following:
         self._is_unsure = False         # how far the last copy got is unknown
         self._anchor = 0                # the last copied transaction that the source still has
         self._is_current = False        # the last round was brief
+        self._has_adopted = False       # the copy has adopted the facts of the source
         self._recent: dict[int, int] = {}       # the objects that were copied last, with their tids
         self._has_sampled = False       # they have stood in for a comparison
         if not self._source.keeps_history:
@@ -65,8 +67,8 @@ class Following:
             began = time.monotonic()
             try:
                 behind = self.catch_up() if has_caught_up else self._retry()
-                if not has_caught_up:
-                    self._finish()      # the long part of that, while applications still run
+                if not self._has_adopted:
+                    self._adopt_facts()
             except Differ:
                 raise
             except Interrupted:
@@ -80,7 +82,7 @@ class Following:
                 self._recent.clear()    # the source may come back from a backup
             else:
                 has_caught_up, said = True, None
-                self._is_current = time.monotonic() - began < BRIEF
+                self._is_current = self._has_adopted and time.monotonic() - began < BRIEF
                 if self._is_current:
                     self._progress.status('following: up to date')
             if not behind:
@@ -99,6 +101,13 @@ class Following:
             self._compare(is_known=True)
         if migration.last and next(self._destination.tids(migration.last), None) != migration.last:
             raise self._changed()
+
+    def _adopt_facts(self) -> None:
+        """Do the long part of `finish` while applications still run.  If the source was packed
+        beyond the copy during this round, a later round completes the copy."""
+        with suppress(SourcePacked):
+            self._finish()
+            self._has_adopted = True
 
     def _retry(self) -> int:
         """Catch up, retrying until an error repeats: after a pack, different data is read."""

@@ -1,0 +1,113 @@
+"""The source commits and packs at a chosen moment of a copy.  That must never look like damage."""
+import io
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+import ZODB
+from persistent.mapping import PersistentMapping
+from ZODB.blob import Blob
+from ZODB.FileStorage import FileStorage
+
+from ...cli.progress import Progress
+from ...client.importing.batcher import BATCH_BYTES
+from ...copy_job.console import Console
+from ...copy_job.job import Job
+from ...copy_job.plan import Plan
+from ...copy_job.report import Report
+from ...copy_job.sources.file import FileSource
+from ...copy_job.sources.uri import open_uri
+from ...copy_job.targets.file import FileTarget
+from ...copying.sides import MigrationError
+from ...migrate import following
+from .jobs import Deaf, give_up
+from .stores import Store
+
+PAGES = 4
+
+
+class Screen(Progress):
+    latest = ''
+
+    def __init__(self, on_update: Callable[[], object]) -> None:
+        super().__init__(io.StringIO())
+        self._on_update = on_update
+
+    def update(self, position: int, transactions: int) -> None:
+        self._on_update()
+
+    def status(self, line: str) -> None:
+        self.latest = line
+
+
+class Site(Deaf):
+    """A site whose files are one batch each, and its operator, who ends --follow as soon as the
+    copy is up to date.  The site replaces its files and packs when the copy has `packs_at` files:
+    for 0, while it is first read."""
+
+    packs_at: int | None = None
+
+    def __init__(self, store: Store, directory: Path) -> None:
+        self.store = store
+        self.copy = str(directory / 'Copy.fs')
+        self.screen = Screen(self._pack_if_due)
+        self.db = ZODB.DB(store.open())
+        store.callback(self.db.close)
+        self.upload(BATCH_BYTES)
+
+    def __call__(self) -> bool:
+        self._pack_if_due()
+        return 'up to date' in self.screen.latest
+
+    def _pack_if_due(self) -> None:
+        if self.packs_at == len(list(Path(self.copy + '.blobs').rglob('*.blob'))):
+            self.packs_at = None
+            self.upload(1)
+            self.db.pack()
+
+    def upload(self, size: int) -> None:
+        for number in range(PAGES):
+            with self.db.transaction() as connection:
+                page = connection.root().setdefault(number, PersistentMapping(file=Blob()))
+                with page['file'].open('w') as file:
+                    file.write(bytes([number]) * size)
+
+    def run(self, packs_at: int | None = None, **wishes: Any) -> Report:
+        self.packs_at = packs_at
+        self.screen.latest = ''
+        plan = Plan(**wishes)
+        console = Console('test', self.screen, self, print, print, give_up, print)
+        if 'path' in self.store.variants:
+            source: Any = FileSource(str(self.store.path), str(self.store.blobs), plan, console)
+        else:
+            source = open_uri(self.store.uri, plan, console)
+        with closing(source):
+            report = Job(plan, source, FileTarget(self.copy, self.copy + '.blobs'), console).run()
+        assert isinstance(report, Report) and self.packs_at is None
+        return report
+
+    def is_copied(self) -> bool:
+        with closing(ZODB.DB(FileStorage(self.copy, blob_dir=self.copy + '.blobs'))) as copy:
+            return files(copy) == files(self.db)
+
+
+def files(db: ZODB.DB) -> dict[int, bytes]:
+    with db.transaction() as connection:
+        return {name: Path(page['file'].committed()).read_bytes()
+                for name, page in connection.root().items()}
+
+
+@pytest.fixture
+def site(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+    monkeypatch.setattr(following, 'QUIET', 0)
+    monkeypatch.setattr(following, 'PAUSE', 0)
+    with Store(kind, tmp_path) as store:
+        yield Site(store, tmp_path)
+
+
+@pytest.mark.parametrize('kind', ['cluster'])
+def test_following_a_cluster_that_packs_beyond_the_first_pass(site: Site) -> None:
+    report = site.run(PAGES, follow=True)
+    assert site.is_copied() and not report.lost_blobs
