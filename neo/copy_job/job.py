@@ -11,7 +11,7 @@ from ..cluster.table.blob_settings import copy_notice
 from ..cluster.table.incomplete import ACCEPT
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
 from ..copying.migration import Differ, Interrupted
-from ..copying.sides import WAY_IN, MigrationError
+from ..copying.sides import WAY_IN, MigrationError, SourcePacked
 from ..copying.without_history import check_has_history
 from ..copying.witness import Misread, Witness
 from ..migrate.following import Following
@@ -178,6 +178,10 @@ class Job:
             way_in = '. ' + WAY_IN if self._source.has_file else ''
             raise Misread('%s, so the source is probably damaged%s. Do not use this copy: begin'
                           ' again with %s' % (error, way_in, side.replacement)) from error
+        except SourcePacked as error:
+            if self._is_migration and self._target.may_follow and not self._plan.follow:
+                raise MigrationError('%s, with --follow' % error) from error
+            raise
         except Differ as error:
             if not (self._is_migration and self._target.is_cluster):
                 raise

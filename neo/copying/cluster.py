@@ -68,6 +68,9 @@ class NEOSide(StorageSide):
             if blob.sha256 is not None:
                 self.retry(blob.open).close()
 
+    def has_revision(self, oid: int, tid: int) -> bool:
+        return not self.retry(self.cluster.reads.is_packed_away, oid, tid)
+
     def facts(self) -> Facts:
         return self.retry(self._facts.read)
 

@@ -3,6 +3,7 @@ from collections import deque, namedtuple
 from contextlib import contextmanager
 from itertools import chain, islice
 
+from ..cli.progress import Progress
 from ..client.importing.batcher import BATCH_TRANSACTIONS
 from ..client.importing.imports import batches
 from ..cluster.ids import moment, tid_at, tid_text
@@ -11,7 +12,7 @@ from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
 from .counts import Counts
 from .records import Past, difference, digest, lacks_what_was_packed, without_pointers
-from .sides import Batch, DamagedSource, MigrationError, SourcePacked, reason
+from .sides import Batch, DamagedSource, Highest, MigrationError, SourcePacked, reason
 
 # How many transactions `--quick` compares.
 QUICK = 1000
@@ -57,12 +58,24 @@ def survey(source, progress, now, future=False):
     """Look at all there is, and refuse what can't be copied, before anything is changed; `now` is
     what the clock says, in seconds since 1970.  Gives a warning, or None: transactions may be ahead
     of the clock up to a year, or in any `future` if that is said; and so with oids."""
-    progress.start('reading', 0, source.size, source.in_bytes)
     with reading(source):
-        highest = source.survey(progress.update)
+        highest = _survey_one_file(source, progress)
     progress.clear()
     source.rewind()
     return None if highest is None else check_ids(source.name, highest, now, future)
+
+
+def _survey_one_file(source, progress: Progress) -> Highest | None:
+    """Begin again after an error if a pack has replaced the file: the blob directory, for example,
+    then lacks the files of the old revisions."""
+    while True:
+        inode = source.inode()
+        progress.start('reading', 0, source.size, source.in_bytes)
+        try:
+            return source.survey(progress.update)
+        except MigrationError:
+            if source.inode() == inode:
+                raise
 
 
 def check_ids(name, highest, now, future):

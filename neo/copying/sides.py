@@ -8,17 +8,19 @@ import os
 import re
 import shutil
 from collections import namedtuple
+from collections.abc import Callable
 from errno import ENOSPC
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import takewhile
+from typing import BinaryIO
 
 from ZODB.Connection import TransactionMetaData
 from ZODB.interfaces import IBlobStorageRestoreable, IStorageRestoreable
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
-from ..client.blobs.detection import blob_files_of, is_blob, may_hide_blobs
-from ..client.blobs.imports import blobs_of
+from ..client.blobs.detection import NO_FILE, blob_files_of, is_blob, may_hide_blobs
+from ..client.blobs.imports import ForeignBlob, blobs_of
 from ..client.importing.other_storages import records_of, transactions_of
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
@@ -29,6 +31,7 @@ from .filestorage_limits import fitted, is_file, may_be_file
 from .marks import has_placeholders
 from .missing_blobs import MissingFiles
 from .records import PACKED, Revision, extension_of, past_of
+from .revision_lookups import FileLookup, Lookup, lookup_in
 
 # Transactions that are written together, where the source is after them, and their checksum.
 Batch = namedtuple('Batch', 'transactions position digest', defaults=(None,))
@@ -147,6 +150,10 @@ class Side:
     def sync(self):
         """What has been committed by now is read from here on."""
 
+    def inode(self) -> int:
+        """Return a number that changes when a pack replaces its file; 0 without a file."""
+        return os.stat(self.file).st_ino if self.file else 0
+
     def rewind(self, position: int = 0) -> None:
         """Count the progress of the next reading from here."""
         self.position = position
@@ -184,8 +191,37 @@ class Side:
             revisions[oid] = Revision(oid, record.data, record.data_txn and u64(record.data_txn))
         blobs = [record for record in records if is_blob(
             record, self.blob_lookup, self.asks_for_all or record.oid in self.listed_oids)]
-        return past_of(transaction, list(revisions.values()),
-                       blobs_of(self.files, blobs, self._lost_blob, self.may_lack_objects))
+        found = blobs_of(self.files, blobs, self._missing_blob, self.may_lack_objects)
+        for oid, blob in found.items():
+            self.watch_blob(blob, oid, tid)
+        return past_of(transaction, list(revisions.values()), found)
+
+    def watch_blob(self, blob: ForeignBlob, oid: int, tid: int) -> None:
+        """Have the blob raise SourcePacked if a pack removes its file before it is read."""
+        blob.open = partial(self._open_blob, blob.open, oid, tid)
+
+    def _open_blob(self, open_file: Callable[[], BinaryIO], oid: int, tid: int) -> BinaryIO:
+        try:
+            return open_file()
+        except (*NO_FILE, FileNotFoundError):
+            self.check_kept(oid, tid)
+            raise
+
+    def check_kept(self, oid: int, tid: int) -> None:
+        """Raise SourcePacked if this revision, whose file was not found, no longer exists."""
+        if not self.has_revision(oid, tid):
+            event = 'was packed' if self.keeps_history else 'has changed'
+            raise SourcePacked('%s %s during the copy, and no longer has the revision %#018x of'
+                               ' blob %#x' % (self.name, event, tid, oid))
+
+    def has_revision(self, oid: int, tid: int) -> bool:
+        """Return whether it has this revision now, whatever an open iterator still sees."""
+        return self._revisions.has(oid, tid)
+
+    @cached_property
+    def _revisions(self) -> Lookup:
+        assert self.file is not None
+        return FileLookup(self.file)
 
     def verify_objects(self, past):
         """Read the blobs of this transaction that a comparison knows only by their names."""
@@ -203,6 +239,10 @@ class Side:
         if missing.number and not self.may_lack_files:
             raise MigrationError('%s has %s. Nothing was copied. Check --blob-dir; if the files are'
                                  ' lost, use --lost-blobs' % (self.name, missing))
+
+    def _missing_blob(self, oid: int, tid: int) -> None:
+        self.check_kept(oid, tid)
+        self._lost_blob(oid, tid)
 
     def _lost_blob(self, oid, tid):
         if not self.may_lack_files:
@@ -222,7 +262,14 @@ class StorageSide(Side):
         self.shortened = {}     # tid: what of that transaction it has no room for, in words
         self._is_file = is_file(storage)
 
+    @cached_property
+    def _revisions(self) -> Lookup:
+        # A FileStorage that is open for reading keeps the file that a pack has replaced.
+        return FileLookup(self.file) if self.file else lookup_in(self.storage)
+
     def close(self):
+        if '_revisions' in vars(self):
+            self._revisions.close()
         self.storage.close()
 
     def sync(self):
@@ -336,6 +383,18 @@ class StorageSide(Side):
         tid = p64(past.tid)
         transaction = TransactionMetaData(past.user, past.description, past.extension)
         self.storage.tpc_begin(transaction, tid, past.status)
+        try:
+            paths = self._store(records, tid, transaction)
+        except SourcePacked:            # the copy may be resumed through this storage
+            self.storage.tpc_abort(transaction)
+            raise
+        self.storage.tpc_vote(transaction)
+        self.storage.tpc_finish(transaction)
+        for path in filter(os.path.exists, paths):      # RelStorage does not take them
+            os.remove(path)
+
+    def _store(self, records, tid, transaction):
+        """Store the records of `restore`, and return the paths of their temporary files."""
         paths = []
         for oid, data, data_tid, blob in records:
             data_tid = None if data_tid is None else p64(data_tid)
@@ -348,10 +407,7 @@ class StorageSide(Side):
                 if self._is_file and hasattr(self.storage, 'fshelper'):
                     makedirs_as_owner(self.storage.fshelper.getPathForOID(p64(oid)))
                 self.storage.restoreBlob(p64(oid), tid, data, path, data_tid, transaction)
-        self.storage.tpc_vote(transaction)
-        self.storage.tpc_finish(transaction)
-        for path in filter(os.path.exists, paths):      # RelStorage does not take them
-            os.remove(path)
+        return paths
 
     def _copy_of(self, blob):
         """The path of a file, which the storage takes away."""

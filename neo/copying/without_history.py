@@ -13,7 +13,7 @@ from .latest import Latest
 from .marks import has_placeholders, marked, point_of
 from .migration import Differ, Interrupted, Migration, reading
 from .records import PACKED, Past, Revision, difference, past_of
-from .sides import Side
+from .sides import Side, SourcePacked
 
 RESTARTS = 5                    # after errors that a pack of the source has caused
 # Returns the objects whose latest revision is in the transaction with this tid.
@@ -196,8 +196,9 @@ class StateCopy(Migration):
                 return step()
             except (Differ, Interrupted):
                 raise
-            except Exception:
-                if restarts == RESTARTS or not self.source.history.was_packed():
+            except Exception as error:
+                is_of_pack = isinstance(error, SourcePacked) or self.source.history.was_packed()
+                if restarts == RESTARTS or not is_of_pack:
                     raise
 
     def description(self) -> str:

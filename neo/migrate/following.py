@@ -9,7 +9,9 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from itertools import takewhile
+from typing import TypeVar
 
 from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
@@ -29,6 +31,20 @@ RECENT = 32             # objects that show whether a source without history has
 MANY = 1000             # transactions from which progress is shown
 # Possibly transient: a server restarts, or a pack has just removed a file.
 FAILURES = MigrationError, POSError, OSError
+
+T = TypeVar('T')
+
+
+def _despite_packs(step: Callable[[], T]) -> T:
+    """Repeat the step, without a warning, for as long as each attempt meets another removal."""
+    seen = set()
+    while True:
+        try:
+            return step()
+        except SourcePacked as error:
+            if str(error) in seen:
+                raise
+            seen.add(str(error))
 
 
 class Following:
@@ -61,12 +77,12 @@ class Following:
         """Copy until asked to stop, then once more.  Raises Interrupted if it has not caught up
         yet."""
         migration, stop = self._migration, self._migration.stop
-        self.begin()
+        _despite_packs(self.begin)
         has_caught_up, said = False, None
         while not stop():
             began = time.monotonic()
             try:
-                behind = self.catch_up() if has_caught_up else self._retry()
+                behind = _despite_packs(self.catch_up) if has_caught_up else self._retry()
                 if not self._has_adopted:
                     self._adopt_facts()
             except Differ:
@@ -98,7 +114,7 @@ class Following:
                                  ' transactions. Stop all applications, then run the same command'
                                  ' again' % (self._source.name, self._destination.name))
         if self._has_sampled:
-            self._compare(is_known=True)
+            _despite_packs(partial(self._compare, is_known=True))
         if migration.last and next(self._destination.tids(migration.last), None) != migration.last:
             raise self._changed()
 

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, BinaryIO
 
-from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from ..client.blobs.detection import NO_FILE
@@ -42,7 +41,7 @@ class SideHistory(History):
 
     def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
         self._side.sync()
-        self._inode, highest = self._current_inode(), Highest(self.name)
+        self._inode, highest = self._side.inode(), Highest(self.name)
         for past in self._side.transactions(after and after + 1):
             highest.begin(past.tid)
             highest.describe(past.user, past.description, past.extension)
@@ -72,12 +71,15 @@ class SideHistory(History):
             raise MigrationError('object %#x is a blob, but %s does not support blobs'
                                  % (oid, self.name))
         try:
-            return ForeignBlob(partial(self._files.openCommittedBlobFile, p64(oid), p64(tid)))
-        except NO_FILE:
-            if self.was_packed():
-                raise POSKeyError(p64(oid))
+            blob = ForeignBlob(partial(self._files.openCommittedBlobFile, p64(oid), p64(tid)))
+        except (*NO_FILE, FileNotFoundError):
+            # An unchanged file is not asked: if it is damaged, only its index leads to the record.
+            if self.was_packed() or not self._side.file:
+                self._side.check_kept(oid, tid)
             self._side._lost_blob(oid, tid)
             return None
+        self._side.watch_blob(blob, oid, tid)
+        return blob
 
     def is_overtaken(self, after: int, last: int, lacks: bool) -> bool:
         # Each pass has read a consistent file or snapshot.  But an encrypted blob whose file a pack
@@ -85,7 +87,4 @@ class SideHistory(History):
         return lacks or self._side.blob_lookup is not None and self.was_packed()
 
     def was_packed(self) -> bool:
-        return self._inode != self._current_inode()
-
-    def _current_inode(self) -> int:
-        return os.stat(self._side.file).st_ino if self._side.file else 0
+        return self._inode != self._side.inode()

@@ -70,6 +70,7 @@ class Store(ExitStack):
         package, text = {
             'file': self._file, 'zeo': self._zeo, 'postgresql': self._postgresql,
             'mariadb': self._mariadb, 'pgjsonb': self._pgjsonb, 'cluster': self._cluster,
+            'sqlite': self._sqlite,
         }[self.server]()
         if 'zlib' in self.variants:
             # zodb-pgjsonb decodes each record, so it cannot store a compressed one.
@@ -102,6 +103,9 @@ class Store(ExitStack):
         self.uri = 'postgres://bench:x@127.0.0.1:%d/%s?blob_dir=%s' % (
             postgresql().port, self._name, self.blobs)
         return self._relstorage(section('postgresql', 'dsn ' + self._dsn(self._name)))
+
+    def _sqlite(self) -> tuple[str, str]:
+        return self._relstorage(section('sqlite3', 'data-dir %s/sql' % self.directory))
 
     def _mariadb(self) -> tuple[str, str]:
         server = databases.server(OLD_MYSQL)

@@ -15,7 +15,7 @@ from ...cli.progress import Progress
 from ...client.importing.batcher import BATCH_BYTES
 from ...copy_job.console import Console
 from ...copy_job.job import Job
-from ...copy_job.plan import Plan
+from ...copy_job.plan import Plan, Verification
 from ...copy_job.report import Report
 from ...copy_job.sources.file import FileSource
 from ...copy_job.sources.uri import open_uri
@@ -71,6 +71,8 @@ class Site(Deaf):
         for number in range(PAGES):
             with self.db.transaction() as connection:
                 page = connection.root().setdefault(number, PersistentMapping(file=Blob()))
+                if number % 2:          # the previous one becomes garbage
+                    page['file'] = Blob()
                 with page['file'].open('w') as file:
                     file.write(bytes([number]) * size)
 
@@ -99,6 +101,10 @@ def files(db: ZODB.DB) -> dict[int, bytes]:
                 for name, page in connection.root().items()}
 
 
+def released(*kinds: str) -> list[Any]:
+    return [pytest.param(kind, marks=pytest.mark.release) for kind in kinds]
+
+
 @pytest.fixture
 def site(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
     monkeypatch.setattr(following, 'QUIET', 0)
@@ -111,3 +117,45 @@ def site(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
 def test_following_a_cluster_that_packs_beyond_the_first_pass(site: Site) -> None:
     report = site.run(PAGES, follow=True)
     assert site.is_copied() and not report.lost_blobs
+
+
+# One kind for each way of asking whether a revision still exists.
+WITH_FILES = ['file-path', 'zeo', *released('file', 'sqlite-shared', 'postgresql-free-shared-zlib')]
+KINDS = [*WITH_FILES, *released('zeo-shared', 'cluster')]
+
+
+@pytest.mark.parametrize('kind', KINDS)
+@pytest.mark.parametrize('wishes', [
+    {'history': False},
+    # Without checksums, the destination is the first to read a file.
+    {'history': False, 'lost_blobs': True, 'verification': Verification.NONE},
+    {'follow': True, 'lost_blobs': True},
+], ids=['state', 'unchecked', 'follow'])
+def test_the_copy_continues(site: Site, wishes: dict[str, Any]) -> None:
+    report = site.run(1, **wishes)
+    assert site.is_copied() and not report.lost_blobs
+
+
+@pytest.mark.parametrize('kind', KINDS)
+def test_a_plain_copy_names_the_pack(site: Site) -> None:
+    with pytest.raises(MigrationError, match='during the copy.*the same command again$'):
+        site.run(1)
+    site.run(follow=True)
+    assert site.is_copied()
+
+
+@pytest.mark.parametrize('kind', ['file-path', 'file'])
+def test_a_pack_during_the_survey(site: Site) -> None:
+    site.run(0)
+    assert site.is_copied()
+
+
+@pytest.mark.parametrize('kind', WITH_FILES)
+@pytest.mark.parametrize('history', [False, True])
+def test_a_lost_file_is_still_reported(site: Site, history: bool) -> None:
+    site.upload(1)
+    site.db.pack()
+    max(site.store.blobs.rglob('*.blob'), key=lambda path: path.name).unlink()
+    with pytest.raises(MigrationError, match='use --lost-blobs'):
+        site.run(history=history)
+    assert len(site.run(history=history, lost_blobs=True).lost_blobs) == 1
