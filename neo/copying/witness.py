@@ -52,6 +52,7 @@ class Witness:
         self._before = 0                # the tid below which the running check reads
         self._seen = OidSet()
         self._waiting = OidSet()        # seen or changed, and not compared yet
+        self._loose = OidSet()          # found through a revision of another time: maybe garbage
         self._compared = 0
         self._unchecked = Counter[Unchecked]()
         self._changed = OidSet()        # until a later check has compared them
@@ -131,14 +132,29 @@ class Witness:
         if isinstance(served, Served):
             self._compare(oid, served)
             if served.serial > self._since:
-                self._follow(served.data)
+                self._follow(served.data, is_firm=served.is_current)
+        elif served is Unchecked.ABSENT and self._may_be_collected(oid):
+            self._changed.update([oid])
+            self._seen.discard(oid)     # a current revision may yet refer to it
         elif served is Unchecked.CHANGED:
             self._changed.update([oid])
             present = self._served(oid, MAX_TID)    # it still leads to most of the others
             if isinstance(present, Served):
-                self._follow(present.data)
+                self._follow(present.data, is_firm=False)
         elif oid != ROOT or served is not Unchecked.ABSENT:
             self._unchecked[served] += 1
+
+    def _may_be_collected(self, oid: int) -> bool:
+        """Return whether a pack explains that the source lacks this object."""
+        if oid in self._loose:
+            self._loose.discard(oid)
+            return True
+        if not self._since and self._source.last_tid() < self._before:
+            return False                # it is still reachable from the root
+        try:
+            return self._target.load_before(oid, self._before) is not None
+        except POSKeyError:
+            return False
 
     def _served(self, oid: int, before: int) -> Served | Unchecked:
         try:
@@ -175,7 +191,7 @@ class Witness:
         raise Misread('%s serves object %#x with the revision %#018x, but %s %s' % (
             self._source_name, oid, served.serial, self._target_name, how))
 
-    def _follow(self, data: bytes) -> None:
+    def _follow(self, data: bytes, is_firm: bool) -> None:
         try:
             references = persistent_ids(_plain(data))
             oids = [_oid_of(it) for it in references if type(it) is not list]
@@ -183,6 +199,8 @@ class Witness:
             self._unchecked[Unchecked.UNREADABLE] += 1
             return
         self._unchecked[Unchecked.WEAK] += len(references) - len(oids)
+        if not is_firm:
+            self._loose.update(oid for oid in oids if oid not in self._seen)
         self._refer_to(oids)
 
     def _refer_to(self, oids: list[int]) -> None:

@@ -169,6 +169,39 @@ def test_an_increment_finds_a_new_object_that_is_missing(pair: Pair, source: Rea
             witness.check(pair.last)
 
 
+def remove_page_and_pack(pair: Pair, name: str = 'page') -> None:
+    with pair.db.transaction() as connection:
+        del connection.root()['folder'][name]
+    pair.db.pack()
+
+
+def test_a_copied_object_that_is_collected_is_no_dangling_reference(pair: Pair,
+                                                                    source: Reader) -> None:
+    pair.transfer()
+    (witness := pair.witness(source)).check(pair.last)
+    pair.edit()
+    for past in pair.transfer():
+        witness.note(past)
+    remove_page_and_pack(pair)
+    witness.check(pair.last)
+    assert witness.unchecked() == ['1 object that the source has since changed or packed']
+
+
+def test_a_later_object_that_is_collected_is_no_dangling_reference(pair: Pair) -> None:
+    """The walk finds it in the present revision of the folder, and the copy never had it."""
+    class Packing(Reader):
+        def load_before(self, oid: int, before: int) -> Any:
+            if p64(oid) == new and before == pair.last + 1:
+                remove_page_and_pack(pair, 'new')
+            return super().load_before(oid, before)
+
+    pair.transfer()
+    new = pair.edit('new')
+    pair.db.pack()
+    (witness := pair.witness(Packing(pair.db.storage))).check(pair.last)
+    assert witness.unchecked() == ['2 objects that the source has since changed or packed']
+
+
 def test_an_increment_reads_only_what_has_changed(pair: Pair) -> None:
     for number in range(20):
         pair.edit(str(number))
