@@ -14,8 +14,8 @@ from ..disk import makedirs_as_owner, open_as_owner, precreate_as_owner
 from .marks import has_placeholders
 from .missing_blobs import Mentions, MissingFiles
 from .records import Revision
-from .sides import (NO_BLOB_DIR, DamagedSource, Highest, MigrationError, Side, StorageSide,
-                    not_in_order)
+from .sides import (NO_BLOB_DIR, DamagedSource, Highest, MigrationError, Side, SourcePacked,
+                    StorageSide, not_in_order)
 
 _OID = struct.Struct('>Q26xQ')          # of the header of a record: its oid, the length of its data
 _POINTER = 8                            # what stands there if it has no data
@@ -142,6 +142,7 @@ class FileSide(Side):
         """Transactions from this tid on; `position` is where each ends."""
         transactions = FileIterator(self.name)
         self.size, places = transactions._file_size, self._places
+        inode = os.fstat(transactions._file.fileno()).st_ino
         place, length = places.get(start, (_FIRST, 0))
         # The tid alone is in each of its records, too.
         if os.pread(transactions._file.fileno(), 16, place) != p64(start) + p64(length):
@@ -162,6 +163,8 @@ class FileSide(Side):
         finally:
             transactions.close()
         if place < self.size and not self._unfinished(place):
+            if self.inode() != inode:   # the place means nothing in the new file
+                raise SourcePacked('%s was packed during the copy' % self.name)
             raise self._damaged(place)
         self.position = self.size
 

@@ -25,7 +25,7 @@ from ...copying.cluster import NEOSide
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Differ, Interrupted, Migration
 from ...copying.records import Past
-from ...copying.sides import Batch, MigrationError, StorageSide
+from ...copying.sides import Batch, MigrationError, SourcePacked, StorageSide
 from ...migrate.following import RECENT, Following
 from ...migrate.uris import URISide
 from ..daemons import Cluster, wait_for
@@ -213,6 +213,22 @@ def test_a_transaction_that_ends_while_the_file_is_read_is_no_damage(site: Site)
     next(tids)
     storage.tpc_finish(transaction)
     assert not list(tids) and len(list(source.tids())) == 2
+
+
+def test_the_end_of_a_file_is_not_sought_in_its_packed_successor(site: Site) -> None:
+    storage, transaction = site.db.storage, TransactionMetaData()
+    data, serial = load_current(storage, z64)
+    storage.tpc_begin(transaction)
+    storage.store(z64, serial, data, '', transaction)
+    storage.tpc_vote(transaction)
+    tids = FileSide(site.path).tids()
+    next(tids)
+    storage.tpc_abort(transaction)
+    with site.db.transaction('x' * 1000) as connection:
+        connection.root()['page'] = 1
+    site.db.pack()
+    with pytest.raises(SourcePacked):
+        list(tids)
 
 
 def test_what_a_pack_moves_is_not_taken_for_a_transaction(site: Site) -> None:
