@@ -171,7 +171,7 @@ class ClusterHistory(History):
         return bool(state.whole_from > last and (lacks or state.pruned > after))
 
     def was_packed(self) -> bool:
-        return bool(self._state().packed > self._indexed.last)
+        return bool(self._state().whole_from > self._indexed.last)
 
 
 class StateRestore(StateCopy):

@@ -22,6 +22,7 @@ from ...copy_job.sources.uri import open_uri
 from ...copy_job.targets.file import FileTarget
 from ...copying.sides import MigrationError
 from ...migrate import following
+from ..buckets import use_bucket
 from .jobs import Deaf, give_up
 from .stores import Store
 
@@ -48,6 +49,7 @@ class Site(Deaf):
     for 0, while it is first read."""
 
     packs_at: int | None = None
+    is_busy = True                      # otherwise it only packs
 
     def __init__(self, store: Store, directory: Path) -> None:
         self.store = store
@@ -64,7 +66,8 @@ class Site(Deaf):
     def _pack_if_due(self) -> None:
         if self.packs_at == len(list(Path(self.copy + '.blobs').rglob('*.blob'))):
             self.packs_at = None
-            self.upload(1)
+            if self.is_busy:
+                self.upload(1)
             self.db.pack()
 
     def upload(self, size: int) -> None:
@@ -141,6 +144,16 @@ def test_a_plain_copy_names_the_pack(site: Site) -> None:
     with pytest.raises(MigrationError, match='during the copy.*the same command again$'):
         site.run(1)
     site.run(follow=True)
+    assert site.is_copied()
+
+
+@pytest.mark.parametrize('kind', released('cluster'))
+def test_an_idle_cluster_collects_a_blob_of_its_bucket(site: Site) -> None:
+    use_bucket(site.store.cluster)
+    for _ in range(2):
+        site.upload(BATCH_BYTES)
+    site.is_busy = False
+    site.run(1, history=False)
     assert site.is_copied()
 
 
