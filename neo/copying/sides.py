@@ -192,6 +192,11 @@ class Side:
         blobs = [record for record in records if is_blob(
             record, self.blob_lookup, self.asks_for_all or record.oid in self.listed_oids)]
         found = blobs_of(self.files, blobs, self._missing_blob, self.may_lack_objects)
+        if self.listed_oids and self._hidden_files is None:
+            # Only its file shows that an encrypted record is a blob, and a pack may have taken it.
+            for record in records:
+                if record.oid in self.listed_oids and record.data and u64(record.oid) not in found:
+                    self.check_kept(u64(record.oid), tid)
         for oid, blob in found.items():
             self.watch_blob(blob, oid, tid)
         return past_of(transaction, list(revisions.values()), found)

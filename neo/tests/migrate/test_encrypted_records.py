@@ -8,6 +8,8 @@ from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
 
+from ...copying.filestorage import FileSide
+from ...copying.sides import SourcePacked
 from ..commands import run_command
 from ..daemons import Cluster
 
@@ -43,6 +45,16 @@ def fill(storage):
             file.write(b'second')
         with db.transaction() as connection:
             db.undo(db.undoLog()[0]['id'], connection.transaction_manager.get())
+
+
+def test_a_record_whose_file_a_pack_has_removed_is_not_copied_without_it():
+    fill(Encrypting(file_storage('old')))
+    transactions = FileSide('old.fs', 'old').transactions()
+    next(transactions)
+    with closing(ZODB.DB(Encrypting(file_storage('old')))) as db:
+        db.pack()
+    with pytest.raises(SourcePacked):
+        next(transactions)
 
 
 def content(storage):
