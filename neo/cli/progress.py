@@ -5,7 +5,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TextIO
+from typing import NamedTuple, TextIO
 
 from ..cluster.formatting import duration
 
@@ -91,18 +91,69 @@ class Line:
             self._stream.flush()
 
 
-class Progress(Line):
-    """Shows how far a copy is, in bytes or in transactions, with its speed and the time left."""
-    first_status_after = 0.0
+class Blobs(NamedTuple):
+    """Bytes of blobs, which the position of a step does not count."""
+    done: int = 0
+    total: int | None = 0       # None if it is unknown
 
-    def start(self, doing: str, position: int, size: int | None, in_bytes: bool) -> None:
+
+NO_BLOBS = Blobs()
+UNKNOWN_BLOBS = Blobs(total=None)
+
+
+class Amount(NamedTuple):
+    """A step has gone from `start` to `done`."""
+    start: int
+    done: int
+    total: int | None
+
+    def share(self) -> float | None:
+        """Return the part that is done, or None if the total is unknown or was too low."""
+        if not self.total or self.done > self.total:
+            return None
+        return self.done / self.total
+
+    def speed(self, elapsed: float) -> float:
+        return max(0, self.done - self.start) / elapsed if elapsed else 0
+
+    def in_megabytes(self) -> str:
+        if self.total and self.share() is not None:
+            return '%.1f of %.1f MB' % (self.done / MB, self.total / MB)
+        return '%.1f MB' % (self.done / MB)
+
+    def in_transactions(self) -> str:
+        if self.total and self.share() is not None:
+            return '%d of %d transactions' % (self.done, self.total)
+        return '%d transactions' % self.done
+
+    def plus(self, other: 'Amount') -> 'Amount':
+        total = None
+        if self.total is not None and other.total is not None and other.done <= other.total:
+            total = self.total + other.total
+        return Amount(self.start + other.start, self.done + other.done, total)
+
+
+class Progress(Line):
+    """Shows how far a copy is, in bytes or in transactions, with its speed and the time left.  A
+    percentage and the time left need all totals, that of the blobs included."""
+    first_status_after = 0.0
+    _blob_bytes = 0
+
+    def start(self, doing: str, position: int, size: int | None, in_bytes: bool,
+              blobs: Blobs = NO_BLOBS) -> None:
         """Begin a step that goes from `position` to `size`, which is None if it is unknown."""
         self._doing = doing
         self._from = position
-        self._size = size or 0
+        self._size = size
         self._in_bytes = in_bytes
+        self._blobs = blobs
+        self._blob_bytes = blobs.done
         self._since = self._clock()
         self._begin(self._since)
+
+    def add_blobs(self, size: int) -> None:
+        """Count these bytes as done in the next update."""
+        self._blob_bytes += size
 
     def update(self, position: int, transactions: int) -> None:
         now = self._clock()
@@ -115,26 +166,37 @@ class Progress(Line):
         self.keep()
 
     def _text(self, position: int, transactions: int, elapsed: float) -> str:
-        speed = (position - self._from) / elapsed if elapsed else 0
-        parts = [self._doing]
-        if self._size:
-            parts.append('%5.1f%%' % min(100, 100 * position / self._size))
+        records = Amount(self._from, position, self._size)
+        blobs = Amount(self._blobs.done, self._blob_bytes, self._blobs.total)
         if self._in_bytes:
-            parts.append('%.1f of %.1f MB' % (position / MB, self._size / MB))
-            parts.append('%.1f MB/s' % (speed / MB))
-            parts.append('%d transactions' % transactions)
-        elif self._size:
-            parts.append('%d of %d transactions' % (position, self._size))
-            parts.append('%.0f/s' % speed)
+            both = records.plus(blobs)
+            amounts = [both]
+            parts = [both.in_megabytes(), '%.1f MB/s' % (both.speed(elapsed) / MB),
+                     '%d transactions' % transactions]
+        elif blobs.done or blobs.total != 0:
+            amounts = [records, blobs]
+            parts = [records.in_transactions(), blobs.in_megabytes() + ' of blobs']
+            if blobs.share() is None:   # otherwise the time left needs the room
+                parts.append('%.1f MB/s' % (blobs.speed(elapsed) / MB))
         else:
-            parts.append('%d transactions' % position)
-            parts.append('%.0f/s' % speed)
-        left = self._size - position
-        if not self._size or left <= 0 or not speed:
-            parts.append('in ' + duration(elapsed))
-        elif elapsed >= 1:              # an earlier estimate would be a guess
-            parts.append(duration(left / speed) + ' left')
-        return '  '.join(parts)
+            amounts = [records]
+            parts = [records.in_transactions(), '%.0f/s' % records.speed(elapsed)]
+        shares = [share for amount in amounts if (share := amount.share()) is not None]
+        if len(shares) < len(amounts):
+            return '  '.join([self._doing, *parts, 'in ' + duration(elapsed)])
+        slowest = amounts[shares.index(min(shares))]
+        return '  '.join([self._doing, '%5.1f%%' % (100 * min(shares)), *parts,
+                          *_time_text(slowest, elapsed)])
+
+
+def _time_text(amount: Amount, elapsed: float) -> list[str]:
+    left = (amount.total or 0) - amount.done
+    speed = amount.speed(elapsed)
+    if not left or not speed:
+        return ['in ' + duration(elapsed)]
+    if elapsed < 1:                     # an earlier estimate would be a guess
+        return []
+    return [duration(left / speed) + ' left']
 
 
 @contextmanager

@@ -90,6 +90,7 @@ class Staging:
                 with blob.open() as file:       # its checksum is verified at its end
                     while file.read(MiB):
                         pass
+            self._progress.add_blobs(past.blob_bytes())
             self._progress.update(number, number)
         return number
 

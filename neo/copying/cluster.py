@@ -63,6 +63,11 @@ class NEOSide(StorageSide):
             self.size += 1
             update(self.size, self.size)
 
+    def may_have_blobs(self) -> bool:
+        """Return that cheaply.  Their sizes are only in their records."""
+        cluster = self.cluster
+        return bool(self.retry(cluster.history.has_chunks) or cluster.blobs.buckets.are_in_use())
+
     def verify_objects(self, past: Past) -> None:
         for blob in past.blobs.values():
             if blob.sha256 is not None:

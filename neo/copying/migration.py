@@ -3,7 +3,7 @@ from collections import deque, namedtuple
 from contextlib import contextmanager
 from itertools import chain, islice
 
-from ..cli.progress import Progress
+from ..cli.progress import Blobs, Progress
 from ..client.importing.batcher import BATCH_TRANSACTIONS
 from ..client.importing.imports import batches
 from ..cluster.ids import moment, tid_at, tid_text
@@ -17,8 +17,9 @@ from .sides import Batch, DamagedSource, Highest, MigrationError, SourcePacked, 
 # How many transactions `--quick` compares.
 QUICK = 1000
 
-# A batch that was copied: tids of the first and the last transaction, how many, and their checksum.
-Copied = namedtuple('Copied', 'first last count digest')
+# A batch that was copied: tids of the first and the last transaction, how many, their checksum,
+# and the size of their blobs.
+Copied = namedtuple('Copied', 'first last count digest blob_bytes')
 
 
 class Interrupted(Exception):
@@ -208,6 +209,7 @@ class Migration:
             self.note_surplus()
         self.source_counts.add(ours)
         self.destination_counts.add(theirs)
+        self.progress.add_blobs(ours.blob_bytes())
 
     def note_surplus(self) -> None:
         self.has_surplus = True
@@ -219,7 +221,7 @@ class Migration:
         start = self._skip() if quick and self.last else 0
         transactions = self.read(start)
         if self.last:
-            self._start('comparing')
+            self._start('comparing', max(0, start - 1))
             transactions = self._compare(transactions, start)
             self._end(self.compared)
         self._copy(transactions)
@@ -252,7 +254,8 @@ class Migration:
         assert self.to_check
         if self._batches:
             number, total = 0, sum([copied.count for copied in self._batches])
-            self.progress.start('checking', 0, total, False)
+            blobs = Blobs(total=sum([copied.blob_bytes for copied in self._batches]))
+            self.progress.start('checking', 0, total, False, blobs)
             there = map(self.destination_counts.add,
                         self.destination.transactions(self._batches[0].first))
             for copied in self._batches:
@@ -260,6 +263,7 @@ class Migration:
                     raise Differ('%s differs from what was copied, in transactions %#018x to'
                                  ' %#018x' % (self.destination.name, *copied[:2]))
                 number += copied.count
+                self.progress.add_blobs(copied.blob_bytes)
                 self._update(number, number)
             self.progress.end(number, number)
             self._batches.clear()
@@ -277,8 +281,10 @@ class Migration:
         self._end(self.compared)
         self.checked = True
 
-    def _start(self, doing):
-        self.progress.start(doing, self.source.position, self.source.size, self.source.in_bytes)
+    def _start(self, doing, after=0):
+        source = self.source
+        self.progress.start(doing, source.position, source.size, source.in_bytes,
+                            source.blob_progress(after))
 
     def _update(self, position, transactions):
         self.progress.update(position, transactions)
@@ -381,7 +387,7 @@ class Migration:
 
     def _copy(self, transactions):
         self._prepare()
-        self._start('copying')
+        self._start('copying', self.last)
         self._cut_short = None
         # Without some of the batches if the user does not want to wait for them, or if the source
         # fails; those that are on their way then are waited for.
@@ -392,9 +398,11 @@ class Migration:
                 self.source_counts.add(past)
                 for watcher in self._watchers:
                     watcher(past)
+            blob_bytes = sum([past.blob_bytes() for past in batch.transactions if past.blobs])
             if self.to_check:
                 self._batches.append(Copied(first, self.last, len(batch.transactions),
-                                            batch.digest))
+                                            batch.digest, blob_bytes))
+            self.progress.add_blobs(blob_bytes)
             self.progress.update(batch.position, self.copied)
         if self._cut_short:
             raise self._cut_short

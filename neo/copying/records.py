@@ -36,6 +36,11 @@ class Past(NamedTuple):
     def oids(self) -> set[int]:
         return {revision.oid for revision in self.revisions}
 
+    def blob_bytes(self) -> int:
+        if not self.blobs:
+            return 0
+        return sum(blob.size for blob in self.blobs.values())
+
     def only(self, oids: set[int]) -> 'Past':
         """Return the transaction without any other object."""
         return self._replace(

@@ -19,7 +19,8 @@ from ZODB.interfaces import IBlobStorageRestoreable, IStorageRestoreable
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
-from ..client.blobs.detection import NO_FILE, blob_files_of, is_blob, may_hide_blobs
+from ..cli.progress import UNKNOWN_BLOBS, Blobs
+from ..client.blobs.detection import NO_FILE, blob_files_of, has_blob_class, is_blob, may_hide_blobs
 from ..client.blobs.imports import ForeignBlob, blobs_of
 from ..client.importing.other_storages import records_of, transactions_of
 from ..cluster.formatting import printable
@@ -27,6 +28,7 @@ from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
 from ..disk import makedirs_as_owner, mkstemp_as_owner
 from ..protocol.limits import MAX_METADATA, MAX_OBJECT, MiB
+from .blob_sizes import BlobSizes
 from .filestorage_limits import fitted, is_file, may_be_file
 from .marks import has_placeholders
 from .missing_blobs import MissingFiles
@@ -128,6 +130,7 @@ class Side:
     in_bytes = False
     position = 0
     size = None             # not known
+    blob_sizes: BlobSizes | None = None     # known, if at all, after `survey`
     _is_file = False
 
     def __init__(self, name, may_lack_files=True):
@@ -157,6 +160,12 @@ class Side:
     def rewind(self, position: int = 0) -> None:
         """Count the progress of the next reading from here."""
         self.position = position
+
+    def blob_progress(self, tid: int) -> Blobs:
+        """Return the bytes of the blobs up to this transaction, and of all."""
+        if self.blob_sizes is None:
+            return UNKNOWN_BLOBS
+        return self.blob_sizes.progress_at(tid)
 
     def distrust(self) -> None:
         """From now on, ask for the file of every record, and whether each deletion is one."""
@@ -240,10 +249,11 @@ class Side:
                 ' has no blobs, use --lost-blobs' % self.name)
 
     def check_files(self, missing):
-        """MigrationError if these MissingFiles must not be missing."""
+        """MigrationError if these MissingFiles must not be missing.  Keep the others' sizes."""
         if missing.number and not self.may_lack_files:
             raise MigrationError('%s has %s. Nothing was copied. Check --blob-dir; if the files are'
                                  ' lost, use --lost-blobs' % (self.name, missing))
+        self.blob_sizes = missing.sizes(self.listed_oids)
 
     def _missing_blob(self, oid: int, tid: int) -> None:
         self.check_kept(oid, tid)
@@ -325,6 +335,7 @@ class StorageSide(Side):
         anything is changed.  `update(position, transactions)` shows how far that is."""
         highest, count = Highest(self.name), 0
         missing = MissingFiles(self.files)
+        has_unmeasured = False
         for transaction in self.storage.iterator():
             count += 1
             highest.begin(u64(transaction.tid))
@@ -336,9 +347,13 @@ class StorageSide(Side):
                 self.check_recognizable(record)
                 if self._is_file:       # others may have to fetch it
                     missing.check(record)
+                elif not has_unmeasured:
+                    has_unmeasured = has_blob_class(record.data)
             update(count, count)
         self.size = count
         self.check_files(missing)
+        if has_unmeasured:
+            self.blob_sizes = None
         return highest
 
     def tids(self, start=0):

@@ -6,7 +6,7 @@ from itertools import chain
 from typing import Any
 
 
-from ..cli.progress import Progress
+from ..cli.progress import NO_BLOBS, UNKNOWN_BLOBS, Blobs, Progress
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
 from .latest import Latest
@@ -26,6 +26,7 @@ class History(ABC):
 
     def __init__(self, name: str, with_blobs: bool) -> None:
         self.name, self.with_blobs = name, with_blobs
+        self.may_have_blobs = False     # known after `changes`
 
     @abstractmethod
     def facts(self) -> Facts:
@@ -100,6 +101,11 @@ class StateSide(Side):
         facts, point = self.history.facts(), self.point
         return facts._replace(packed=point, collected=point, pruned=point,
                               placeholders=self.placeholders or facts.placeholders)
+
+    def blob_progress(self, tid: int) -> Blobs:
+        if self.history.with_blobs and self.history.may_have_blobs:
+            return UNKNOWN_BLOBS
+        return NO_BLOBS
 
     def index(self, after: int, tid: int = 0) -> bool:
         """Index the transactions above `after`, and return whether `tid` is one of them."""

@@ -60,6 +60,7 @@ class Following:
         self._is_unsure = False         # how far the last copy got is unknown
         self._anchor = 0                # the last copied transaction that the source still has
         self._is_current = False        # the last round was brief
+        self._is_first_round = True
         self._has_adopted = False       # the copy has adopted the facts of the source
         self._recent: dict[int, int] = {}       # the objects that were copied last, with their tids
         self._has_sampled = False       # they have stood in for a comparison
@@ -162,13 +163,18 @@ class Following:
         if behind:
             if self._destination.last_tid() != migration.last:
                 raise self._changed()
-            migration.progress = self._progress if behind >= MANY else Progress(io.StringIO())
+            # In the first round, a few transactions may have any amount of blobs.
+            is_shown = behind >= MANY or self._is_first_round
+            migration.progress = self._progress if is_shown else Progress(io.StringIO())
             self._is_unsure = True
             self._anchor = 0
             migration.copy_from(first)
             self._is_unsure = False
         if migration.to_check:          # also what an interrupt has left
             migration.check()
+        if self._is_first_round and self._source.blob_progress(0).total:
+            self._source.blob_sizes = None      # the survey has not seen the later ones
+        self._is_first_round = False
         if self._witness is not None:
             self._witness.check(migration.last)
         return behind
@@ -187,13 +193,17 @@ class Following:
             tids = self._source.tids(anchor)
             first = next(tids, None)
             is_there = False
+            place = 0
             while first is not None and first <= last:
                 is_there = first == anchor
+                place = self._source.position
                 first = next(tids, None)
             behind = (first is not None) + sum(1 for _ in tids)
             is_explained = is_there or behind and self._is_overwritten(last)
         if last and not is_explained:
             self._compare(is_known=True)
+        if self._source.in_bytes:       # counting has moved its position to the end
+            self._source.rewind(place)
         return behind, first or 0
 
     def _is_overwritten(self, last: int) -> bool:

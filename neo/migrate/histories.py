@@ -51,6 +51,8 @@ class SideHistory(History):
                 break                   # refused below
             if past.blobs and self.with_blobs and isinstance(self._files, NoFiles):
                 raise MigrationError(NO_BLOB_DIR)
+            if past.blobs:
+                self.may_have_blobs = True
             yield past, [oid for oid, _, _ in past.revisions]
         warning = check_ids(self.name, highest, time.time(), self._future)
         if warning and not after:

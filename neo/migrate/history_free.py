@@ -41,6 +41,7 @@ class HistoryFreeExport(Migration):
                 self.destination_counts.add(theirs)
                 theirs = next(there, None)
             self.compared += 1
+            self.progress.add_blobs(ours.blob_bytes())
             self._update(self.source.position, self.compared)
         if theirs:
             raise Differ('%s differs from %s in transaction %#018x: export into an empty database'

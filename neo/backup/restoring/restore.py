@@ -9,11 +9,13 @@ from typing import Any
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
+from ...cli.progress import UNKNOWN_BLOBS, Blobs
 from ...client.blobs.imports import ForeignBlob
 from ...client.exception import NoBlobFile
 from ...client.packing.deletions import is_of_pack
 from ...cluster.table.facts import Facts, beyond
 from ...cluster.table.policies import for_restore
+from ...copying.blob_sizes import BlobSizes
 from ...copying.cluster import NEOSide
 from ...copying.filestorage import NewFileSide
 from ...copying.migration import Differ, Migration
@@ -25,6 +27,7 @@ from ..source.source import Source, State
 from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import STORED_BLOB, Assembly, Entry, by_transaction, transactions
+from ..store.errors import Damaged
 from ..store.file_format import Summary
 from .blob_search import blobs_of
 from .removals import Removals
@@ -106,10 +109,14 @@ class BackupSide(Side):
                 for number, (metadata, own) in enumerate(by_transaction(entries), 1):
                     if metadata.tid > after:
                         yield metadata, own
-                        self.read_bytes = start + (stop - start) * number // file.transactions
+                        in_files = start + (stop - start) * number // file.transactions
+                        self.read_bytes = in_files + self._blob_sizes.up_to(metadata.tid)
 
     def bytes_up_to(self, tid: int) -> int:
         """Estimate the size of the transactions up to this one, with their blobs."""
+        return self._file_bytes_up_to(tid) + self._blob_sizes.up_to(tid)
+
+    def _file_bytes_up_to(self, tid: int) -> int:
         for (file, end), (start, stop) in zip(self._chain, pairwise(self._offsets)):
             if tid < end:
                 first = max(file.name.after, file.first - 1)
@@ -118,11 +125,21 @@ class BackupSide(Side):
 
     @cached_property
     def _offsets(self) -> list[int]:
-        directory = self._directory
-        return [0, *accumulate([
-            directory.size([file.name])
-            + sum(blob.size for blob in blobs_of(directory, file, min(last, self.point)))
-            for file, last in self._chain])]
+        return [0, *accumulate([self._directory.size([file.name]) for file, _ in self._chain])]
+
+    @cached_property
+    def _blob_sizes(self) -> BlobSizes:
+        sizes = BlobSizes()
+        for file, last in self._chain:
+            for blob in blobs_of(self._directory, file, min(last, self.point)):
+                sizes.add(blob.tid, blob.size)
+        return sizes
+
+    def blob_progress(self, tid: int) -> Blobs:
+        try:
+            return self._blob_sizes.progress_at(tid)
+        except Damaged:                 # the restore reports it, after what comes before it
+            return UNKNOWN_BLOBS
 
     def is_packed(self, tid: int) -> bool:
         at = bisect_right(self._starts, tid)

@@ -55,6 +55,7 @@ class BackupHistory(History):
         self._available = available
         self._directory, self._spool = directory, spool
         self._chain, self._point = branch.chain, point
+        self.may_have_blobs = any(file.blobs for file, _ in branch.chain if file.name.after < point)
         self._lost_records = branch.lost_records()
         self.compression = 'no'         # of the last compressed record that `changes` has seen
         self._facts = facts_at(directory, branch, point)
@@ -121,6 +122,7 @@ class ClusterHistory(History):
     def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
         """Read only metadata, except for the transactions of an unfinished pack."""
         state = self._indexed = self._state()
+        self.may_have_blobs = self._side.may_have_blobs()
         if not after:
             self._side.retry(self._source.hold, state.last)
 

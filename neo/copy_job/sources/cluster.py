@@ -6,6 +6,7 @@ from ...backup.restoring.without_history import ClusterHistory
 from ...client.Storage import Storage
 from ...cluster.table.facts import Facts
 from ...cluster.table.incomplete import incomplete_text, is_partial
+from ...copying.blob_sizes import BlobSizes
 from ...copying.cluster import NEOSide, report_backup
 from ...copying.migration import check_ids
 from ...copying.readers import ClusterReader, Reader
@@ -59,6 +60,8 @@ class ClusterSource(Source):
             raise MigrationError(NO_BLOB_DIR)
         if target.is_cluster:
             self._check_ids()
+        if not self.side.may_have_blobs():
+            self.side.blob_sizes = BlobSizes()
         super().survey(spool, target)
 
     def _check_ids(self) -> None:

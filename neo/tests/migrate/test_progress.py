@@ -2,10 +2,21 @@
 import io
 import pty
 import termios
+import time
+from contextlib import closing
 
-from ...cli.progress import Progress
+import pytest
+import ZODB
+from ZODB.blob import Blob
+
+from ...cli.progress import Blobs, Progress
 from ...client.importing.imports import batches
+from ...copying.filestorage import FileSide, NewFileSide
+from ...copying.migration import Migration, survey
 from ...copying.records import Past
+from .copies import silence
+
+MB = 10 ** 6
 
 
 def pasts(*sizes):
@@ -53,6 +64,56 @@ def test_progress_on_a_terminal():
         'copying  5 transactions  50/s  in 0 s', 'copying  5 transactions  12/s  in 0 s',
         'copying  7 transactions  18/s  in 0 s']
     assert shown[-1].endswith('\n')
+
+
+@pytest.mark.parametrize('in_bytes, blobs, expected', [
+    (True, Blobs(0, 200 * MB), ' 50.0%  100.0 of 200.0 MB  10.0 MB/s  97 transactions  9 s left'),
+    (True, Blobs(0, None), '100.0 MB  10.0 MB/s  97 transactions  in 10 s'),
+    (True, Blobs(0, 99 * MB), '100.0 MB  10.0 MB/s  97 transactions  in 10 s'),
+    (False, Blobs(0, 200 * MB),
+     ' 50.0%  97 of 100 transactions  100.0 of 200.0 MB of blobs  10 s left'),
+    (False, Blobs(0, None), '97 of 100 transactions  100.0 MB of blobs  10.0 MB/s  in 10 s'),
+])
+def test_blobs_count(in_bytes, blobs, expected):
+    stream, clock = io.StringIO(), Clock()
+    progress = Progress(stream, clock)
+    progress.start('copying', 0, 100, in_bytes, blobs)
+    clock.now = 10
+    progress.add_blobs(100 * MB)
+    progress.update(97, 97)
+    assert stream.getvalue() == 'copying  %s\n' % expected
+
+
+class Lines(Progress):
+    """Shows every update."""
+
+    def __init__(self):
+        super().__init__(io.StringIO())
+        self.lines = []
+
+    def _is_due(self, now):
+        return True
+
+    def show(self, text):
+        self.lines.append(text)
+
+
+def test_a_file_is_copied_with_the_sizes_of_its_blobs(tmp_path):
+    path, blobs = str(tmp_path / 'Data.fs'), str(tmp_path / 'blobs')
+
+    def upload_and_copy():
+        with closing(ZODB.DB(path, blob_dir=blobs)) as db:
+            for _ in range(2):
+                with db.transaction() as connection:
+                    connection.root.file = Blob(bytes(2 * MB))
+        source, progress = FileSide(path, blobs), Lines()
+        survey(source, silence(), time.time())
+        with closing(NewFileSide(path + '.copy', blobs + '.copy')) as copy:
+            Migration(source, copy, progress, tail=1).run(quick=True)
+        return {' '.join(line.split()[2:5]) for line in progress.lines if 'copying' in line}
+
+    assert upload_and_copy() == {'0.0 of 4.0', '2.0 of 4.0', '4.0 of 4.0'}
+    assert upload_and_copy() == {'6.0 of 8.0', '8.0 of 8.0'}
 
 
 def test_a_line_that_is_longer_than_the_terminal():
