@@ -65,6 +65,20 @@ class Reader:
         """Return the existing objects by oid, or None if the storage cannot list them cheaply."""
         return None
 
+    def _resolved(self, oid: int, before: int, with_data: bool) -> Iterator[Listed]:
+        """Load an object for that list, and yield it unless it is deleted."""
+        try:
+            served = self.load_before(oid, before)
+        except POSKeyError:
+            return
+        except Exception:               # damage can raise anything
+            yield oid, DAMAGED, None
+            return
+        if served is None:
+            yield oid, None, None
+        else:
+            yield oid, served.serial, served.data if with_data else None
+
 
 class SingleReader(Reader):
     """RelStorage prefetches only current revisions, into a cache that a live database outruns."""
@@ -86,20 +100,6 @@ class IndexReader(Reader):
                 yield int.from_bytes(oid), tid, data
             else:
                 yield from self._resolved(u64(oid), before, with_data)
-
-    def _resolved(self, oid: int, before: int, with_data: bool) -> Iterator[Listed]:
-        """Yield an object that has later revisions, or was undone, unless it is deleted."""
-        try:
-            served = self.load_before(oid, before)
-        except POSKeyError:
-            return
-        except Exception:               # damage can raise anything
-            yield oid, DAMAGED, None
-            return
-        if served is None:
-            yield oid, None, None
-        else:
-            yield oid, served.serial, served.data if with_data else None
 
 
 class FileReader(IndexReader):

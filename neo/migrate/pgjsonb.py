@@ -3,11 +3,14 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
+from psycopg.rows import tuple_row
+from ZODB.interfaces import IStorage
 from ZODB.POSException import POSKeyError
 from zodb_json_codec import decode_zodb_record, encode_zodb_record
-from zodb_pgjsonb.storage import PGJsonbStorage
+from zodb_pgjsonb.storage import PGJsonbStorage, _unsanitize_from_pg
 
 from ..copying.sides import MigrationError
+from ..copying.sql_readers import LARGEST, Row, SqlReader
 
 
 class CompleteStorage(PGJsonbStorage):
@@ -40,6 +43,30 @@ class CompleteStorage(PGJsonbStorage):
         if not any(names):              # a real deletion
             return None
         return encode_zodb_record({'@cls': names, '@s': None})
+
+
+class PGJsonbReader(SqlReader):
+    """`base` is the storage inside any wrappers.  It decodes all records, so those change none."""
+
+    def __init__(self, storage: IStorage, base: CompleteStorage, keeps_history: bool) -> None:
+        super().__init__(storage, 'object_state', 'object_history' if keeps_history else None)
+        self._base = base
+
+    def _select(self, tables: str, with_data: bool) -> list[Row]:
+        is_wanted = 'state_size <= %d' % LARGEST if with_data else 'FALSE'
+        statement = ('SELECT zoid, tid, class_mod, class_name, %s, CASE WHEN %s THEN state END'
+                     ' FROM %s' % (is_wanted, is_wanted, tables))
+        found = self._base._with_admin_conn(lambda connection: connection.cursor(
+            row_factory=tuple_row).execute(statement).fetchall())
+        rows = []
+        for oid, tid, module, name, has_state, state in found:
+            exists = bool(module or name)       # a blob has no state, but it has a class
+            data = None
+            if exists and has_state:
+                record = {'@cls': [module, name], '@s': _unsanitize_from_pg(state)}
+                data = encode_zodb_record(record)
+            rows.append(Row(oid, tid, exists, data))
+        return rows
 
 
 def check_schema(connection: Any, history_preserving: bool) -> None:

@@ -15,6 +15,7 @@ from ..cluster.table.facts import Facts
 from ..copying.readers import Reader, SingleReader
 from ..copying.records import Past, without_pointers
 from ..copying.sides import DamagedSource, MigrationError, StorageSide, reason, shown
+from ..copying.sql_readers import RelStorageReader, unwrapped
 from .guards import RELSTORAGE_SCHEMES, ZEO_KINDS, DestinationGuard, Guard, SourceGuard
 
 LOGGER = logging.getLogger('neo.migrate')
@@ -51,6 +52,14 @@ class URISide(StorageSide):
         return super().facts()._replace(collects=self._collects)
 
     def reader(self) -> Reader:
+        base, decode = unwrapped(self.storage)
+        package = type(base).__module__.partition('.')[0]
+        if package == 'relstorage' and 'oracle' not in self.kinds:      # its SQL differs
+            return RelStorageReader(self.storage, base, decode)
+        if 'pgjsonb' in self.kinds:
+            from .pgjsonb import CompleteStorage, PGJsonbReader
+            if isinstance(base, CompleteStorage):
+                return PGJsonbReader(self.storage, base, self.keeps_history)
         return (SingleReader if self._is_relstorage else Reader)(self.storage)
 
     def adopt_settings(self, facts: Facts) -> list[str]:

@@ -70,6 +70,7 @@ class Store(ExitStack):
         package, text = {
             'file': self._file, 'zeo': self._zeo, 'postgresql': self._postgresql,
             'mariadb': self._mariadb, 'pgjsonb': self._pgjsonb, 'cluster': self._cluster,
+            'sqlite': self._sqlite,
         }[self.server]()
         if 'zlib' in self.variants:
             # zodb-pgjsonb decodes each record, so it cannot store a compressed one.
@@ -108,6 +109,9 @@ class Store(ExitStack):
         server.execute('CREATE DATABASE ' + self._name)
         return self._relstorage(section('mysql', 'unix_socket %s' % server.socket, 'user root',
                                         'db ' + self._name))
+
+    def _sqlite(self) -> tuple[str, str]:
+        return self._relstorage(section('sqlite3', 'data-dir %s/sqlite' % self.directory))
 
     def _pgjsonb(self) -> tuple[str, str]:
         self.execute('CREATE DATABASE ' + self._name, 'bench')
@@ -168,11 +172,14 @@ class Store(ExitStack):
     def open(self) -> IStorage:
         return ZODB.config.storageFromURL(str(self.config))
 
-    def start_site(self) -> ZODB.DB:
-        """Open the database until the store is closed, and commit the first pages."""
+    def create_database(self) -> ZODB.DB:
         if self.server == 'mariadb':
             self._create_mariadb_tables()
-        db = ZODB.DB(self.open())
+        return ZODB.DB(self.open())
+
+    def start_site(self) -> ZODB.DB:
+        """Open the database until the store is closed, and commit the first pages."""
+        db = self.create_database()
         self.callback(db.close)
         edit(db)
         return db

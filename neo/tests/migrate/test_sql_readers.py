@@ -1,0 +1,114 @@
+"""The witness reads SQL databases in bulk, and sees what their loads would see."""
+import os
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+
+import pytest
+import ZODB
+from persistent.mapping import PersistentMapping
+from ZODB.FileStorage import FileStorage
+from ZODB.POSException import POSKeyError
+from ZODB.utils import u64
+
+from ...copying import sql_readers
+from ...copying.readers import IndexReader, Reader, Served
+from ...copying.witness import Misread, Witness
+from ...migrate.uris import URISide
+from .copies import silence
+from .stores import HAS_PGJSONB, Store
+
+SERVERS = ['postgresql', 'postgresql-free', 'mariadb', 'mariadb-free']
+if HAS_PGJSONB:
+    SERVERS += ['pgjsonb', 'pgjsonb-free']
+OBJECTS = 300
+
+
+@pytest.fixture
+def store(kind: str, tmp_path: Path) -> Iterator[Store]:
+    import relstorage  # noqa: F401  (`make test` deselects the test here)
+    with Store(kind, tmp_path) as store:
+        yield store
+
+
+@pytest.fixture
+def copy(tmp_path: Path) -> Iterator[FileStorage]:
+    with closing(FileStorage(str(tmp_path / 'Copy.fs'))) as copy:
+        yield copy
+
+
+def add_pages(db: ZODB.DB) -> None:
+    with db.transaction() as connection:
+        connection.root()['many'] = [PersistentMapping(text='x' * 99) for _ in range(OBJECTS)]
+
+
+def check(side: URISide, copy: Reader) -> None:
+    witness = Witness(side.reader(), copy, ('the site', 'the copy'), True, silence(), bool)
+    witness.check(copy.last_tid())
+    assert witness.unchecked() == []
+
+
+@pytest.mark.parametrize('kind', ['sqlite', 'sqlite-free-zlib'])
+@pytest.mark.parametrize('reader', [IndexReader, Reader], ids=['listing', 'walking'])
+def test_few_queries(store: Store, copy: FileStorage, reader: type[Reader]) -> None:
+    with closing(store.create_database()) as db:
+        add_pages(db)
+    with closing(URISide(store.uri, read_only=True)) as side:
+        copy.copyTransactionsFrom(side.storage)
+        statements: list[str] = []
+        connection, _ = side.storage._load_connection.open_if_needed()
+        connection.set_trace_callback(statements.append)
+        check(side, reader(copy))
+    assert 0 < len(statements) < OBJECTS / 10
+
+
+@pytest.mark.parametrize('kind', ['sqlite'])
+def test_what_the_iterator_omits(store: Store, copy: FileStorage) -> None:
+    with closing(store.create_database()) as db:
+        add_pages(db)
+        tid = db.lastTransaction()
+        with db.transaction() as connection:
+            connection.root()['other'] = 1
+    with closing(sqlite3.connect(store.directory / 'sqlite' / 'main.sqlite3')) as sql, sql:
+        sql.execute('DELETE FROM "transaction" WHERE tid = ?', [u64(tid)])
+    with closing(URISide(store.uri, read_only=True)) as side:
+        copy.copyTransactionsFrom(side.storage)
+        with pytest.raises(Misread, match='lacks it'):
+            check(side, IndexReader(copy))
+
+
+@pytest.mark.parametrize('kind', ['sqlite', 'sqlite-free-zlib', *(
+    pytest.param(kind, marks=pytest.mark.release) for kind in SERVERS)])
+def test_the_same_as_loads(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With blobs, a large object, later commits and an undone creation, over several pages."""
+    monkeypatch.setattr(sql_readers, 'PAGE', 3)
+    monkeypatch.setattr(sql_readers, 'PAGE_WITH_DATA', 4)
+    db = store.start_site()
+    with db.transaction() as connection:
+        connection.root()['large'] = PersistentMapping(text=os.urandom(sql_readers.LARGEST))
+    middle = u64(db.lastTransaction())
+    with db.transaction() as connection:
+        connection.root()['later'] = PersistentMapping()
+    if store.has_history:
+        with db.transaction() as connection:
+            db.undo(db.undoLog(0, 1)[0]['id'], connection.transaction_manager.get())
+    with closing(URISide(store.uri, read_only=True)) as side:
+        reader, loads = side.reader(), Reader(side.storage)
+        oids = sorted({oid for past in side.transactions() for oid in past.oids()})
+        for before in middle + 1, side.last_tid() + 1:
+            served = {oid: load(loads, oid, before) for oid in oids}
+            reader.prefetch(oids, before)
+            assert {oid: load(reader, oid, before) for oid in oids} == served
+            expected = [(oid, it.serial, it.data) for oid, it in served.items() if it]
+            assert [it for it in reader.objects(before, True) if it[1]] == expected
+            assert [it[:2] for it in reader.objects(before, False) if it[1]] == [
+                it[:2] for it in expected]
+
+
+def load(reader: Reader, oid: int, before: int) -> Served | None:
+    with suppress(POSKeyError):
+        served = reader.load_before(oid, before)
+        if served and served.data:
+            return served
+    return None
