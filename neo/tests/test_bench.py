@@ -97,6 +97,11 @@ def test_against_another_checkout():
 
 
 @only_in_test_long
+def test_moves():
+    assert figures('--moves', 'file-path-blobs') == {'file-path-blobs': {'NEO'}}
+
+
+@only_in_test_long
 def test_redundancy():
     found = json.loads(bench('--redundancy', '--json'))
     assert len(found) == 3
