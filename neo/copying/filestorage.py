@@ -5,12 +5,13 @@ from collections import OrderedDict
 from contextlib import closing, suppress
 
 from ZODB.blob import LAYOUT_MARKER, BlobStorageMixin, FilesystemHelper
-from ZODB.FileStorage import FileIterator, FileStorage, packed_version
+from ZODB.FileStorage import FileIterator, packed_version
 from ZODB.FileStorage.format import DATA_HDR_LEN, CorruptedError
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
 from ..disk import makedirs_as_owner, open_as_owner, precreate_as_owner
+from .index_files import open_filestorage
 from .marks import has_placeholders
 from .missing_blobs import Mentions, MissingFiles
 from .records import Revision
@@ -211,7 +212,7 @@ class NewFileSide(StorageSide):
         if blob_dir is not None and not os.path.exists(path):
             _begin(path, blob_dir)
         _precreate(path, blob_dir)
-        super().__init__(path, FileStorage(path, blob_dir=blob_dir))
+        super().__init__(path, open_filestorage(path, blob_dir))
         self._has_files = blob_dir is not None
 
     def close(self):

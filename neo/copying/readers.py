@@ -9,7 +9,6 @@ from operator import attrgetter, itemgetter
 from struct import Struct
 from typing import Any, NamedTuple
 
-from ZODB.FileStorage import FileStorage
 from ZODB.FileStorage.FileStorage import read_index
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
@@ -22,6 +21,7 @@ from ..protocol.limits import INDEX_SPAN
 from ..protocol.packets import ListCurrent, ListObjects, ListSerials
 from ..protocol.types import CHUNKS, MAX_ID
 from .cluster import NEOSide
+from .index_files import open_filestorage
 
 _HEADER = Struct('>8sQ18xQ')            # of a record in a FileStorage: oid, tid, length of its data
 # An oid, a serial and, if it was asked for, the data.  The serial is None if all revisions are
@@ -120,7 +120,7 @@ class FileReader(IndexReader):
                 self._read_appended()
             while self.storage is None or self._is_replaced():
                 self.close()
-                self.storage = FileStorage(self._path, read_only=True)
+                self.storage = open_filestorage(self._path, read_only=True)
                 self._open_for_loads()
 
     def _is_replaced(self) -> bool:

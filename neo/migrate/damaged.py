@@ -1,7 +1,9 @@
 """The current state of a FileStorage whose history is damaged (docs/design/migration.md)."""
+import pickletools
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
+from io import StringIO
 from itertools import groupby
 from operator import itemgetter
 from typing import Any
@@ -101,9 +103,10 @@ class IndexedSide(FileSide):
         metadata = b'', b'', b''
         with suppress(Exception):
             header = self._reader.storage._read_txn_header(place, tid)
-            read = TransactionRecord(tid, PACKED, header.user, header.descr, header.ext)
-            if isinstance(read.extension, dict):
-                return read
+            if header.ext:
+                # This raises if the pickle is malformed.  Loading it could run any code.
+                pickletools.dis(header.ext, StringIO())
+            return TransactionRecord(tid, PACKED, header.user, header.descr, header.ext)
         return TransactionRecord(tid, PACKED, *metadata)
 
     def _lose(self, oid: bytes, error: Exception) -> None:

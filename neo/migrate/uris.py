@@ -12,6 +12,7 @@ from ZODB.DemoStorage import DemoStorage
 from ZODB.utils import u64
 
 from ..cluster.table.facts import Facts
+from ..copying.index_files import restricted_indexes
 from ..copying.readers import Reader, SingleReader
 from ..copying.records import Past, without_pointers
 from ..copying.sides import DamagedSource, MigrationError, StorageSide, reason, shown
@@ -34,7 +35,7 @@ class URISide(StorageSide):
         self._scratch = TemporaryDirectory(prefix='neomigrate-', ignore_cleanup_errors=True)
         guard = (SourceGuard if read_only else DestinationGuard)(self._scratch.name)
         try:
-            with guard:
+            with guard, restricted_indexes():
                 storage = _resolve(uri, guard)()
         except Exception as error:      # each storage and each parser has its own
             self._scratch.cleanup()

@@ -7,7 +7,6 @@ from functools import partial
 from itertools import zip_longest
 from typing import Any
 
-from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
 
@@ -16,6 +15,7 @@ from ..client.exception import BrokenData, MissingObject, NEOStorageError
 from ..client.Storage import Storage
 from ..cluster.table.sites import RESCUER
 from ..copying.filestorage import NewFileSide
+from ..copying.index_files import open_filestorage
 from ..copying.filestorage_limits import LONGEST
 from ..copying.records import Past, past_of
 from ..copying.sides import MigrationError
@@ -68,8 +68,8 @@ def _write(storage: Storage, after: int, last: int, directory: str) -> None:
 
 def verify(storage: Storage, after: int, last: int, directory: str) -> None:
     """Raise NEOStorageError unless `directory` has the records and blobs of these transactions."""
-    with closing(FileStorage(os.path.join(directory, 'Data.fs'), read_only=True,
-                             blob_dir=os.path.join(directory, 'blobs'))) as file:
+    with closing(open_filestorage(os.path.join(directory, 'Data.fs'), read_only=True,
+                                  blob_dir=os.path.join(directory, 'blobs'))) as file:
         pairs = zip_longest(_contents(storage, after, last), _contents(file, after, last))
         if any(original != saved for original, saved in pairs):
             raise NEOStorageError('the saved copy differs from the cluster')

@@ -2,7 +2,7 @@
 import logging
 
 from ZODB.POSException import POSKeyError
-from ZODB.utils import p64
+from ZODB.utils import p64, z64
 
 from ...cluster.table.facts import Facts
 from ...copying.migration import OidTooHigh, reading
@@ -49,7 +49,7 @@ class StorageSource(Source):
         if self.has_file and isinstance(error, OidTooHigh):
             with reading(self.side):
                 try:
-                    self.side.storage.history(p64(error.oid), 1)
+                    self.side.storage.loadBefore(p64(error.oid), z64)
                 except POSKeyError:
                     raise error.as_damage(self.name) from None
         return False
