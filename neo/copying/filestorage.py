@@ -15,6 +15,7 @@ from .index_files import open_filestorage
 from .marks import has_placeholders
 from .missing_blobs import Mentions, MissingFiles
 from .records import Revision
+from .revision_chains import RevisionChains
 from .sides import (NO_BLOB_DIR, DamagedSource, Highest, MigrationError, Side, StorageSide,
                     not_in_order)
 
@@ -24,8 +25,9 @@ OF_PYTHON_2 = b'FS21'
 _FIRST = len(packed_version)            # the place of the first transaction
 _NEW_INDEX = '.index.index_tmp'         # ZODB writes the index there, and renames it
 _PLACES = 10_000                        # transactions whose places are remembered
-# What ZODB raises if a header, or a pointer to earlier data, makes no sense.
-_NONSENSE = CorruptedError, ValueError, OverflowError, POSKeyError
+# What ZODB raises if a header, or a pointer to earlier data, makes no sense.  A wrong pointer can
+# make it read any bytes as a length.
+_NONSENSE = CorruptedError, ValueError, OverflowError, MemoryError, POSKeyError
 
 
 class FileSide(Side):
@@ -51,10 +53,11 @@ class FileSide(Side):
         highest, count = Highest(self.name), 0
         missing, mentions = MissingFiles(self.files), Mentions(self.name, b'ZODB.blob')
         with open(self.name, 'rb') as file:
+            chains = RevisionChains(file)
             for transaction in self._read():
                 highest.begin(u64(transaction.tid))
                 self.placeholders |= has_placeholders(transaction.extension_bytes)
-                for place in self._look_at(file, transaction, highest.see, mentions):
+                for place in self._look_at(file, transaction, highest.see, mentions, chains):
                     record = self._record(transaction, place)
                     self.check_recognizable(record)
                     missing.check(record)
@@ -64,16 +67,21 @@ class FileSide(Side):
         return highest
 
     def check_intact(self) -> None:
-        """Raise MigrationError where ZODB's iterators would only log the damage, and end early."""
-        for transaction in self._read():
-            records = iter(transaction)
-            with suppress(*_NONSENSE):
-                for _ in records:
-                    pass
-            if records._pos != records._tend:
-                raise self._damaged(records._pos)
+        """Raise MigrationError where ZODB's iterators would only log the damage, and end early,
+        or would not notice it."""
+        with open(self.name, 'rb') as file:
+            chains = RevisionChains(file)
+            for transaction in self._read():
+                records = iter(transaction)
+                with suppress(*_NONSENSE):
+                    for record in records:
+                        file.seek(record.pos)
+                        if not chains.add(file.read(DATA_HDR_LEN), record.pos, transaction._tpos):
+                            raise self._broken_chain(record.pos)
+                if records._pos != records._tend:
+                    raise self._damaged(records._pos)
 
-    def _look_at(self, file, transaction, see, mentions):
+    def _look_at(self, file, transaction, see, mentions, chains):
         """`see(oid, size)` is called for the record with the highest oid, and for the largest.
         Gives the places of those that may be blobs: they are `mentions`, or undo something; and
         of those that `check_recognizable` may refuse."""
@@ -89,6 +97,8 @@ class FileSide(Side):
             start, place = place, place + DATA_HDR_LEN + (length or _POINTER)
             if place > end:
                 raise self._damaged(start)
+            if not chains.add(header, start, transaction._tpos):
+                raise self._broken_chain(start)
             if oid > highest:
                 highest = oid
             if length > largest[1]:
@@ -179,6 +189,10 @@ class FileSide(Side):
 
     def _damaged(self, place):
         return DamagedSource('%s is damaged at byte %d' % (self.name, place))
+
+    def _broken_chain(self, place: int) -> DamagedSource:
+        return DamagedSource('%s is damaged: the record at byte %d does not point to the previous'
+                             ' revision of its object' % (self.name, place))
 
 
 class Files(BlobStorageMixin):

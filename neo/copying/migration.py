@@ -11,7 +11,7 @@ from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
 from .counts import Counts
 from .records import Past, difference, digest, lacks_what_was_packed, without_pointers
-from .sides import Batch, DamagedSource, MigrationError, reason
+from .sides import Batch, DamagedSource, MigrationError, not_indexed, reason
 
 # How many transactions `--quick` compares.
 QUICK = 1000
@@ -37,8 +37,7 @@ class OidTooHigh(MigrationError):
 
     def as_damage(self, name: str) -> DamagedSource:
         """Return the error for a FileStorage whose index does not have that object."""
-        return DamagedSource('%s is damaged: a record names object %#x, which its index does not'
-                             ' have' % (name, self.oid))
+        return not_indexed(name, self.oid)
 
 
 @contextmanager

@@ -98,6 +98,11 @@ def not_in_order(name, tid, last):
     return DamagedSource('%s is damaged: transaction %#018x comes after %#x' % (name, tid, last))
 
 
+def not_indexed(name: str, oid: int) -> DamagedSource:
+    return DamagedSource('%s is damaged: a record names object %#x, which its index does not have'
+                         % (name, oid))
+
+
 class Side:
     """`position` and `size` say how far reading is: bytes, or transactions if not `in_bytes`.
 
@@ -260,9 +265,10 @@ class StorageSide(Side):
                     ' as well' % tid_text(facts.packed)]
         return []
 
-    def survey(self, update):
+    def survey(self, update, note=lambda record: None):
         """Look at all there is, refuse what can't be copied, and give the highest ids: before
-        anything is changed.  `update(position, transactions)` shows how far that is."""
+        anything is changed.  `update(position, transactions)` shows how far that is.  `note` is
+        called for each record."""
         highest, count = Highest(self.name), 0
         missing = MissingFiles(self.files)
         for transaction in self.storage.iterator():
@@ -273,6 +279,7 @@ class StorageSide(Side):
             self.placeholders |= has_placeholders(extension)
             for record in transaction:
                 highest.see(u64(record.oid), len(record.data or b''))
+                note(record)
                 self.check_recognizable(record)
                 if self._is_file:       # others may have to fetch it
                     missing.check(record)

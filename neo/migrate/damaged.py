@@ -16,7 +16,7 @@ from ..copying.filestorage import FileSide
 from ..copying.latest import Latest
 from ..copying.readers import FileReader
 from ..copying.records import PACKED, Past
-from ..copying.sides import DamagedSource, MigrationError, reason
+from ..copying.sides import DamagedSource, MigrationError, not_indexed, reason
 from ..copying.witness import paired
 from .histories import SideHistory
 
@@ -37,6 +37,10 @@ class FileHistory(SideHistory):
             if served[1] is not None and served != read:
                 raise DamagedSource('%s is damaged: its transactions and its index disagree about'
                                     ' object %#x' % (self.name, served[0]))
+        index = self._reader.storage._index
+        unknown = next((oid for oid, _ in latest.by_oid() if p64(oid) not in index), None)
+        if unknown is not None and not self.was_packed():
+            raise not_indexed(self.name, unknown)
 
 
 class IndexedSide(FileSide):

@@ -15,8 +15,9 @@ from ..cluster.table.facts import Facts
 from ..copying.index_files import restricted_indexes
 from ..copying.readers import Reader, SingleReader
 from ..copying.records import Past, without_pointers
-from ..copying.sides import DamagedSource, MigrationError, StorageSide, reason, shown
+from ..copying.sides import DamagedSource, Highest, MigrationError, StorageSide, reason, shown
 from ..copying.sql_readers import RelStorageReader, unwrapped
+from .census import Census
 from .guards import RELSTORAGE_SCHEMES, ZEO_KINDS, DestinationGuard, Guard, SourceGuard
 
 LOGGER = logging.getLogger('neo.migrate')
@@ -51,6 +52,14 @@ class URISide(StorageSide):
 
     def facts(self) -> Facts:
         return super().facts()._replace(collects=self._collects)
+
+    def survey(self, update: Callable[[int, int], None]) -> Highest:
+        if not self.kinds & set(ZEO_KINDS) or 'demostorage' in self.kinds:
+            return super().survey(update)
+        census = Census(self.name, self.storage)
+        highest = super().survey(update, census.note)
+        census.check()
+        return highest
 
     def reader(self) -> Reader:
         base, decode = unwrapped(self.storage)

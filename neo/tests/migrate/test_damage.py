@@ -10,12 +10,15 @@ import pytest
 import ZEO
 import ZODB
 from persistent.mapping import PersistentMapping
+from persistent.timestamp import TimeStamp
+from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.FileStorage.format import DATA_HDR_LEN, TRANS_HDR_LEN
 from ZODB.utils import p64, u64
 
 from ...copy_job.plan import Verification
-from ...copying.sides import MigrationError
+from ...copying.filestorage import FileSide
+from ...copying.sides import DamagedSource, MigrationError
 from ...copying.witness import Misread
 from ..daemons import Cluster
 from .jobs import copy_to_file
@@ -95,13 +98,66 @@ def test_any_wrong_bit_in_an_old_header(site: Site, bit: int) -> None:
 
 def test_an_old_record_that_looks_like_the_latest_of_another_object(site: Site) -> None:
     site.disguise_root()
-    with pytest.raises(Misread, match='serves object 0x1 .* but .* has the revision'):
+    with pytest.raises(DamagedSource, match='does not point to the previous revision'):
         copy_to_file(site.path, site.copy)
-    site.remove_copy()
     said: list[str] = []
     copy_to_file(site.path, site.copy, said.append, history=False, verification=Verification.FULL)
     assert state_of(site.copy) == site.state
     assert 'disagree about object 0x1' in said[0]
+
+
+@pytest.mark.parametrize('form', ['%s', 'file://%s'])
+@pytest.mark.parametrize('byte, bit', [(5, 0x01), (7, 0x08)], ids=['invented', 'created later'])
+def test_a_wrong_oid_in_an_old_record(site: Site, form: str, byte: int, bit: int) -> None:
+    """The current state would be right, but an undo would restore the wrong revision."""
+    site.flip(site.superseded + byte, bit)
+    with pytest.raises(MigrationError, match='previous revision of its object.*--no-history'):
+        copy_to_file(site.path if form == '%s' else form % site.path, site.copy)
+    assert not site.copy.exists()
+
+
+def test_no_object_is_invented_without_history_or_by_a_server(site: Site) -> None:
+    site.flip(site.superseded + 5)
+    copy_to_file(site.path, site.copy, history=False)
+    with closing(FileStorage(str(site.copy), read_only=True)) as copy:
+        assert len(copy) == 12
+    site.remove_copy()
+    address, stop = ZEO.server(str(site.path))
+    try:
+        with pytest.raises(DamagedSource, match='object 0x100000, which its index does not have'):
+            copy_to_file('zeo://%s:%d' % address, site.copy)
+    finally:
+        stop()
+
+
+def test_a_wrong_pointer_to_the_previous_revision_does_no_harm(site: Site) -> None:
+    site.flip(site.superseded + 23)
+    copy_to_file(site.path, site.copy)
+    assert state_of(site.copy) == site.state
+
+
+def test_unusual_chains_of_revisions_are_no_damage(site: Site) -> None:
+    """Undos, a deletion, a new life after it, duplicates, a pack, and what `restore` writes."""
+    with closing(ZODB.DB(str(site.path))) as db:
+        storage = db.storage
+        packed = TimeStamp(storage.lastTransaction()).timeTime() + 1e-5
+        for count in 2, 1, 1:
+            with db.transaction() as connection:
+                db.undoMultiple([it['id'] for it in db.undoLog(0, count)],
+                                connection.transaction_manager.get())
+        data, _ = storage.load(oid := p64(1))
+        for states in [None], [data, data + b' '], [data]:
+            storage.tpc_begin(commit := TransactionMetaData())
+            for state in states:
+                storage.restore(oid, storage._tid, state, '', None, commit)
+            storage.tpc_vote(commit)
+            storage.tpc_finish(commit)
+        for _ in range(2):
+            copy_to_file(site.path, site.copy)
+            FileSide(str(site.copy)).check_intact()
+            site.remove_copy()
+            db.pack(packed)
+        assert next(storage.iterator()).status == 'p'
 
 
 def test_a_damaged_current_record_is_lost_only_with_consent(site: Site) -> None:
@@ -127,7 +183,8 @@ def test_a_wrong_oid_in_a_current_record_is_not_passed_over(site: Site) -> None:
 
 
 def test_the_base_of_a_demo_uri_is_witnessed(site: Site, tmp_path: Path) -> None:
-    site.disguise_root()
+    with closing(FileStorage(str(site.path), read_only=True)) as storage:
+        site.flip(storage._index[p64(5)] + 7, 0x04)     # an only record, which no other points to
     FileStorage(str(changes := tmp_path / 'Changes.fs')).close()
     with pytest.raises(Misread):
         copy_to_file('demo:(file://%s)/(file://%s)' % (site.path, changes), site.copy)
