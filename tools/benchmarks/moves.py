@@ -2,8 +2,10 @@
 
 All checkouts read the same source, and each writes into a new cluster of its own.
 """
+import compileall
 import json
 import os
+import re
 import sys
 import tempfile
 import time
@@ -43,6 +45,8 @@ def moves(options: Namespace) -> None:
     kinds: list[type[NEO]] = [NEO]
     if options.against:
         kinds.append(of_checkout(options.against, NEO))
+    for kind in kinds:          # or a new checkout would compile its modules in each move
+        compileall.compile_dir(kind.root / 'neo', rx=re.compile('/neo/tests/'), quiet=2)
     rounds = options.rounds or (1 if options.quick else ROUNDS)
     results = {}
     if not options.json:
@@ -65,6 +69,8 @@ def _measure(source: str, kinds: list[type[NEO]], rounds: int, scale: Scale) -> 
         objects = OBJECTS_IN_ZEO if store.server == 'zeo' else OBJECTS
         with closing(store.create_database()) as db:
             _fill(db, scale(objects), source.endswith('-blobs'))
+        if store.server in ('postgresql', 'pgjsonb'):
+            store.execute('VACUUM ANALYZE')     # or the first move would pay for the new tables
         for number in range(rounds):
             for kind in reversed(kinds) if number % 2 else kinds:
                 with kind() as peer:
