@@ -22,3 +22,8 @@ class Plan:
     lost_blobs: bool = False    # do without what the source has lost
     future: bool = False        # accept ids that are far ahead
     compress: str | None = None
+
+    @property
+    def checks_oids(self) -> bool:
+        """Whether to refuse a source in which an old record names the wrong object."""
+        return self.history and self.verification is not Verification.NONE

@@ -75,6 +75,8 @@ class FileSide(Side):
                 records = iter(transaction)
                 with suppress(*_NONSENSE):
                     for record in records:
+                        if not self.checks_oids:
+                            continue
                         file.seek(record.pos)
                         if not chains.add(file.read(DATA_HDR_LEN), record.pos, transaction._tpos):
                             raise self._broken_chain(record.pos)
@@ -97,7 +99,7 @@ class FileSide(Side):
             start, place = place, place + DATA_HDR_LEN + (length or _POINTER)
             if place > end:
                 raise self._damaged(start)
-            if not chains.add(header, start, transaction._tpos):
+            if self.checks_oids and not chains.add(header, start, transaction._tpos):
                 raise self._broken_chain(start)
             if oid > highest:
                 highest = oid

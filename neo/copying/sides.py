@@ -13,7 +13,7 @@ from functools import cached_property
 from itertools import takewhile
 
 from ZODB.Connection import TransactionMetaData
-from ZODB.interfaces import IBlobStorageRestoreable, IStorageRestoreable
+from ZODB.interfaces import IBlobStorageRestoreable, IStorageRecordInformation, IStorageRestoreable
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
@@ -116,6 +116,7 @@ class Side:
     asks_for_all = False    # for the file of every record, and whether each deletion is one
     may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
+    checks_oids = True      # `survey` looks for records that name the wrong object
     keeps_history = True
     hides_packs = False     # its copy counts as packed further than it does itself
     replacement = 'a new file or database'      # if it cannot be continued as a destination
@@ -265,10 +266,9 @@ class StorageSide(Side):
                     ' as well' % tid_text(facts.packed)]
         return []
 
-    def survey(self, update, note=lambda record: None):
+    def survey(self, update):
         """Look at all there is, refuse what can't be copied, and give the highest ids: before
-        anything is changed.  `update(position, transactions)` shows how far that is.  `note` is
-        called for each record."""
+        anything is changed.  `update(position, transactions)` shows how far that is."""
         highest, count = Highest(self.name), 0
         missing = MissingFiles(self.files)
         for transaction in self.storage.iterator():
@@ -279,7 +279,7 @@ class StorageSide(Side):
             self.placeholders |= has_placeholders(extension)
             for record in transaction:
                 highest.see(u64(record.oid), len(record.data or b''))
-                note(record)
+                self._note_surveyed(record)
                 self.check_recognizable(record)
                 if self._is_file:       # others may have to fetch it
                     missing.check(record)
@@ -287,6 +287,9 @@ class StorageSide(Side):
         self.size = count
         self.check_files(missing)
         return highest
+
+    def _note_surveyed(self, record: IStorageRecordInformation) -> None:
+        """Let a subclass look at each record of the survey."""
 
     def tids(self, start=0):
         for transaction in self._iterate(start):

@@ -27,6 +27,7 @@ class Guard(ExitStack):
         self._scratch = scratch
         self.file: str | None = None    # of the FileStorage inside the wrappers
         self.keeps_history = self.collects = True
+        self.checks_oids = True         # of the records of a source's file
         self.kinds: set[str] = set()    # of the storage and its wrappers
 
     def adjust(self, kind: str, options: dict[str, Any], file: str | None) -> None:
@@ -96,7 +97,9 @@ class SourceGuard(Guard):
         if directory := _blob_dir(options):
             self._protect_blobs(directory)
         if file is not None:
-            FileSide(file).check_intact()
+            side = FileSide(file)
+            side.checks_oids = self.checks_oids
+            side.check_intact()
         if options.get('before_from_file'):
             os.stat(options['before_from_file'])
         if kind in ('sqlite', 'sqlite3'):

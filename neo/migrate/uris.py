@@ -9,6 +9,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import ZConfig
 from ZODB.DemoStorage import DemoStorage
+from ZODB.interfaces import IStorageRecordInformation
 from ZODB.utils import u64
 
 from ..cluster.table.facts import Facts
@@ -32,9 +33,11 @@ KNOWN_SCHEMES = 'file', 'zeo', 'neo', 'neos', 'postgres', 'mysql', 'oracle', 'sq
 
 class URISide(StorageSide):
 
-    def __init__(self, uri: str, read_only: bool, may_lack_files: bool = True) -> None:
+    def __init__(self, uri: str, read_only: bool, may_lack_files: bool = True,
+                 checks_oids: bool = True) -> None:
         self._scratch = TemporaryDirectory(prefix='neomigrate-', ignore_cleanup_errors=True)
         guard = (SourceGuard if read_only else DestinationGuard)(self._scratch.name)
+        guard.checks_oids = self.checks_oids = checks_oids
         try:
             with guard, restricted_indexes():
                 storage = _resolve(uri, guard)()
@@ -49,17 +52,22 @@ class URISide(StorageSide):
         self._is_relstorage = bool(guard.kinds & {'relstorage', *RELSTORAGE_SCHEMES})
         self.hides_packs = 'pgjsonb' in guard.kinds
         self._collects = guard.collects
+        self._census: Census | None = None
 
     def facts(self) -> Facts:
         return super().facts()._replace(collects=self._collects)
 
     def survey(self, update: Callable[[int, int], None]) -> Highest:
-        if not self.kinds & set(ZEO_KINDS) or 'demostorage' in self.kinds:
-            return super().survey(update)
-        census = Census(self.name, self.storage)
-        highest = super().survey(update, census.note)
-        census.check()
+        if self.checks_oids and self.kinds & set(ZEO_KINDS) and 'demostorage' not in self.kinds:
+            self._census = Census(self.name, self.storage)
+        highest = super().survey(update)
+        if self._census is not None:
+            self._census.check()
         return highest
+
+    def _note_surveyed(self, record: IStorageRecordInformation) -> None:
+        if self._census is not None:
+            self._census.note(record)
 
     def reader(self) -> Reader:
         base, decode = unwrapped(self.storage)

@@ -21,6 +21,7 @@ class FileSource(Source):
 
     def __init__(self, path: str, blob_dir: str | None, plan: Plan, console: Console) -> None:
         super().__init__(FileSide(path, blob_dir, plan.lost_blobs), plan, console)
+        self.side.checks_oids = plan.checks_oids
         self._blob_dir = blob_dir
         self._reader = FileReader(path)
 

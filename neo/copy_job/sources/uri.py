@@ -10,7 +10,8 @@ from .storage import StorageSource
 
 
 def open_uri(uri: str, plan: Plan, console: Console) -> Source:
-    side = URISide(uri, read_only=True, may_lack_files=plan.lost_blobs)
+    side = URISide(uri, read_only=True, may_lack_files=plan.lost_blobs,
+                   checks_oids=plan.checks_oids)
     if isinstance(getattr(side.storage, 'internals', None), Internals):
         return ClusterSource(side.name, side.storage, side.close, plan, console)
     kind = PGJsonbSource if 'pgjsonb' in side.kinds else StorageSource

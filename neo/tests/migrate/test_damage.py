@@ -111,9 +111,12 @@ def test_an_old_record_that_looks_like_the_latest_of_another_object(site: Site) 
 def test_a_wrong_oid_in_an_old_record(site: Site, form: str, byte: int, bit: int) -> None:
     """The current state would be right, but an undo would restore the wrong revision."""
     site.flip(site.superseded + byte, bit)
+    source = site.path if form == '%s' else form % site.path
     with pytest.raises(MigrationError, match='previous revision of its object.*--no-history'):
-        copy_to_file(site.path if form == '%s' else form % site.path, site.copy)
+        copy_to_file(source, site.copy)
     assert not site.copy.exists()
+    copy_to_file(source, site.copy, verification=Verification.NONE)
+    assert state_of(site.copy) == site.state
 
 
 def test_no_object_is_invented_without_history_or_by_a_server(site: Site) -> None:

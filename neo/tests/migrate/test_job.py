@@ -9,7 +9,6 @@ import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
 from ZODB.FileStorage import FileStorage
-from ZODB.utils import z64
 
 from ...cli.progress import Progress
 from ...copy_job.console import Console
@@ -39,10 +38,10 @@ class Site:
             connection.root()[name] = PersistentMapping()
 
     def commit_with_damage(self) -> None:
-        """Make an old record of the root look like the latest of the page."""
+        """Make the only record of a new object look like the latest of the page."""
         self.commit()
         with closing(FileStorage(str(self.path), read_only=True)) as storage:
-            place = storage._index[z64]
+            place = storage._index[storage._index.maxKey()]
         for _ in range(8):              # ZODB checks the last five records when it opens a file
             self.commit()
         with self.path.open('r+b') as file:
