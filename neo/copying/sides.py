@@ -15,7 +15,7 @@ from itertools import takewhile
 from typing import BinaryIO
 
 from ZODB.Connection import TransactionMetaData
-from ZODB.interfaces import IBlobStorageRestoreable, IStorageRestoreable
+from ZODB.interfaces import IBlobStorageRestoreable, IStorageRecordInformation, IStorageRestoreable
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
@@ -111,6 +111,11 @@ def not_in_order(name, tid, last):
     return DamagedSource('%s is damaged: transaction %#018x comes after %#x' % (name, tid, last))
 
 
+def not_indexed(name: str, oid: int) -> DamagedSource:
+    return DamagedSource('%s is damaged: a record names object %#x, which its index does not have'
+                         % (name, oid))
+
+
 class Side:
     """`position` and `size` say how far reading is: bytes, or transactions if not `in_bytes`.
 
@@ -124,6 +129,7 @@ class Side:
     asks_for_all = False    # for the file of every record, and whether each deletion is one
     may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
+    checks_oids = True      # `survey` looks for records that name the wrong object
     keeps_history = True
     hides_packs = False     # its copy counts as packed further than it does itself
     replacement = 'a new file or database'      # if it cannot be continued as a destination
@@ -344,6 +350,7 @@ class StorageSide(Side):
             self.placeholders |= has_placeholders(extension)
             for record in transaction:
                 highest.see(u64(record.oid), len(record.data or b''))
+                self._note_surveyed(record)
                 self.check_recognizable(record)
                 if self._is_file:       # others may have to fetch it
                     missing.check(record)
@@ -355,6 +362,9 @@ class StorageSide(Side):
         if has_unmeasured:
             self.blob_sizes = None
         return highest
+
+    def _note_surveyed(self, record: IStorageRecordInformation) -> None:
+        """Let a subclass look at each record of the survey."""
 
     def tids(self, start=0):
         for transaction in self._iterate(start):

@@ -1,7 +1,9 @@
 """The current state of a FileStorage whose history is damaged (docs/design/migration.md)."""
+import pickletools
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
+from io import StringIO
 from itertools import groupby
 from operator import itemgetter
 from typing import Any
@@ -14,7 +16,7 @@ from ..copying.filestorage import FileSide
 from ..copying.latest import Latest
 from ..copying.readers import FileReader
 from ..copying.records import PACKED, Past
-from ..copying.sides import DamagedSource, MigrationError, reason
+from ..copying.sides import DamagedSource, MigrationError, not_indexed, reason
 from ..copying.witness import paired
 from .histories import SideHistory
 
@@ -35,6 +37,10 @@ class FileHistory(SideHistory):
             if served[1] is not None and served != read:
                 raise DamagedSource('%s is damaged: its transactions and its index disagree about'
                                     ' object %#x' % (self.name, served[0]))
+        index = self._reader.storage._index
+        unknown = next((oid for oid, _ in latest.by_oid() if p64(oid) not in index), None)
+        if unknown is not None and not self.was_packed():
+            raise not_indexed(self.name, unknown)
 
 
 class IndexedSide(FileSide):
@@ -101,9 +107,10 @@ class IndexedSide(FileSide):
         metadata = b'', b'', b''
         with suppress(Exception):
             header = self._reader.storage._read_txn_header(place, tid)
-            read = TransactionRecord(tid, PACKED, header.user, header.descr, header.ext)
-            if isinstance(read.extension, dict):
-                return read
+            if header.ext:
+                # This raises if the pickle is malformed.  Loading it could run any code.
+                pickletools.dis(header.ext, StringIO())
+            return TransactionRecord(tid, PACKED, header.user, header.descr, header.ext)
         return TransactionRecord(tid, PACKED, *metadata)
 
     def _lose(self, oid: bytes, error: Exception) -> None:

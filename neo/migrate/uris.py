@@ -9,12 +9,16 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import ZConfig
 from ZODB.DemoStorage import DemoStorage
+from ZODB.interfaces import IStorageRecordInformation
 from ZODB.utils import u64
 
 from ..cluster.table.facts import Facts
+from ..copying.index_files import restricted_indexes
 from ..copying.readers import Reader, SingleReader
 from ..copying.records import Past, without_pointers
-from ..copying.sides import DamagedSource, MigrationError, StorageSide, reason, shown
+from ..copying.sides import DamagedSource, Highest, MigrationError, StorageSide, reason, shown
+from ..copying.sql_readers import RelStorageReader, unwrapped
+from .census import Census
 from .guards import RELSTORAGE_SCHEMES, ZEO_KINDS, DestinationGuard, Guard, SourceGuard
 
 LOGGER = logging.getLogger('neo.migrate')
@@ -29,11 +33,13 @@ KNOWN_SCHEMES = 'file', 'zeo', 'neo', 'neos', 'postgres', 'mysql', 'oracle', 'sq
 
 class URISide(StorageSide):
 
-    def __init__(self, uri: str, read_only: bool, may_lack_files: bool = True) -> None:
+    def __init__(self, uri: str, read_only: bool, may_lack_files: bool = True,
+                 checks_oids: bool = True) -> None:
         self._scratch = TemporaryDirectory(prefix='neomigrate-', ignore_cleanup_errors=True)
         guard = (SourceGuard if read_only else DestinationGuard)(self._scratch.name)
+        guard.checks_oids = self.checks_oids = checks_oids
         try:
-            with guard:
+            with guard, restricted_indexes():
                 storage = _resolve(uri, guard)()
         except Exception as error:      # each storage and each parser has its own
             self._scratch.cleanup()
@@ -46,11 +52,32 @@ class URISide(StorageSide):
         self._is_relstorage = bool(guard.kinds & {'relstorage', *RELSTORAGE_SCHEMES})
         self.hides_packs = 'pgjsonb' in guard.kinds
         self._collects = guard.collects
+        self._census: Census | None = None
 
     def facts(self) -> Facts:
         return super().facts()._replace(collects=self._collects)
 
+    def survey(self, update: Callable[[int, int], None]) -> Highest:
+        if self.checks_oids and self.kinds & set(ZEO_KINDS) and 'demostorage' not in self.kinds:
+            self._census = Census(self.name, self.storage)
+        highest = super().survey(update)
+        if self._census is not None:
+            self._census.check()
+        return highest
+
+    def _note_surveyed(self, record: IStorageRecordInformation) -> None:
+        if self._census is not None:
+            self._census.note(record)
+
     def reader(self) -> Reader:
+        base, decode = unwrapped(self.storage)
+        package = type(base).__module__.partition('.')[0]
+        if package == 'relstorage' and 'oracle' not in self.kinds:      # its SQL differs
+            return RelStorageReader(self.storage, base, decode)
+        if 'pgjsonb' in self.kinds:
+            from .pgjsonb import CompleteStorage, PGJsonbReader
+            if isinstance(base, CompleteStorage):
+                return PGJsonbReader(self.storage, base, self.keeps_history)
         return (SingleReader if self._is_relstorage else Reader)(self.storage)
 
     def adopt_settings(self, facts: Facts) -> list[str]:

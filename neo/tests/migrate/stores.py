@@ -113,6 +113,9 @@ class Store(ExitStack):
         return self._relstorage(section('mysql', 'unix_socket %s' % server.socket, 'user root',
                                         'db ' + self._name))
 
+    def _sqlite(self) -> tuple[str, str]:
+        return self._relstorage(section('sqlite3', 'data-dir %s/sqlite' % self.directory))
+
     def _pgjsonb(self) -> tuple[str, str]:
         self.execute('CREATE DATABASE ' + self._name, 'bench')
         return 'zodb_pgjsonb', section(
@@ -172,11 +175,14 @@ class Store(ExitStack):
     def open(self) -> IStorage:
         return ZODB.config.storageFromURL(str(self.config))
 
-    def start_site(self) -> ZODB.DB:
-        """Open the database until the store is closed, and commit the first pages."""
+    def create_database(self) -> ZODB.DB:
         if self.server == 'mariadb':
             self._create_mariadb_tables()
-        db = ZODB.DB(self.open())
+        return ZODB.DB(self.open())
+
+    def start_site(self) -> ZODB.DB:
+        """Open the database until the store is closed, and commit the first pages."""
+        db = self.create_database()
         self.callback(db.close)
         edit(db)
         return db
