@@ -22,11 +22,12 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     MasterId, MasterList, Member, Metadata, Name, NodeId, NodeInfo, NodeKindType,
                     NodeProtocol, Note, ObjectSerial, Oid, Origin, Pack, Packing, Part,
                     PinnedStandby, Policies, PolicyStatus, Problems, ProtectionType, Record,
-                    RecordPosition, Revision, RowCopy, RowDigest, RowTid, Rows, SentAlert, Session,
-                    Site, SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging,
-                    StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal, Swept,
-                    Table, TableKey, Term, Text, Ticket, Tid, Time, TombstoneSegment, Trail, Trust,
-                    Ttid, Undone, Unfinished, Unreached, Upstream, Uuid, Version, Vitals, VoterId)
+                    RecordPosition, RestoredFrom, Revision, RowCopy, RowDigest, RowTid, Rows,
+                    SentAlert, Session, Site, SiteReport, SiteStatus, SlowOperation, Span, Spent,
+                    Staging, StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal,
+                    Swept, Table, TableKey, Term, Text, Ticket, Tid, Time, TombstoneSegment, Trail,
+                    Trust, Ttid, Undone, Unfinished, Unreached, Upstream, Uuid, Version, Vitals,
+                    VoterId)
 from .versions import NEO_2_5, NEO_2_6, NEO_2_7
 
 
@@ -2118,11 +2119,13 @@ class MarkPlaceholders:
 class IsPacking:
     """Return whether a readable copy may still have revisions that a pack is to remove, and
     what the table does not say about packs: up to where a standby's upstream has `collected`, and
-    the timelines that began with `clean_cuts`, which kept all completed collections."""
+    the timelines that began with `clean_cuts`, which kept all completed collections.  For backups,
+    the answer also says what this timeline was `restored_from`, if a restore has recorded that."""
     class Answer:
         packing: Bool
         collected: New(Tid, 0, since=4)
         clean_cuts: New(List(Uuid), (), since=4)
+        restored_from: New(Optional(RestoredFrom), None, since=NEO_2_7)
 
 
 @request(code=322, route='client -> storage')
@@ -2171,6 +2174,16 @@ class NoteRestore:
 
     class Answer:
         numbers: List(Count, 8)
+
+
+@request(code=326, route='client -> master', since=NEO_2_7, writes=True)
+class RecordRestore:
+    """Record the source of the unfinished restore, until the timeline ends or another restore
+    begins.  Durable before the answer."""
+    source: RestoredFrom
+
+    class Answer:
+        pass
 
 
 @request(code=570, route='client -> master', since=NEO_2_5, writes=True)

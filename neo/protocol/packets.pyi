@@ -8,10 +8,11 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, Bu
                     Filling, Found, HolderInfo, Imported, JobProblem, Lag, LastRevision, Loaded,
                     MasterList, Member, Metadata, NodeInfo, NodeProtocol, Note, ObjectSerial,
                     Origin, Pack, Packing, PinnedStandby, Policies, PolicyStatus, Problem, Record,
-                    RecordPosition, Revision, RowCopy, RowDigest, RowTid, SentAlert, Site,
-                    SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging, StorageActivity,
-                    StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey, Ticket,
-                    TombstoneSegment, Trust, Undone, Unfinished, Unreached, Upstream, Vitals)
+                    RecordPosition, RestoredFrom, Revision, RowCopy, RowDigest, RowTid, SentAlert,
+                    Site, SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging,
+                    StorageActivity, StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey,
+                    Ticket, TombstoneSegment, Trust, Undone, Unfinished, Unreached, Upstream,
+                    Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -1219,6 +1220,7 @@ class IsPacking(_Packet):
         packing: bool
         collected: int = ...
         clean_cuts: tuple[bytes, ...] = ...
+        restored_from: RestoredFrom | None = ...
 
 class ListSerials(_Packet):
     start: int
@@ -1248,6 +1250,10 @@ class NoteRestore(_Packet):
     numbers: tuple[int, ...]
     class Answer(_Packet):
         numbers: tuple[int, ...]
+
+class RecordRestore(_Packet):
+    source: RestoredFrom
+    class Answer(_Packet): ...
 
 class BeginRefresh(_Packet):
     source: str

@@ -415,6 +415,9 @@ with the highest `term`, then `serial`, counts.""",
               texts=Default(List(Label, limits.NOTE_TEXTS), ()))
 Staging = Struct('Staging', """The mark of a staging copy: its `source`, and the `time` at which its
 last refresh began.""", source=Label, time=Time, is_unfinished=Bool)
+RestoredFrom = Struct('RestoredFrom', """The source of a restore: a `point` in time of a `branch` in
+a backup of the cluster `cluster_id`.  The branch `began` so many microseconds after 1970.""",
+                      cluster_id=Uuid, branch=Count, began=Count, point=Tid)
 SentAlert = Struct('SentAlert', """The last alert that was delivered to a `destination` about a
 problem, which `subject` and `kind` identify.  It `is_open` unless that alert reported its end.
 `time` is in seconds since 1970, and `times` counts how often the problem was reported.  Damage

@@ -550,6 +550,12 @@ class Staging(NamedTuple):
     time: float
     is_unfinished: bool
 
+class RestoredFrom(NamedTuple):
+    cluster_id: bytes
+    branch: int
+    began: int
+    point: int
+
 class SentAlert(NamedTuple):
     destination: int
     subject: str

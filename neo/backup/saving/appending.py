@@ -1,5 +1,4 @@
 """Appending new transactions to a backup: choosing the branch, and writing file after file."""
-import socket
 import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
@@ -11,7 +10,6 @@ from ZODB.POSException import POSError
 
 from ...client.blobs.bucket.names import Reference
 from ...client.exception import BrokenData, BucketForgotten
-from ...cluster.addresses import readable
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
 from ...cluster.table.timelines import since
@@ -34,6 +32,7 @@ from ..store.tasks import in_thread
 from ..verifying.losses import set_uncompared
 from .divergence import Lineage
 from .forgotten import Completion, ForgottenBlobs
+from .machines import hosts_of
 from .ownership import check_owner
 from .pinning import Pinning
 from .reuse import Reuse
@@ -476,7 +475,7 @@ class Copying:
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
             losses=tuple(consent.found), diverged=tip.diverged, follows=tip.follows,
-            hosts=(socket.gethostname(), *map(readable, self.source.masters)),
+            hosts=hosts_of(self.source),
             upto=last, began=state.time, time=state.time, level=0, facts=facts, pruned=tip.pruned)
         return _marked(summary, tip, state)
 

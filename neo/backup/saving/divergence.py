@@ -6,13 +6,15 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from ...cluster.table.timelines import REFRESHED, since
-from ...protocol.types import Cut
+from ...protocol.types import Cut, RestoredFrom
 from ..source.source import Source, State
 from ..store.branches import Branch
-from ..store.commits import last_tid
+from ..store.commits import have_in_common, last_tid
 from ..store.directory import Directory
 from ..store.errors import Damaged
 from ..store.sides import Side, head_of
+from .machines import hosts_of, is_same_place
+from .restored_from import record_of
 
 UNPROVEN = 1                    # in place of a tid: the cluster may have had a part of the branch
 
@@ -41,10 +43,77 @@ class Lineage:
         empty one if there is none, or if two are equally likely."""
         found = [(evidence, side) for side in self._directory.sides
                  if (evidence := self._evidence(side))]
-        strongest = max((evidence for evidence, _ in found), default=None)
-        sides = [side for evidence, side in found if evidence == strongest]
-        return sides[0] if len(sides) == 1 else []
+        inferred = _strongest(found)
+        recorded = self._recorded_sides(max((evidence.shared for evidence, _ in found), default=0))
+        if not recorded or inferred in recorded:
+            return inferred
+        # The record says what data the cluster has, but not that it is production: this may be a
+        # clone on which somebody has tried the restore.
+        for side in recorded:
+            head = head_of(side)
+            if self._was_continued_elsewhere(head):
+                continue
+            if head.is_diverged or is_same_place(head, hosts_of(self._source)):
+                return side
+            return []
+        # Another cluster has the side.  A clone that stays rejected does not fork it again.
+        if inferred and inferred[0].is_rejected:
+            return inferred
+        return []
 
+    # -- what a restore has recorded --------------------------------------------------------------
+    def _recorded_sides(self, shared: int) -> list[Side]:
+        """Return the sides that the last restore may continue, the best one first.  The cluster is
+        known to have some side up to the tid `shared`."""
+        record = self._state.restored_from
+        if record is None or record.cluster_id != self._state.cluster_id:
+            return []
+        if shared > record.point:       # an older primary has let a later restore go further
+            return []
+        # Once this timeline is backed up, its own branch says who continues it.
+        if any(branch.complete and branch.origin and branch.origin.history == self._state.history
+               for branch in self._directory.branches):
+            return []
+        restored = self._restored_point(record)
+        if restored is None:
+            return []
+        return self._sides_with(*restored)
+
+    def _restored_point(self, record: RestoredFrom) -> tuple[Branch, int] | None:
+        branches = [branch for branch in self._directory.branches if branch.files]
+        for branch in branches:
+            if record_of(branch, record.point) == record:
+                return branch, record.point
+        # The restore has read another backup of this cluster, whose numbers mean nothing here.
+        tid = self._last_of_cluster(record.point)
+        if tid <= self._state.pruned:   # a later transaction may have been restored too
+            return None
+        for branch in branches:
+            with suppress(Damaged):
+                if tid <= branch.last and last_tid(self._directory, branch, tid) == tid:
+                    return branch, tid
+        return None
+
+    def _sides_with(self, branch: Branch, point: int) -> list[Side]:
+        """Return the branch's own side, and then the others with this point in their history.
+        Rejected sides count only if no other has it: they may merely have supplied a point that
+        packs have removed from the default side."""
+        own = next(side for side in self._directory.sides if branch in side)
+        others = [side for side in self._directory.sides
+                  if branch not in side and not side[0].is_rejected
+                  and self._is_in_history(side, branch, point)]
+        if branch.is_rejected and others:
+            return others
+        return [own, *others]
+
+    def _is_in_history(self, side: Side, branch: Branch, point: int) -> bool:
+        for own in side:
+            with suppress(Damaged):
+                if have_in_common(self._directory, own, branch, point):
+                    return True
+        return False
+
+    # -- what the transactions and the timelines show ---------------------------------------------
     def _evidence(self, side: Side) -> Evidence | None:
         head = head_of(side)
         if head.origin is None:
@@ -130,3 +199,10 @@ class Lineage:
             return fork
         has_other_commit = saved != fork and self._has(fork)
         return fork if self._has(saved) and not has_other_commit else 0
+
+
+def _strongest(found: list[tuple[Evidence, Side]]) -> Side:
+    """Return the side with the strongest evidence, or an empty one if that is not unique."""
+    strongest = max((evidence for evidence, _ in found), default=None)
+    sides = [side for evidence, side in found if evidence == strongest]
+    return sides[0] if len(sides) == 1 else []

@@ -31,7 +31,7 @@ from ...protocol.checksum import matches
 from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import (DescribeSite, IsPacking, ListTransactions, Load, ObjectHistory,
                                  ReportBackupCheck, ReportDivergence)
-from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind, Incomplete,
+from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind, Incomplete, RestoredFrom,
                                StoredMetadata, StoredRecord)
 from ...protocol.versions import FINALIZED
 from ..medium.interface import Medium
@@ -70,6 +70,7 @@ class State(NamedTuple):
     is_finalized: bool = False  # otherwise NEO 2.2 can read all records up to `last`
     outdated: tuple[str, ...] = ()          # the storages with copies that are out of date
     incomplete: Incomplete = Incomplete.NO
+    restored_from: RestoredFrom | None = None       # on this timeline
 
     @property
     def whole_from(self) -> int:
@@ -372,4 +373,5 @@ def _state(core: Client, now: float, last: int, packs: IsPacking.Answer) -> Stat
     return State(now, core.cluster_id, core.history or b'', core.past, last, tuple(table.cuts),
                  table.packed, collected, table.pruned, table.policies.prunes,
                  live_buckets(blobs), tuple(packs.clean_cuts), forgotten_buckets(blobs),
-                 blobs.current, is_finalized(table), tuple(table.out_of_date))
+                 blobs.current, is_finalized(table), tuple(table.out_of_date),
+                 restored_from=packs.restored_from)

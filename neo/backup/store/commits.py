@@ -32,6 +32,17 @@ def next_tid(directory: Directory, branch: Branch, point: int) -> int:
     return 0
 
 
+def have_in_common(directory: Directory, own: Branch, other: Branch, point: int) -> bool:
+    """Return whether a point of `other` is in the history of `own`.  Two branches that have the
+    same transaction also have the same history before it."""
+    if point > own.last:
+        return False
+    if point < own.absent:
+        later = next_tid(directory, own, point)
+        return 0 < later == last_tid(directory, other, later)
+    return last_tid(directory, own, point) == last_tid(directory, other, point)
+
+
 def _commits(directory: Directory, link: tuple[Summary, int],
              point: int) -> Iterator[StoredMetadata]:
     for entry in directory.stored_entries([link], point):

@@ -37,6 +37,7 @@ from .history.lagging_copies import LaggingCopies
 from .history.packing import PACK, Packing
 from .history.pruning import PRUNE, Pruning
 from .history.registry import Registry
+from .history.restored_from import RestoreRecord
 from .history.staging_mark import StagingMark
 from .history.standby_waits import StandbyWaits
 from .history.truncation import Truncation
@@ -138,6 +139,7 @@ class Serving:
         self.retiring = Retiring(node, members, tables, storages, self.dropped, self.kept_cells,
                                  self.last_copies, self.commands)
         self.staging = StagingMark(tables, master.notes)
+        self.restore_record = RestoreRecord(tables, master.notes)
         self.truncation = Truncation(node, tables, transactions, self.packing, master.truncations,
                                      master.notes)
         self.standby = Standby(node, members, tables, transactions, self.packing,

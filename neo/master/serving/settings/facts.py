@@ -5,9 +5,11 @@ from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.blob_settings import suspend_deletion
 from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.policies import are_valid, for_restore, settings_text
-from ....protocol.packets import AdoptFacts, AdoptPolicies, IsPacking, NextOid, NoteRestore
+from ....protocol.packets import (AdoptFacts, AdoptPolicies, IsPacking, NextOid, NoteRestore,
+                                  RecordRestore)
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
 from ...announcements import ordered
+from ...handlers import answer_when_durable
 from ..parts import MasterWithServing
 
 CHECKPOINT = 'restore'          # a note
@@ -23,7 +25,8 @@ def next_oid(master: MasterWithServing, peer: Peer, packet: NextOid, request_id:
 def is_packing(master: MasterWithServing, peer: Peer, packet: IsPacking, request_id: int) -> None:
     packing = master.serving.packing
     master.answer(peer, request_id, IsPacking.Answer(
-        not packing.is_over(), packing.collected_upstream, master.serving.truncation.clean_cuts()))
+        not packing.is_over(), packing.collected_upstream, master.serving.truncation.clean_cuts(),
+        master.serving.restore_record.read()))
 
 
 @handles(AdoptPolicies, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
@@ -104,6 +107,15 @@ def note_restore(master: MasterWithServing, peer: Peer, packet: NoteRestore,
         master.notes.get(CHECKPOINT) if restoring else ()))
 
 
+@handles(RecordRestore, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def record_restore(master: MasterWithServing, peer: Peer, packet: RecordRestore,
+                   request_id: int) -> None:
+    if not master.tables.newest.restoring:
+        raise refused('the cluster is not being restored')
+    master.serving.restore_record.put(packet.source)
+    answer_when_durable(master, peer, request_id, RecordRestore.Answer())
+
+
 def _adopt_pruning(master: MasterWithServing, peer: Peer, pruned: int, request_id: int) -> None:
     table = master.tables.newest
     master.check_writable()
@@ -128,6 +140,7 @@ def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, reques
                 else table.policies)
     if restoring:
         master.serving.completeness.begin_restore()
+        master.serving.restore_record.remove()      # this one may have another source
     if (restoring, policies) == (table.restoring, table.policies):
         master.answer(peer, request_id, AdoptFacts.Answer())
         return
