@@ -9,6 +9,7 @@ from ...backup.restoring.blob_search import BlobSearch
 from ...backup.restoring.into_cluster import ClusterRestore
 from ...backup.restoring.restore import BackupSide, Restore
 from ...backup.restoring.without_history import BackupHistory, StateRestore
+from ...backup.saving.restored_from import with_record
 from ...backup.store.branches import Branch
 from ...backup.store.directory import Directory
 from ...backup.store.errors import BackupError, Damaged, DamagedContent
@@ -154,6 +155,8 @@ class BackupSource(Source):
 
     def transfer_to(self, target: Target, mark: Callable[[], None]) -> Migration:
         plan, progress, stop = self._plan, self._console.progress, self._console.stop
+        if target.is_cluster:
+            mark = with_record(mark, target.side.ask, self.branch, self.point)
         if not plan.history:
             return StateRestore(self.history, self._spool, target.side, progress, stop,
                                 plan.compress, mark)

@@ -17,6 +17,7 @@ from neo.backup.saving.appending import Copying
 from neo.backup.source.source import Source
 from neo.cluster.ids import tid_text
 from neo.cluster.monitoring import health
+from neo.copying.facts import ClusterFacts
 from neo.protocol.types import Cut
 from neo.protocol.versions import NEO_2_4, NEO_2_5
 
@@ -288,6 +289,82 @@ def test_a_restore_of_a_common_point_leaves_the_rejected_side(single: Site, clon
     restore_in_place(clone, '--at', hex(shared))
     night(clone)
     assert not has_alert(clone) and clone.restored() == clone.contents()
+
+
+@pytest.fixture
+def good(single: Site) -> str:
+    """A point in time before the one at which `clone` is made.  Request this fixture first."""
+    return hex(single.commit({0: b'good'}))
+
+
+def decide_after_a_pack(chosen: Site, rejected: Site, folder: Path | None = None) -> None:
+    """Fork the backup, so that only its rejected side has the early points in time."""
+    folder = folder or chosen.folder
+    rejected.commit({0: b'rejected'})
+    succeeds(folder, *address(rejected.cluster))
+    chosen.commit({0: b'damaged 1'})
+    chosen.pack()
+    succeeds(folder, *address(chosen.cluster))
+    succeeds(folder, '--make-default', '--branch', 2)
+
+
+@on_both_media
+def test_a_restore_of_a_packed_point_stays_the_default(good: str, single: Site,
+                                                       clone: Site) -> None:
+    decide_after_a_pack(clone, single)
+    restore_in_place(clone, '--at', good)
+    clone.commit({0: b'new work'})
+    assert 'rejected' not in clone.back_up()
+    assert single.restored() == clone.contents()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('case', ['resumed', 'without history', 'restarted', 'second backup'])
+def test_the_record_of_a_restore_lasts(good: str, single: Site, clone: Site, case: str) -> None:
+    second = clone.directory / 'second'
+    if case == 'second backup':
+        decide_after_a_pack(clone, single, second)
+    decide_after_a_pack(clone, single)
+    restore_in_place(clone, '--at', good, *['--no-history'] * (case == 'without history'))
+    if case == 'resumed':
+        ClusterFacts(clone.storage).mark_restore(True)
+        succeeds('--restore', clone.folder, *address(clone.cluster), '--at', good, '--branch', 1)
+    elif case == 'restarted':
+        clone.storage.close()
+        clone.cluster.stop()
+        clone.cluster.start()
+        clone.storage = clone.cluster.client(cache_size=0)
+    elif case == 'second backup':
+        clone.folder = second
+    clone.commit({0: b'new work'})
+    assert 'rejected' not in clone.back_up()
+    assert clone.restored() == clone.contents()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('is_continued', [False, True])
+def test_the_record_of_a_restore_does_not_make_a_clone_the_default(
+        good: str, single: Site, clone: Site, is_continued: bool) -> None:
+    decide_after_a_pack(single, clone)
+    restore_in_place(clone, '--at', good)
+    if is_continued:
+        single.commit({0: b'production'})
+        single.back_up()
+    clone.commit({0: b'a trial'})
+    assert 'NOT the default' in clone.back_up()
+    if is_continued:
+        assert single.restored() == single.contents()
+    else:
+        assert is_undecided(single)
+
+
+@pytest.mark.release
+def test_the_record_of_a_restore_counts_only_until_the_next_backup(single: Site) -> None:
+    night(single)
+    restore_in_place(single)
+    restored = single.contents()[0][0]
+    night(single)
+    assert would_diverge(single, last=restored)     # as if it were started from old disks
 
 
 @pytest.mark.release
