@@ -169,6 +169,16 @@ def test_the_rejected_side_expires_after_the_decision(folder: Directory, number:
     assert folder.next_number() == 3
 
 
+def test_one_wrong_clock_does_not_expire_the_rejected_side(folder: Directory) -> None:
+    now = time.time()
+    full(folder, 1, 10, 20)
+    full(folder, 2, 10, tid_at(now), diverged=True)
+    decide(folder, 1)
+    assert expired(folder) == [2]
+    assert not expired_copies(folder, later()._replace(last=tid_at(now + KEEP / 2)), KEEP)
+    assert not expired_copies(folder, later()._replace(time=now + KEEP / 2), KEEP)
+
+
 def test_the_rejected_side_stays_without_an_intact_default(folder: Directory) -> None:
     first, _ = fork(folder)
     last = add(folder, summary(40, 41))
