@@ -73,6 +73,7 @@ class Copying:
         self.copied = self.written = 0
         self._pace = Pace(share, lambda: self.source.count_commits())
         self._has_begun = False
+        self._chosen = 0                # the branch that this process has last chosen
         self.pinning = Pinning(directory, notify)
         self.completion = Completion(directory, notify)
         self._failures: dict[Reference, int] = {}       # see Downloads
@@ -161,8 +162,20 @@ class Copying:
 
     # -- to which branch ------------------------------------------------------------------------
     def _tip(self, state: State) -> Tip:
-        if tip := self.own_tip(state):
-            return tip
+        tip = self.own_tip(state) or self._resumed(state) or self._tip_on_side(state)
+        # The rest of a restore may show that the cluster is on another side.
+        self._chosen = 0 if state.incomplete else tip.branch
+        return tip
+
+    def _resumed(self, state: State) -> Tip | None:
+        """Return the tip of the unfinished branch that this process is writing.  Finding its side
+        again for each file would read other files of the backup each time."""
+        for side in self._directory.sides:
+            if side[-1].number == self._chosen:
+                return self._unfinished(side, state)
+        return None
+
+    def _tip_on_side(self, state: State) -> Tip:
         side = self._side(state)
         if tip := self._unfinished(side, state):
             return tip

@@ -44,6 +44,8 @@ class Lineage:
         found = [(evidence, side) for side in self._directory.sides
                  if (evidence := self._evidence(side))]
         inferred = _strongest(found)
+        if inferred and len(self._directory.sides) == 1:
+            return inferred             # no record could name another one
         recorded = self._recorded_sides(max((evidence.shared for evidence, _ in found), default=0))
         if not recorded or inferred in recorded:
             return inferred
