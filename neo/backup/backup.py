@@ -20,7 +20,7 @@ from .saving.repair import Repair, read_marked
 from .source.source import Source, State
 from .store.directory import Directory
 from .store.errors import BackupError
-from .verifying.report import divergence, rejection
+from .verifying.report import divergence, doubt, rejection
 
 # Intervals of --follow, in seconds:
 ROUND = .5                      # between two polls of the cluster
@@ -58,6 +58,7 @@ class Backup:
         self._repair_at, self._marked = 0.0, set[str]()
         self._in_drill = False
         self._divergence: str | None = None     # the last warning of it
+        self._doubt = ''                # … and of an unconfirmed full backup
         self._stop_at = 0.0
         self._running_chores: Generator[None, None, None] | None = None     # of `follow`
         self.copying = Copying(directory, connect(), notify, self._should_stop, share)
@@ -264,6 +265,7 @@ class Backup:
         if warning and warning != self._warning:
             self._notify(warning)
         self._warning = warning
+        self._warn_of_doubt()
         with suppress(NEOStorageError):     # the backup is complete, even if the cluster is lost
             self._report_divergence(state)
             self._warn_of_drill()
@@ -284,6 +286,12 @@ class Backup:
             with suppress(NEOStorageError):
                 self.copying.source.report_divergence(self._directory.medium, bool(warning))
         self._divergence = warning
+
+    def _warn_of_doubt(self) -> None:
+        warning = doubt(self._directory)
+        if warning and warning != self._doubt:
+            self._notify(warning)
+        self._doubt = warning
 
     def _warn_of_drill(self) -> None:
         source = self.copying.source

@@ -114,6 +114,8 @@ class Command:
                 self.notify(warning)
             if warning := report.divergence(directory):
                 self.notify(warning)
+            if warning := report.doubt(directory):
+                self.notify(warning)
             yield
 
     def referenced_blobs(self, directory: Directory) -> ReferencedBlobs:
@@ -256,7 +258,8 @@ class Command:
                 state = state_of_backup(directory, keep)
             if not is_preview and self.guard_expiry(directory, state) and has_cluster:
                 state = self.state_for_expiry(directory)
-            if is_preview or state.incomplete or directory.ends_incomplete or directory.undecided:
+            awaits_decision = directory.undecided or directory.unconfirmed
+            if is_preview or state.incomplete or directory.ends_incomplete or awaits_decision:
                 return self.preview(directory, state)
             self.stop.listen()
             try:
@@ -297,6 +300,8 @@ class Command:
             return 'nothing expires until the cluster has all of its data, and is backed up'
         if directory.undecided:
             return 'nothing expires until you decide between the diverged branches: see --list'
+        if directory.unconfirmed:
+            return report.doubt(directory)
         clock = ClockGuard(directory, self.options.keep, self.options.trust_clock)
         return clock.objection(state.time)
 

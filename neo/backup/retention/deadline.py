@@ -88,6 +88,8 @@ def postponement(directory: Directory, state: State, keep: float,
     current = rolling_branch(directory)
     if directory.undecided:
         reason = 'the backup has forked, and nobody has decided between its branches: see --list'
+    elif directory.unconfirmed:
+        reason = 'a clone may have made the latest full backup: see --list'
     elif state.incomplete or directory.ends_incomplete:
         reason = 'the cluster or its last backup has only a part of the data'
     elif doubts_clock:

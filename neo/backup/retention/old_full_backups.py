@@ -14,7 +14,7 @@ from .merging import remove_replaced
 def replaced_for(directory: Directory, copy: int, state: State) -> float | None:
     """Return for how many seconds this full backup has had a complete and intact successor.  For
     a rejected branch, that time begins with the decision."""
-    if directory.has_lost_decision:
+    if directory.has_lost_decision or directory.unconfirmed:
         return None
     own = [branch for branch in directory.branches if branch.copy == copy]
     periods = [_rejected_for(directory, branch, state) for branch in own if branch.is_diverged]

@@ -32,7 +32,7 @@ from ..store.tasks import in_thread
 from ..verifying.losses import set_uncompared
 from .divergence import Lineage
 from .forgotten import Completion, ForgottenBlobs
-from .machines import hosts_of
+from .machines import hosts_of, is_same_place
 from .ownership import check_owner
 from .pinning import Pinning
 from .reuse import Reuse
@@ -61,6 +61,7 @@ class Tip(NamedTuple):
     incomplete_after: int | None = None
     diverged: bool = False
     follows: tuple[int, ...] = ()
+    unconfirmed: bool = False
 
 
 class Copying:
@@ -190,7 +191,14 @@ class Copying:
         self._announce('%s; starting a new full backup' % (
             current.problem or _overtaken(current, state)
             or 'the cluster was rolled back to an earlier state'))
-        return self._new_copy(state, side)
+        return self._new_copy(state, side)._replace(unconfirmed=self._may_be_clone(current, state))
+
+    def _may_be_clone(self, branch: Branch, state: State) -> bool:
+        """Return whether pruning has removed the proof that the cluster has had the end of the
+        branch, and its place does not identify it either."""
+        if state.pruned <= branch.end or self.source.metadata(branch.end) is not None:
+            return False
+        return not is_same_place(branch, hosts_of(self.source))
 
     def own_tip(self, state: State) -> Tip | None:
         """Return the tip of the complete branch that the cluster continues, on any side.  One side
@@ -277,7 +285,8 @@ class Copying:
             return None
         return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
                    max([hole.stop for hole in branch.holes], default=0), branch.complete,
-                   origin.pruned, branch.incomplete_after, branch.is_marked, branch.follows)
+                   origin.pruned, branch.incomplete_after, branch.is_marked, branch.follows,
+                   branch.is_unconfirmed)
 
     def _forked(self, branch: Branch, state: State) -> Tip | None:
         history = branch.origin.history if branch.origin else b''
@@ -488,7 +497,7 @@ class Copying:
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
             losses=tuple(consent.found), diverged=tip.diverged, follows=tip.follows,
-            hosts=hosts_of(self.source),
+            hosts=hosts_of(self.source), unconfirmed=tip.unconfirmed,
             upto=last, began=state.time, time=state.time, level=0, facts=facts, pruned=tip.pruned)
         return _marked(summary, tip, state)
 

@@ -130,7 +130,7 @@ class Lineage:
         else:
             shared = self._shared(head, cuts) if is_known else 0
             if 0 < shared <= self._state.pruned:
-                shared = UNPROVEN
+                shared = 0 if self._has_foreign_commit(head, shared) else UNPROVEN
         if not shared:
             return None
         return Evidence(shared,
@@ -176,6 +176,19 @@ class Lineage:
         issued = max(cut.last for cut in self._state.cuts)
         decided = self._directory.decisions.latest.last
         return branch.end > max(issued, decided) and not self._has(branch.end)
+
+    def _has_foreign_commit(self, branch: Branch, limit: int) -> bool:
+        """Return whether the branch lacks the cluster's last transaction up to `limit`.  Pruning
+        leaves those that still have a record, and a clone's own commits come last."""
+        tid = self._last_of_cluster(limit)
+        if not branch.absent < tid <= branch.last:
+            return False
+        if any(loss.tid == tid for loss in branch.losses(branch.last)):
+            return False
+        try:
+            return last_tid(self._directory, branch, tid) != tid
+        except Damaged:
+            return False
 
     def _last_of_cluster(self, limit: int) -> int:
         return bisect_left(range(limit), True,

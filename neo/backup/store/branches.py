@@ -38,6 +38,7 @@ class Branch:
         self.origin = found[0] if found else None       # every file records the branch point
         self.complete = any(file.complete or file.incomplete_after for file in found)
         self.is_marked = any(file.diverged for file in found)
+        self.is_unconfirmed = any(file.unconfirmed for file in found)
         parents = (self.origin.parent,) if self.origin and self.origin.parent else ()
         self.follows = next((file.follows for file in found if file.follows), parents)
         # These depend on the other branches, and on the operator's decision: see sides.py.

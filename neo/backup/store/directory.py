@@ -286,6 +286,14 @@ class Directory:
         return [branch for branch in self.branches if branch.is_diverged and not branch.is_rejected]
 
     @property
+    def unconfirmed(self) -> list[Branch]:
+        """The full backups that have succeeded another branch of the default side, although a clone
+        may have made them.  They stop only the expiry, until a decision chooses them."""
+        return [branch for branch in not_diverged(self.branches)[1:]
+                if branch.is_unconfirmed and branch.complete
+                and branch.number not in self.decisions.latest.chosen]
+
+    @property
     def has_lost_decision(self) -> bool:
         """Whether a damaged decision may have rejected a branch, even within a single side."""
         return bool(self.decisions.problem) and len(self.branches) > 1
@@ -425,7 +433,7 @@ class Directory:
     def decide(self, branch: Branch) -> bool:
         """Make this branch the default, as the writer.  Return False if nothing was to decide."""
         current = self.current
-        is_open = self.undecided or self.continued or self.has_lost_decision
+        is_open = self.undecided or self.continued or self.has_lost_decision or self.unconfirmed
         if current and current.number == branch.number and not is_open:
             return False
         decision = decision_for(branch, self.branches, time.time())

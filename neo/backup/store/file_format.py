@@ -155,6 +155,7 @@ class Summary(NamedTuple):
     follows: tuple[int, ...] = ()       # the last branches of its side before its own: sides.py
     hosts: tuple[str, ...] = ()         # the one that has made the backup, and then the masters
     erasure: Erasure | None = None          # the last one that has rewritten any part of it
+    unconfirmed: bool = False   # a clone may have begun its branch: see Directory.unconfirmed
 
 
 class IndexedBlob(NamedTuple):
@@ -359,6 +360,8 @@ class Writer:
                           complete=False, incomplete_after=0)
         if not summary.erasure:
             del fields['erasure']
+        if not summary.unconfirmed:
+            del fields['unconfirmed']
         if not summary.losses:
             del fields['losses']
         if not summary.name.rewrite:
@@ -607,6 +610,7 @@ def summary_of(packed: bytes, format: int) -> Summary:
     found.setdefault('pruned', 0)
     found.setdefault('follows', ())
     found.setdefault('hosts', ())
+    found.setdefault('unconfirmed', False)
     found.setdefault('incomplete_after', None)
     if 'diverged' in found:
         found['complete'], found['incomplete_after'] = found['diverged']

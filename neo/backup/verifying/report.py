@@ -28,7 +28,7 @@ def lines(directory: Directory, now: float) -> Iterator[str]:
         if has_expired(branch):
             continue
         yield title(directory, branch, now)
-        if len(directory.sides) > 1:
+        if len(directory.sides) > 1 or directory.unconfirmed:
             yield from provenance(directory, branch)
         for first, last in branch.spans():
             yield '  from %s to %s' % (tid_text(first), tid_text(last))
@@ -78,6 +78,8 @@ def _facts(directory: Directory, branch: Branch, now: float) -> Iterator[str]:
         yield 'REJECTED'
     elif branch.is_diverged:
         yield 'DIVERGED'
+    elif branch in directory.unconfirmed:
+        yield 'UNCONFIRMED'
     if branch.has_placeholders:
         yield 'COPY WITHOUT BLOBS'
     yield '%d file%s' % (len(branch.names), 's' * (len(branch.names) != 1))
@@ -112,6 +114,17 @@ def divergence(directory: Directory) -> str:
                 ' Restores still follow the decision. %s'
                 % (directory.continued[-1].number, DECIDE))
     return ''
+
+
+def doubt(directory: Directory) -> str:
+    """Return the warning of a full backup that a clone may have made, or ''."""
+    if not directory.unconfirmed:
+        return ''
+    return ('it is unknown whether %s came from production or from a clone: packs had removed the'
+            ' transactions to compare, and the hosts are not known to be those of the previous'
+            ' branch. Backups and restores use it, but nothing expires. Compare the hosts in'
+            ' --list, and stop the backup job of any clone. Then back up production once with'
+            ' --make-default' % _named(directory.unconfirmed))
 
 
 def rejection(directory: Directory) -> str:

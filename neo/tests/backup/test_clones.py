@@ -5,6 +5,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -475,6 +476,56 @@ def test_neither_a_later_cut_nor_pruning_excuses_a_clone(single: Site, clone: Si
     assert would_diverge(clone, forced_at=missed) and not would_diverge(single, forced_at=missed)
     night(clone, single)
     assert would_diverge(clone, pruned=clone.commit({0: b'clone'}))
+
+
+def prune_past_the_backup(site: Site) -> None:
+    """A backup elsewhere ends the hold of the site's own."""
+    site.commit({0: b'replaced 1 2'})
+    site.commit({0: b'root 1 2'})
+    succeeds(tempfile.mkdtemp(dir=site.directory), *address(site.cluster))
+    site.pack()
+
+
+def test_a_pruned_clone_or_moved_site_expires_nothing(single: Site, clone: Site) -> None:
+    last = single.commit({0: b'production'})
+    single.back_up()
+    prune_past_the_backup(clone)
+    night(clone, clone)
+    assert 'or from a clone' in clone.said[-1]
+    assert branches(single) == [1, 2]
+    assert single.restored() == clone.contents()
+    assert single.restored('--at', hex(last)) == single.contents()
+    assert 'or from a clone' not in clone.back_up('--make-default')
+    night(clone)
+    assert branches(single) == [2]
+
+
+@pytest.mark.release
+def test_a_pruned_clone_is_known_by_a_commit_of_its_own(single: Site, clone: Site) -> None:
+    clone.commit({2: b'clone'})
+    night(single)
+    prune_past_the_backup(clone)
+    night(clone)
+    assert is_undecided(single)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('has_moved', [False, True])
+def test_production_is_known_after_a_pause(single: Site, has_moved: bool) -> None:
+    single.commit({2: b'live'})
+    if not has_moved:
+        single.commit({0: b'pruned'})   # so only its place identifies it
+    single.back_up()
+    with Cluster(admin=True, mysql=(), start=False) as elsewhere:
+        site = single
+        if has_moved:
+            copy_disks(single, elsewhere, 'storage*.sqlite*')
+            site = Site(elsewhere, single.directory)
+        site.commit({1: b'live'})
+        prune_past_the_backup(site)
+        night(site, site)
+        assert branches(site) == [2]
+        assert 'clone' not in ' '.join(site.said)
 
 
 @pytest.mark.long

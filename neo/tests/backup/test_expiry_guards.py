@@ -131,6 +131,12 @@ def test_the_commits_of_a_rejected_cluster_do_not_age_the_default(site: Site) ->
     succeeds(*expire, *address(site.cluster))
 
 
+def test_it_waits_for_the_confirmation_of_a_full_backup(site: Site) -> None:
+    add_expired(site, unconfirmed=True)
+    assert 'or from a clone' in succeeds(*EXPIRE, site.folder)
+    assert has_first_backup(site)
+
+
 def test_only_a_preview_can_run_during_a_backup(site: Site) -> None:
     add_expired(site)
     with site.open().writing():

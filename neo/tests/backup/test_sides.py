@@ -264,6 +264,26 @@ def test_a_damaged_decision_may_have_divided_a_side(folder: Directory) -> None:
     assert chosen(folder) == 2
 
 
+def test_a_full_backup_that_a_clone_may_have_made_stops_only_the_expiry(folder: Directory) -> None:
+    full(folder, 1, 10)
+    full(folder, 2, 20, unconfirmed=True)
+    full(folder, 3, 30)
+    assert chosen(folder) == 3
+    assert not report.divergence(folder)
+    assert 'branch 2 came from production or from a clone' in report.doubt(folder)
+    assert not expired(folder)
+    assert decide(folder, 3)
+    assert not report.doubt(folder)
+    assert expired(folder) == [1, 2]
+
+
+def test_a_doubtful_backup_counts_only_as_a_complete_successor(folder: Directory) -> None:
+    full(folder, 1, 10, unconfirmed=True)
+    full(folder, 2, 20, unconfirmed=True, complete=False)
+    full(folder, 3, 30, unconfirmed=True, diverged=True)
+    assert not folder.unconfirmed
+
+
 def test_a_later_fork_is_undecided_again(folder: Directory) -> None:
     fork(folder)
     decide(folder, 2)
