@@ -21,6 +21,7 @@ from ..backup.retention.clock import ClockGuard
 from ..backup.retention.expiry import expire, state_of_backup
 from ..backup.retention.preview import Preview, expiring
 from ..backup.saving.appending import Copying
+from ..backup.saving.machines import hosts_of, is_same_place
 from ..backup.saving.ownership import check_owner
 from ..backup.source.source import Source, State
 from ..backup.store.branches import Branch, choose
@@ -273,7 +274,8 @@ class Command:
         return 0
 
     def state_for_expiry(self, directory: Directory) -> State:
-        """Refuse a rejected cluster: its tids and timelines say nothing about the default side."""
+        """Refuse a cluster of another side: its tids and timelines say nothing about the default.
+        Count only the commits that are known to be production's."""
         source = self.connect()
         with closing(source.storage):
             copying = Copying(directory, source, self.notify, self.stop)
@@ -281,6 +283,19 @@ class Command:
             if copying.is_rejected(state):
                 raise BackupError('nothing expires: this cluster is on a rejected branch. Name the'
                                   ' cluster of the default branch, or none')
+            if state.incomplete or directory.undecided:
+                return state            # nothing expires, and `objection` says why
+            if copying.is_diverged(state):
+                raise BackupError('nothing expires: this cluster does not continue the backup. It'
+                                  ' may be a clone, or have old disks. Name the cluster of the'
+                                  ' default branch, or none')
+            current = directory.current
+            if current and current.last < state.last and not is_same_place(
+                    current, hosts_of(source)):
+                self.notify('it is unknown whether this cluster is production or a clone: its hosts'
+                            ' are not known to be those of the last backup. Its later commits do'
+                            ' not count for the expiry until they are backed up')
+                return state._replace(last=current.last)
             return state
 
     def guard_expiry(self, directory: Directory, state: State) -> bool:

@@ -3,6 +3,7 @@ import errno
 import io
 import os
 import signal
+import socket
 import sys
 import time
 from collections.abc import Iterable, Iterator
@@ -12,12 +13,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ZODB.utils import u64
 
 from neo.backup.backup import Backup
 from neo.backup.chores import ChoreFailed
 from neo.backup.medium import leases
 from neo.backup.medium.interface import UNFINISHED
-from neo.backup.retention.clock import DAY
 from neo.backup.source.source import Source
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import RECORD, REMOVED, Entry
@@ -25,9 +26,9 @@ from neo.backup.store.file_format import Extent, Hole, Name
 from neo.backup.verifying.losses import set_uncompared, uncompared
 from neo.cli import confirmation
 from neo.cli.progress import Progress
-from neo.cluster.ids import tid_at
 from neo.copying.facts import ClusterFacts
 from neo.scripts import neobackup
+from neo.scripts.backup_options import parse
 
 from ..advice.test_unasked import Log
 from ..bucket_faults import FaultyStore, denied
@@ -75,7 +76,7 @@ def add_expired(site: Site, **fields: Any) -> Name:
     which has these `fields`."""
     add_file(site, 0, 1)
     add_file(site, 0, 1, 2, 2)
-    return add_file(site, 1, tid_at(time.time() - DAY), 2, 2, **fields)
+    return add_file(site, 1, u64(site.storage.lastTransaction()), 2, 2, **fields)
 
 
 def has_first_backup(site: Site) -> bool:
@@ -129,6 +130,27 @@ def test_the_commits_of_a_rejected_cluster_do_not_age_the_default(site: Site) ->
     assert 'on a rejected branch' in said
     site.back_up('--make-default')
     succeeds(*expire, *address(site.cluster))
+
+
+def test_it_refuses_a_clone_that_the_backup_has_never_seen(site: Site) -> None:
+    add_file(site, 0, 1)
+    add_file(site, 0, 1, 2, 2)          # the cluster lacks this transaction
+    assert 'may be a clone' in fails(*EXPIRE, site.folder, *address(site.cluster), '--trust-clock')
+    assert has_first_backup(site)
+
+
+@pytest.mark.parametrize('is_elsewhere', [False, True])
+def test_only_the_commits_of_production_age_the_backup(site: Site, is_elsewhere: bool) -> None:
+    last = u64(site.storage.lastTransaction())
+    masters = 'db1:2000' if is_elsewhere else site.cluster.masters
+    add_file(site, 0, 1)
+    add_file(site, 0, last, 2, 2, hosts=(socket.gethostname(), masters))
+    assert 'clone' not in succeeds(*EXPIRE, site.folder, *address(site.cluster), '-n')
+    site.commit({0: b'root'})
+    _, options = parse([*EXPIRE, str(site.folder), *address(site.cluster)])
+    command = neobackup.Command(options)
+    with site.open().reading() as folder:
+        assert (command.state_for_expiry(folder).last == last) == is_elsewhere
 
 
 def test_it_waits_for_the_confirmation_of_a_full_backup(site: Site) -> None:
