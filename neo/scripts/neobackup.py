@@ -21,6 +21,7 @@ from ..backup.retention.clock import ClockGuard
 from ..backup.retention.expiry import expire, state_of_backup
 from ..backup.retention.preview import Preview, expiring
 from ..backup.saving.appending import Copying
+from ..backup.saving.machines import hosts_of, is_same_place
 from ..backup.saving.ownership import check_owner
 from ..backup.source.source import Source, State
 from ..backup.store.branches import Branch, choose
@@ -113,6 +114,8 @@ class Command:
             for warning in losses.warnings(directory):
                 self.notify(warning)
             if warning := report.divergence(directory):
+                self.notify(warning)
+            if warning := report.doubt(directory):
                 self.notify(warning)
             yield
 
@@ -256,7 +259,8 @@ class Command:
                 state = state_of_backup(directory, keep)
             if not is_preview and self.guard_expiry(directory, state) and has_cluster:
                 state = self.state_for_expiry(directory)
-            if is_preview or state.incomplete or directory.ends_incomplete or directory.undecided:
+            awaits_decision = directory.undecided or directory.unconfirmed
+            if is_preview or state.incomplete or directory.ends_incomplete or awaits_decision:
                 return self.preview(directory, state)
             self.stop.listen()
             try:
@@ -270,7 +274,8 @@ class Command:
         return 0
 
     def state_for_expiry(self, directory: Directory) -> State:
-        """Refuse a rejected cluster: its tids and timelines say nothing about the default side."""
+        """Refuse a cluster of another side: its tids and timelines say nothing about the default.
+        Count only the commits that are known to be production's."""
         source = self.connect()
         with closing(source.storage):
             copying = Copying(directory, source, self.notify, self.stop)
@@ -278,6 +283,19 @@ class Command:
             if copying.is_rejected(state):
                 raise BackupError('nothing expires: this cluster is on a rejected branch. Name the'
                                   ' cluster of the default branch, or none')
+            if state.incomplete or directory.undecided:
+                return state            # nothing expires, and `objection` says why
+            if copying.is_diverged(state):
+                raise BackupError('nothing expires: this cluster does not continue the backup. It'
+                                  ' may be a clone, or have old disks. Name the cluster of the'
+                                  ' default branch, or none')
+            current = directory.current
+            if current and current.last < state.last and not is_same_place(
+                    current, hosts_of(source)):
+                self.notify('it is unknown whether this cluster is production or a clone: its hosts'
+                            ' are not known to be those of the last backup. Its later commits do'
+                            ' not count for the expiry until they are backed up')
+                return state._replace(last=current.last)
             return state
 
     def guard_expiry(self, directory: Directory, state: State) -> bool:
@@ -297,6 +315,8 @@ class Command:
             return 'nothing expires until the cluster has all of its data, and is backed up'
         if directory.undecided:
             return 'nothing expires until you decide between the diverged branches: see --list'
+        if directory.unconfirmed:
+            return report.doubt(directory)
         clock = ClockGuard(directory, self.options.keep, self.options.trust_clock)
         return clock.objection(state.time)
 

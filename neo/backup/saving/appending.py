@@ -1,5 +1,4 @@
 """Appending new transactions to a backup: choosing the branch, and writing file after file."""
-import socket
 import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
@@ -11,7 +10,6 @@ from ZODB.POSException import POSError
 
 from ...client.blobs.bucket.names import Reference
 from ...client.exception import BrokenData, BucketForgotten
-from ...cluster.addresses import readable
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
 from ...cluster.table.timelines import since
@@ -34,6 +32,7 @@ from ..store.tasks import in_thread
 from ..verifying.losses import set_uncompared
 from .divergence import Lineage
 from .forgotten import Completion, ForgottenBlobs
+from .machines import hosts_of, is_same_place
 from .ownership import check_owner
 from .pinning import Pinning
 from .reuse import Reuse
@@ -62,6 +61,7 @@ class Tip(NamedTuple):
     incomplete_after: int | None = None
     diverged: bool = False
     follows: tuple[int, ...] = ()
+    unconfirmed: bool = False
 
 
 class Copying:
@@ -74,6 +74,7 @@ class Copying:
         self.copied = self.written = 0
         self._pace = Pace(share, lambda: self.source.count_commits())
         self._has_begun = False
+        self._chosen = 0                # the branch that this process has last chosen
         self.pinning = Pinning(directory, notify)
         self.completion = Completion(directory, notify)
         self._failures: dict[Reference, int] = {}       # see Downloads
@@ -162,8 +163,20 @@ class Copying:
 
     # -- to which branch ------------------------------------------------------------------------
     def _tip(self, state: State) -> Tip:
-        if tip := self.own_tip(state):
-            return tip
+        tip = self.own_tip(state) or self._resumed(state) or self._tip_on_side(state)
+        # The rest of a restore may show that the cluster is on another side.
+        self._chosen = 0 if state.incomplete else tip.branch
+        return tip
+
+    def _resumed(self, state: State) -> Tip | None:
+        """Return the tip of the unfinished branch that this process is writing.  Finding its side
+        again for each file would read other files of the backup each time."""
+        for side in self._directory.sides:
+            if side[-1].number == self._chosen:
+                return self._unfinished(side, state)
+        return None
+
+    def _tip_on_side(self, state: State) -> Tip:
         side = self._side(state)
         if tip := self._unfinished(side, state):
             return tip
@@ -178,7 +191,14 @@ class Copying:
         self._announce('%s; starting a new full backup' % (
             current.problem or _overtaken(current, state)
             or 'the cluster was rolled back to an earlier state'))
-        return self._new_copy(state, side)
+        return self._new_copy(state, side)._replace(unconfirmed=self._may_be_clone(current, state))
+
+    def _may_be_clone(self, branch: Branch, state: State) -> bool:
+        """Return whether pruning has removed the proof that the cluster has had the end of the
+        branch, and its place does not identify it either."""
+        if state.pruned <= branch.end or self.source.metadata(branch.end) is not None:
+            return False
+        return not is_same_place(branch, hosts_of(self.source))
 
     def own_tip(self, state: State) -> Tip | None:
         """Return the tip of the complete branch that the cluster continues, on any side.  One side
@@ -265,7 +285,8 @@ class Copying:
             return None
         return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
                    max([hole.stop for hole in branch.holes], default=0), branch.complete,
-                   origin.pruned, branch.incomplete_after, branch.is_marked, branch.follows)
+                   origin.pruned, branch.incomplete_after, branch.is_marked, branch.follows,
+                   branch.is_unconfirmed)
 
     def _forked(self, branch: Branch, state: State) -> Tip | None:
         history = branch.origin.history if branch.origin else b''
@@ -476,7 +497,7 @@ class Copying:
             state.history, tip.parent, tip.fork, first, count, blobs, found, state.packed,
             complete=at_end and max([tip.whole_from, *[hole.stop for hole in found]]) <= last,
             losses=tuple(consent.found), diverged=tip.diverged, follows=tip.follows,
-            hosts=(socket.gethostname(), *map(readable, self.source.masters)),
+            hosts=hosts_of(self.source), unconfirmed=tip.unconfirmed,
             upto=last, began=state.time, time=state.time, level=0, facts=facts, pruned=tip.pruned)
         return _marked(summary, tip, state)
 

@@ -169,6 +169,16 @@ def test_the_rejected_side_expires_after_the_decision(folder: Directory, number:
     assert folder.next_number() == 3
 
 
+def test_one_wrong_clock_does_not_expire_the_rejected_side(folder: Directory) -> None:
+    now = time.time()
+    full(folder, 1, 10, 20)
+    full(folder, 2, 10, tid_at(now), diverged=True)
+    decide(folder, 1)
+    assert expired(folder) == [2]
+    assert not expired_copies(folder, later()._replace(last=tid_at(now + KEEP / 2)), KEEP)
+    assert not expired_copies(folder, later()._replace(time=now + KEEP / 2), KEEP)
+
+
 def test_the_rejected_side_stays_without_an_intact_default(folder: Directory) -> None:
     first, _ = fork(folder)
     last = add(folder, summary(40, 41))
@@ -252,6 +262,26 @@ def test_a_damaged_decision_may_have_divided_a_side(folder: Directory) -> None:
     destroy(folder, '0000-0002.decision')
     folder.remove([first])
     assert chosen(folder) == 2
+
+
+def test_a_full_backup_that_a_clone_may_have_made_stops_only_the_expiry(folder: Directory) -> None:
+    full(folder, 1, 10)
+    full(folder, 2, 20, unconfirmed=True)
+    full(folder, 3, 30)
+    assert chosen(folder) == 3
+    assert not report.divergence(folder)
+    assert 'branch 2 came from production or from a clone' in report.doubt(folder)
+    assert not expired(folder)
+    assert decide(folder, 3)
+    assert not report.doubt(folder)
+    assert expired(folder) == [1, 2]
+
+
+def test_a_doubtful_backup_counts_only_as_a_complete_successor(folder: Directory) -> None:
+    full(folder, 1, 10, unconfirmed=True)
+    full(folder, 2, 20, unconfirmed=True, complete=False)
+    full(folder, 3, 30, unconfirmed=True, diverged=True)
+    assert not folder.unconfirmed
 
 
 def test_a_later_fork_is_undecided_again(folder: Directory) -> None:
