@@ -9,9 +9,8 @@ from ZODB.POSException import POSError
 from ..cli.progress import Progress
 from ..client.exception import BucketUnavailable, ClusterRefused, NEOStorageError
 from ..cluster.table.incomplete import incomplete_text, is_partial
-from ..copying.cluster import report_backup
-from ..copying.migration import Interrupted
-from ..copying.sides import reason
+from ..history.errors import Interrupted, reason
+from ..history.facts import report_backup
 from .chores import ChoreFailed, Chores
 from .medium.coordination import LeaseLost
 from .medium.interface import FULL_DISK

@@ -5,7 +5,7 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 
 from ..client.exception import BrokenData, BucketRefused, NEOStorageError
-from ..copying.sides import reason
+from ..history.errors import reason
 from .medium.interface import FULL_DISK
 from .retention.clock import ClockGuard
 from .retention.consolidation import consolidate

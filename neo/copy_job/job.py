@@ -10,10 +10,11 @@ from typing import Any
 from ..cluster.table.blob_settings import copy_notice
 from ..cluster.table.incomplete import ACCEPT
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
-from ..copying.migration import Differ, Interrupted
-from ..copying.sides import WAY_IN, MigrationError, SourcePacked
+from ..copying.migration import Differ
+from ..copying.sides import WAY_IN, SourcePacked
 from ..copying.without_history import check_has_history
 from ..copying.witness import Misread, Witness
+from ..history.errors import Interrupted, MigrationError
 from ..migrate.following import Following
 from ..protocol.types import Incomplete
 from .console import Console

@@ -14,9 +14,9 @@ from ..cluster.table.timelines import REFRESHED
 from ..copying.cluster import NEOSide
 from ..copying.latest import Latest
 from ..copying.migration import Differ, reading
-from ..copying.records import Past
-from ..copying.sides import MigrationError
 from ..copying.without_history import History, StateSide
+from ..history.errors import MigrationError
+from ..history.records import Past
 from ..protocol.limits import MAX_NAME, MiB
 from ..protocol.packets import BeginRefresh
 from .console import Console

@@ -6,29 +6,17 @@ from operator import attrgetter
 from typing import Any, TypeVar
 
 from transaction.interfaces import TransientError
-from ZODB.utils import p64
 
-from ..client.exception import NEOStorageError
 from ..client.internals import Internals
 from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
 from ..cluster.table.policies import POLICIES
+from ..history.facts import ClusterFacts
+from ..history.records import Past, Revision
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Incomplete, Policies
-from .facts import ClusterFacts
-from .records import Past, Revision
-from .sides import Batch, StorageSide, reason
+from .sides import Batch, StorageSide
 
 T = TypeVar('T')
-
-
-def report_backup(storage: Storage, tid: int, age: float) -> str | None:
-    """Report a backup to the cluster.  Return a warning if that fails: the backup is still
-    valid."""
-    try:
-        storage.report_backup(p64(tid), age)
-    except NEOStorageError as error:
-        return 'this backup could not be reported to the cluster: %s' % reason(error)
-    return None
 
 
 class NEOSide(StorageSide):

@@ -1,6 +1,6 @@
 """The counts that end a migration.  Each side is counted from what was read of it."""
+from ..history.records import Past
 from .oid_sets import OidSet
-from .records import Past
 
 
 class Counts:

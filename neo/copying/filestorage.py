@@ -10,20 +10,18 @@ from ZODB.FileStorage.format import DATA_HDR_LEN, CorruptedError
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
-from ..disk import makedirs_as_owner, open_as_owner, precreate_as_owner
-from .index_files import open_filestorage
+from ..history.errors import NO_BLOB_DIR, MigrationError
+from ..history.file_limits import check_format
+from ..history.records import Revision
+from ..history.writers import FileWriter
 from .marks import has_placeholders
 from .missing_blobs import Mentions, MissingFiles
-from .records import Revision
 from .revision_chains import RevisionChains
-from .sides import (NO_BLOB_DIR, DamagedSource, Highest, MigrationError, Side, SourcePacked,
-                    StorageSide, not_in_order)
+from .sides import DamagedSource, Highest, Side, SourcePacked, StorageSide, not_in_order
 
 _OID = struct.Struct('>Q26xQ')          # of the header of a record: its oid, the length of its data
 _POINTER = 8                            # what stands there if it has no data
-OF_PYTHON_2 = b'FS21'
 _FIRST = len(packed_version)            # the place of the first transaction
-_NEW_INDEX = '.index.index_tmp'         # ZODB writes the index there, and renames it
 _PLACES = 10_000                        # transactions whose places are remembered
 # What ZODB raises if a header, or a pointer to earlier data, makes no sense.  A wrong pointer can
 # make it read any bytes as a length.
@@ -42,9 +40,8 @@ class FileSide(Side):
         self.files = NoFiles() if blob_dir is None else Files(blob_dir)
         if blob_dir is not None and os.path.exists(os.path.join(blob_dir, LAYOUT_MARKER)):
             self.blob_lookup = self.files
-        with open(path, 'rb') as file:
-            _check_format(path, file.read(4))
-            self.size = os.fstat(file.fileno()).st_size
+        check_format(path)
+        self.size = os.path.getsize(path)
         self._places = OrderedDict()    # tid: (place, length), of those that were read last
 
     def survey(self, update):
@@ -222,64 +219,10 @@ class NewFileSide(StorageSide):
     """A FileStorage that is written."""
 
     def __init__(self, path, blob_dir=None):
-        folder = os.path.dirname(os.path.abspath(path))
-        if not os.path.isdir(folder):
-            raise MigrationError('%s: there is no directory %s' % (path, folder))
-        if os.path.exists(path) and os.path.getsize(path):
-            with open(path, 'rb') as file:
-                _check_format(path, file.read(4))
-        if blob_dir is not None and not os.path.exists(path):
-            _begin(path, blob_dir)
-        _precreate(path, blob_dir)
-        super().__init__(path, open_filestorage(path, blob_dir))
+        writer = FileWriter(path, blob_dir)
+        super().__init__(path, writer.storage)
+        self._writer, self.shortened = writer, writer.shortened
         self._has_files = blob_dir is not None
 
     def close(self):
-        """Without an index that is empty: ZODB refuses such a one, or fails where a pack has
-        emptied the first transactions and no other was copied yet."""
-        empty = not len(self.storage)
-        with suppress(OSError):         # ZODB, too, closes without an index if it has to
-            precreate_as_owner(self.name + _NEW_INDEX)
-        super().close()
-        if empty:
-            with suppress(FileNotFoundError):
-                os.remove(self.name + '.index')
-
-    def _copy_of(self, blob):
-        if not self._has_files:
-            raise MigrationError(NO_BLOB_DIR)
-        return super()._copy_of(blob)
-
-
-def _check_format(path: str, start: bytes) -> None:
-    if start == OF_PYTHON_2:
-        raise MigrationError(
-            '%s was written by Python 2. Convert a copy of it first: `zodbupdate'
-            ' --convert-py3 --file COPY` (pip install zodbupdate)' % path)
-    if start == b'SQLi':
-        raise MigrationError('%s is not a FileStorage, but an SQLite database. To name a cluster,'
-                             ' give its masters or its configuration file (-f)' % path)
-    if start != packed_version:
-        raise MigrationError('%s is not a FileStorage' % path)
-
-
-def _precreate(path: str, blob_dir: str | None) -> None:
-    """Create for the owners of the directories what ZODB would create for root."""
-    for suffix in '', '.lock', '.tmp', _NEW_INDEX:
-        precreate_as_owner(path + suffix)
-    if blob_dir is not None:
-        files = FilesystemHelper(blob_dir)
-        marker = os.path.join(blob_dir, LAYOUT_MARKER)
-        makedirs_as_owner(blob_dir)
-        if not os.path.exists(marker):
-            with open(marker, 'w', opener=open_as_owner) as file:
-                file.write(files.layout_name)
-        makedirs_as_owner(files.temp_dir)
-
-
-def _begin(path, blob_dir):
-    """Make the file: where there is none, ZODB removes the whole folder, whatever is in it."""
-    if os.path.isdir(blob_dir) and os.listdir(blob_dir):
-        raise MigrationError('%s is not empty, but %s is new: specify an empty blob directory'
-                             % (blob_dir, path))
-    NewFileSide(path).close()
+        self._writer.close()

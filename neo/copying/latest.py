@@ -3,7 +3,7 @@ import os
 import sqlite3
 from collections.abc import Iterable, Iterator
 
-from .sides import MigrationError
+from ..history.errors import MigrationError
 
 BUFFER = 50_000                 # objects that are sorted in memory before they are written
 

@@ -4,7 +4,7 @@ The marks are items of the extension.  They are appended to its pickle, which is
 import pickle
 import re
 
-from .filestorage_limits import LONGEST
+from ..history.file_limits import LONGEST
 
 NO_HISTORY, NO_BLOBS = b'neo.no-history', b'neo.no-blobs'
 _EMPTY = pickle.PROTO + b'\3' + pickle.EMPTY_DICT + pickle.STOP

@@ -8,11 +8,12 @@ from ..client.importing.batcher import BATCH_TRANSACTIONS
 from ..client.importing.imports import batches
 from ..cluster.ids import moment, tid_at, tid_text
 from ..cluster.table.facts import Facts
+from ..history.errors import Interrupted, MigrationError, reason
+from ..history.records import Past, difference, digest, lacks_what_was_packed, without_pointers
 from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
 from .counts import Counts
-from .records import Past, difference, digest, lacks_what_was_packed, without_pointers
-from .sides import Batch, DamagedSource, Highest, MigrationError, SourcePacked, not_indexed, reason
+from .sides import Batch, DamagedSource, Highest, SourcePacked, not_indexed
 
 # How many transactions `--quick` compares.
 QUICK = 1000
@@ -20,10 +21,6 @@ QUICK = 1000
 # A batch that was copied: tids of the first and the last transaction, how many, their checksum,
 # and the size of their blobs.
 Copied = namedtuple('Copied', 'first last count digest blob_bytes')
-
-
-class Interrupted(Exception):
-    """The user does not want to wait for the end."""
 
 
 class Differ(MigrationError):

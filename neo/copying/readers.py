@@ -17,11 +17,11 @@ from ..client.history.iteration import Pages
 from ..client.history.scans import Chunk, ObjectsChunk
 from ..client.load.failover import Fetcher
 from ..client.packing.reference_index import SerialsChunk
+from ..history.index_files import open_filestorage
 from ..protocol.limits import INDEX_SPAN
 from ..protocol.packets import ListCurrent, ListObjects, ListSerials
 from ..protocol.types import CHUNKS, MAX_ID
 from .cluster import NEOSide
-from .index_files import open_filestorage
 
 _HEADER = Struct('>8sQ18xQ')            # of a record in a FileStorage: oid, tid, length of its data
 # An oid, a serial and, if it was asked for, the data.  The serial is None if all revisions are

@@ -5,17 +5,13 @@ is: tids, status and pointers to the data of earlier revisions included.  Here a
 ZODB can open; see filestorage.py for files, cluster.py for NEO.
 """
 import os
-import re
-import shutil
 from collections import namedtuple
 from collections.abc import Callable
-from errno import ENOSPC
 from functools import cached_property, partial
 from itertools import takewhile
 from typing import BinaryIO
 
-from ZODB.Connection import TransactionMetaData
-from ZODB.interfaces import IBlobStorageRestoreable, IStorageRecordInformation, IStorageRestoreable
+from ZODB.interfaces import IStorageRecordInformation, IStorageRestoreable
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
@@ -23,29 +19,23 @@ from ..cli.progress import UNKNOWN_BLOBS, Blobs
 from ..client.blobs.detection import NO_FILE, blob_files_of, has_blob_class, is_blob, may_hide_blobs
 from ..client.blobs.imports import ForeignBlob, blobs_of
 from ..client.importing.other_storages import records_of, transactions_of
-from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
-from ..disk import makedirs_as_owner, mkstemp_as_owner
-from ..protocol.limits import MAX_METADATA, MAX_OBJECT, MiB
+from ..history.errors import MigrationError
+from ..history.file_limits import is_file
+from ..history.records import PACKED, Revision, extension_of, past_of
+from ..history.writers import StorageWriter
+from ..protocol.limits import MAX_METADATA, MAX_OBJECT
 from .blob_sizes import BlobSizes
-from .filestorage_limits import fitted, is_file, may_be_file
 from .marks import has_placeholders
 from .missing_blobs import MissingFiles
-from .records import PACKED, Revision, extension_of, past_of
 from .revision_lookups import FileLookup, Lookup, lookup_in
 
 # Transactions that are written together, where the source is after them, and their checksum.
 Batch = namedtuple('Batch', 'transactions position digest', defaults=(None,))
 
-NO_BLOB_DIR = 'the source has blobs: specify the blob directory with --blob-dir'
 WAY_IN = ('If its site still works, name the file itself as the source, and use --no-history: see'
           ' "A damaged Data.fs" in docs/migration.md')
-_PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):[^\s/]*@')
-
-
-class MigrationError(Exception):
-    """Says in one line why it can't go on."""
 
 
 class DamagedSource(MigrationError):
@@ -62,18 +52,6 @@ class SourcePacked(MigrationError):
 
     def __init__(self, event: str) -> None:
         super().__init__('%s. Run the same command again' % event)
-
-
-def reason(error):
-    """Why something failed, in one line."""
-    if isinstance(error, OSError) and error.filename:
-        return printable('%s: %s' % (error.filename, error.strerror))
-    return printable(shown(' '.join(str(error).split()))) or type(error).__name__
-
-
-def shown(text):
-    """… with URIs in it, whose passwords are for nobody's eyes."""
-    return _PASSWORD.sub(r'\1@', text)
 
 
 class Highest:
@@ -280,7 +258,8 @@ class StorageSide(Side):
         super().__init__(name, may_lack_files)
         self.storage = self.files = storage
         self.blob_lookup = blob_files_of(storage)
-        self.shortened = {}     # tid: what of that transaction it has no room for, in words
+        self._writer = StorageWriter(name, storage)
+        self.shortened = self._writer.shortened
         self._is_file = is_file(storage)
 
     @cached_property
@@ -309,11 +288,7 @@ class StorageSide(Side):
 
     def fit(self, past):
         """As it can be written here."""
-        if may_be_file(self.storage):
-            past, lost = fitted(past)
-            if lost:
-                self.shortened[past.tid] = ', and '.join(lost)
-        return past
+        return self._writer.fit(past)
 
     def adopt_settings(self, facts):
         """Adopt the Facts that do not depend on transactions.  Return those that it cannot keep, in
@@ -404,56 +379,6 @@ class StorageSide(Side):
         """Restore the transactions of these, and give each batch when it is there."""
         for batch in batches:
             for past in batch.transactions:
-                self.restore(past, [(*it, past.blobs.get(it[0])) for it in past.revisions])
+                self.listed_oids.update(map(p64, past.blobs))
+                self._writer.restore(past, [(*it, past.blobs.get(it[0])) for it in past.revisions])
             yield batch
-
-    def restore(self, past, records):
-        """Commit a transaction with the metadata of `past`.  `records` yields its revisions, each
-        extended by its ForeignBlob or None."""
-        tid = p64(past.tid)
-        transaction = TransactionMetaData(past.user, past.description, past.extension)
-        self.storage.tpc_begin(transaction, tid, past.status)
-        try:
-            paths = self._store(records, tid, transaction)
-        except SourcePacked:            # the copy may be resumed through this storage
-            self.storage.tpc_abort(transaction)
-            raise
-        self.storage.tpc_vote(transaction)
-        self.storage.tpc_finish(transaction)
-        for path in filter(os.path.exists, paths):      # RelStorage does not take them
-            os.remove(path)
-
-    def _store(self, records, tid, transaction):
-        """Store the records of `restore`, and return the paths of their temporary files."""
-        paths = []
-        for oid, data, data_tid, blob in records:
-            data_tid = None if data_tid is None else p64(data_tid)
-            if blob is None:
-                self.storage.restore(p64(oid), tid, data, '', data_tid, transaction)
-            else:
-                path = self._copy_of(blob)
-                paths.append(path)
-                self.listed_oids.add(p64(oid))
-                if self._is_file and hasattr(self.storage, 'fshelper'):
-                    makedirs_as_owner(self.storage.fshelper.getPathForOID(p64(oid)))
-                self.storage.restoreBlob(p64(oid), tid, data, path, data_tid, transaction)
-        return paths
-
-    def _copy_of(self, blob):
-        """The path of a file, which the storage takes away."""
-        # A client of ZEO provides what its server has, without the method.
-        if not (IBlobStorageRestoreable.providedBy(self.storage)
-                and hasattr(self.storage, 'restoreBlob')):
-            raise MigrationError('%s cannot store blobs, but the source has some' % self.name)
-        folder = self.storage.temporaryDirectory()
-        with blob.open() as file:
-            descriptor, path = mkstemp_as_owner('', 'tmp', folder)
-            try:
-                with open(descriptor, 'wb') as copy:
-                    shutil.copyfileobj(file, copy, MiB)
-            except Exception as error:
-                os.remove(path)
-                if isinstance(error, OSError) and error.errno == ENOSPC:
-                    error.filename = folder     # a full disk does not say which one it is
-                raise
-        return path

@@ -5,14 +5,14 @@ from contextlib import closing
 from itertools import chain
 from typing import Any
 
-
 from ..cli.progress import NO_BLOBS, UNKNOWN_BLOBS, Blobs, Progress
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
+from ..history.errors import Interrupted
+from ..history.records import PACKED, Past, Revision, difference, past_of
 from .latest import Latest
 from .marks import has_placeholders, marked, point_of
-from .migration import Differ, Interrupted, Migration, reading
-from .records import PACKED, Past, Revision, difference, past_of
+from .migration import Differ, Migration, reading
 from .sides import Side, SourcePacked
 
 RESTARTS = 5                    # after errors that a pack of the source has caused

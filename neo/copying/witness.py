@@ -13,12 +13,12 @@ from ..cli.progress import Progress
 from ..client.blobs.detection import COMPRESSED
 from ..client.packing.references import persistent_ids
 from ..cluster.formatting import count
+from ..history.errors import Interrupted, MigrationError, reason
+from ..history.records import Past
 from ..protocol.types import MAX_TID
-from .migration import Differ, Interrupted
+from .migration import Differ
 from .oid_sets import OidSet
 from .readers import Listed, Reader, Served
-from .records import Past
-from .sides import MigrationError, reason
 
 ROOT = 0
 BATCH = 200                     # objects that are prefetched together

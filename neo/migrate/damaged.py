@@ -15,9 +15,10 @@ from ZODB.utils import maxtid, p64, u64
 from ..copying.filestorage import FileSide
 from ..copying.latest import Latest
 from ..copying.readers import FileReader
-from ..copying.records import PACKED, Past
-from ..copying.sides import DamagedSource, MigrationError, not_indexed, reason
+from ..copying.sides import DamagedSource, not_indexed
 from ..copying.witness import paired
+from ..history.errors import MigrationError, reason
+from ..history.records import PACKED, Past
 from .histories import SideHistory
 
 

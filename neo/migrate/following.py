@@ -19,10 +19,11 @@ from ZODB.utils import p64, u64
 from ..cli.progress import Progress
 from ..cluster.formatting import count
 from ..cluster.ids import tid_text
-from ..copying.migration import Differ, Interrupted, Migration, reading
-from ..copying.records import Past, difference, is_rest_of
-from ..copying.sides import MigrationError, SourcePacked
+from ..copying.migration import Differ, Migration, reading
+from ..copying.sides import SourcePacked
 from ..copying.witness import Witness
+from ..history.errors import Interrupted, MigrationError
+from ..history.records import Past, difference, is_rest_of
 
 PAUSE = 0.25            # seconds between two polls of an idle source
 QUIET = 1.0             # seconds for which the source must be idle at the end

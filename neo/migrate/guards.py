@@ -9,7 +9,7 @@ from typing import Any
 from ZODB.blob import LAYOUT_MARKER, FilesystemHelper
 
 from ..copying.filestorage import FileSide
-from ..copying.sides import MigrationError
+from ..history.errors import MigrationError
 
 BLOB_CACHE_SIZE = 1 << 30
 RELSTORAGE_SCHEMES = 'postgres', 'mysql', 'oracle', 'sqlite'

@@ -13,9 +13,10 @@ from ..client.blobs.imports import ForeignBlob
 from ..cluster.table.facts import Facts
 from ..copying.filestorage import NoFiles
 from ..copying.migration import check_ids
-from ..copying.records import Past
-from ..copying.sides import NO_BLOB_DIR, Highest, MigrationError
+from ..copying.sides import Highest
 from ..copying.without_history import History, Wanted
+from ..history.errors import NO_BLOB_DIR, MigrationError
+from ..history.records import Past
 from ..protocol.types import MAX_OID, MAX_TID
 
 

@@ -3,7 +3,7 @@ from collections.abc import Iterator
 from itertools import chain
 
 from ..copying.migration import Differ, Migration
-from ..copying.records import Past, is_rest_of
+from ..history.records import Past, is_rest_of
 
 
 class HistoryFreeExport(Migration):

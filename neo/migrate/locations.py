@@ -3,7 +3,7 @@ import os
 import re
 
 from ..cluster.addresses import parse_list
-from ..copying.sides import MigrationError
+from ..history.errors import MigrationError
 
 _LIKE_MASTERS = re.compile(r'[^/]+:\d+')
 

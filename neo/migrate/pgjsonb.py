@@ -9,8 +9,8 @@ from ZODB.POSException import POSKeyError
 from zodb_json_codec import decode_zodb_record, encode_zodb_record
 from zodb_pgjsonb.storage import PGJsonbStorage, _unsanitize_from_pg
 
-from ..copying.sides import MigrationError
 from ..copying.sql_readers import LARGEST, Row, SqlReader
+from ..history.errors import MigrationError
 
 
 class CompleteStorage(PGJsonbStorage):

@@ -13,11 +13,12 @@ from ZODB.interfaces import IStorageRecordInformation
 from ZODB.utils import u64
 
 from ..cluster.table.facts import Facts
-from ..copying.index_files import restricted_indexes
 from ..copying.readers import Reader, SingleReader
-from ..copying.records import Past, without_pointers
-from ..copying.sides import DamagedSource, Highest, MigrationError, StorageSide, reason, shown
+from ..copying.sides import DamagedSource, Highest, StorageSide
 from ..copying.sql_readers import RelStorageReader, unwrapped
+from ..history.errors import MigrationError, reason, without_passwords
+from ..history.index_files import restricted_indexes
+from ..history.records import Past, without_pointers
 from .census import Census
 from .guards import RELSTORAGE_SCHEMES, ZEO_KINDS, DestinationGuard, Guard, SourceGuard
 
@@ -44,7 +45,7 @@ class URISide(StorageSide):
         except Exception as error:      # each storage and each parser has its own
             self._scratch.cleanup()
             raise MigrationError('%s cannot be opened: %s' % (uri, reason(error)))
-        super().__init__(shown(uri), storage, may_lack_files)
+        super().__init__(without_passwords(uri), storage, may_lack_files)
         self.file = guard.file
         self.keeps_history = guard.keeps_history
         self.kinds = guard.kinds
@@ -127,7 +128,8 @@ def _resolve(uri: str, guard: Guard) -> Callable[[], Any]:
     if scheme not in KNOWN_SCHEMES:
         factory, _ = resolve_uri(uri)
         if scheme != 'memory':
-            LOGGER.warning('%s is an unknown kind of storage: opening it may change it', shown(uri))
+            LOGGER.warning('%s is an unknown kind of storage: opening it may change it',
+                           without_passwords(uri))
         return factory
     options = {key.lower().replace('-', '_'): value for key, value in parse_qsl(query)}
     guard.adjust(scheme, options, path if scheme == 'file' else None)

@@ -13,8 +13,8 @@ from ..backup.store.sides import head_of
 from ..backup.verifying import report
 from ..cluster.formatting import printable
 from ..cluster.monitoring.health import NEEDS_RESTORE
-from ..copying.sides import reason
 from ..copy_job.targets.base import writing
+from ..history.errors import reason
 
 
 def question(directory: Directory, options: Namespace,

@@ -43,9 +43,8 @@ from ..cluster.ids import tid_text
 from ..cluster.monitoring.health import NEEDS_RESTORE, WHY_DIVERGED
 from ..copy_job.console import Stop
 from ..copy_job.targets.base import writing
-from ..copying.migration import Interrupted
-from ..copying.sides import MigrationError, reason
 from ..disk import precreate_as_owner
+from ..history.errors import Interrupted, MigrationError, reason
 from ..runtime.system import journal
 from ..runtime.system.output import declare_result, program
 from .arguments import keep_private

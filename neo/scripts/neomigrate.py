@@ -35,8 +35,8 @@ from ..copy_job.targets.base import Target
 from ..copy_job.targets.cluster import ImportingCluster
 from ..copy_job.targets.file import FileTarget
 from ..copy_job.targets.storage import StorageTarget
-from ..copying.sides import MigrationError, reason
 from ..disk import precreate_as_owner
+from ..history.errors import MigrationError, reason
 from ..migrate.locations import check_masters, is_cluster, is_uri
 from ..runtime.system.output import declare_result, program
 from .arguments import hide, keep_private

@@ -34,8 +34,7 @@ from ..copy_job.targets.base import Target
 from ..copy_job.targets.cluster import RestoredCluster
 from ..copy_job.targets.file import RestoredFile
 from ..copy_job.targets.standby import Standby
-from ..copying.migration import Interrupted
-from ..copying.sides import reason
+from ..history.errors import Interrupted, reason
 from ..protocol.types import MAX_TID
 from .backup_forks import question
 from .backup_options import with_options, with_point

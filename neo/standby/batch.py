@@ -6,7 +6,7 @@ from ..client.importing.batcher import is_full
 from ..client.importing.bulk import BulkWriter
 from ..client.importing.import_batch import Described
 from ..cluster.ids import without_chunks
-from ..copying.all_copies import HistoryReader, is_dangling, is_loss, is_placeholder, new_chunks
+from ..history.all_copies import HistoryReader, is_dangling, is_loss, is_placeholder, new_chunks
 from ..protocol.checksum import NO_DATA
 from ..protocol.types import REMOVED_BY_PACK, Imported, Record, StoredMetadata
 from .connection import Site, State

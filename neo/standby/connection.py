@@ -17,7 +17,7 @@ from ..cluster.nodes.node import Peer
 from ..cluster.table.blob_settings import pin_of
 from ..cluster.table.facts import Facts, packed_so_far
 from ..cluster.table.partition_table import PartitionTable
-from ..copying.pages import Deflated, RecordsWithChunks
+from ..history.pages import Deflated, RecordsWithChunks
 from ..protocol.limits import SITE_TIMEOUT
 from ..protocol.packets import CopyHistory, ListSerials
 from ..protocol.types import (MAX_ID, MAX_TID, ClusterState, ErrorCode, HoldKind, LastRevision,

@@ -14,12 +14,12 @@ from ..client.blobs.imports import ForeignBlob
 from ..client.exception import BrokenData, MissingObject, NEOStorageError
 from ..client.Storage import Storage
 from ..cluster.table.sites import RESCUER
-from ..copying.filestorage import NewFileSide
-from ..copying.index_files import open_filestorage
-from ..copying.filestorage_limits import LONGEST
-from ..copying.records import Past, past_of
-from ..copying.sides import MigrationError
 from ..disk import fsync_path, makedirs_as_owner, open_as_owner
+from ..history.errors import MigrationError
+from ..history.file_limits import LONGEST
+from ..history.index_files import open_filestorage
+from ..history.records import Past, past_of
+from ..history.writers import FileWriter
 from .rescued import MISSING_BLOBS
 
 
@@ -51,15 +51,15 @@ def rescue(storage: Storage, after: int, last: int, directory: str) -> str:
 
 
 def _write(storage: Storage, after: int, last: int, directory: str) -> None:
-    with closing(NewFileSide(os.path.join(directory, 'Data.fs'),
-                             os.path.join(directory, 'blobs'))) as file:
+    with closing(FileWriter(os.path.join(directory, 'Data.fs'),
+                            os.path.join(directory, 'blobs'))) as file:
         for transaction in storage.iterator(p64(after + 1), p64(last)):
             past = past_of(transaction)
             _save_long_metadata(past, directory)
             file.restore(file.fit(past), (
                 (u64(record.oid), record.data, None, _blob_of(storage, record, directory))
                 for record in transaction))
-        if file.last_tid() != last:
+        if u64(file.storage.lastTransaction()) != last:
             raise NEOStorageError('the history has changed while it was being saved')
     for parent, _, names in os.walk(directory):
         for name in *names, '':

@@ -24,7 +24,7 @@ ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
                       'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', *FILES,
                       'neo.configuration', 'neo.commands', 'neo.setup', 'neo.jobs', 'neo.copying',
-                      'neo.copy_job', 'neo.inspection', 'neo.cli'}
+                      'neo.copy_job', 'neo.inspection', 'neo.cli', 'neo.history'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
     'neo.platforms': set(),
@@ -39,14 +39,16 @@ MAY_IMPORT = {
     'neo.admin': BASE | {'neo.admin'},
     'neo.ctl': BASE | {'neo.ctl'},
     'neo.runtime': BASE | ROLES | {'neo.runtime', *FILES},
-    'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby', 'neo.jobs', 'neo.copying'},
+    'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby', 'neo.jobs', 'neo.history'},
     'neo.cli': BASE | {'neo.cli', 'neo.runtime'},
     'neo.jobs': BASE | {'neo.client', 'neo.jobs', 'neo.runtime'},
-    'neo.copying': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.copying', 'neo.disk'},
+    'neo.history': BASE | {'neo.client', 'neo.history', 'neo.disk'},
+    'neo.copying': BASE | {'neo.client', 'neo.cli', 'neo.history', 'neo.copying'},
     'neo.inspection': BASE | {'neo.client', 'neo.jobs', 'neo.inspection'},
-    'neo.migrate': BASE | {'neo.client', 'neo.cli', 'neo.copying', 'neo.migrate'},
-    'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.copying', 'neo.backup', *FILES},
-    'neo.standby': BASE | {'neo.client', 'neo.copying', 'neo.runtime', 'neo.standby', 'neo.disk'},
+    'neo.migrate': BASE | {'neo.client', 'neo.cli', 'neo.history', 'neo.copying', 'neo.migrate'},
+    'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.copying',
+                          'neo.backup', *FILES},
+    'neo.standby': BASE | {'neo.client', 'neo.history', 'neo.runtime', 'neo.standby', 'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local', 'neo.disk'},
     'neo.configuration': LIBRARY - {'neo.setup', 'neo.commands', 'neo.copy_job'},
     'neo.commands': LIBRARY - {'neo.setup', 'neo.copy_job'},

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import NamedTuple
 
-from ...copying.sides import MigrationError
+from ...history.errors import MigrationError
 
 
 class LeaseLost(MigrationError):

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from ...client.blobs.bucket.fencing import Fence, Window
 from ...client.blobs.bucket.prefix import BucketClient, Listed
 from ...client.exception import BucketRefused, NEOStorageError
-from ...copying.migration import Interrupted
+from ...history.errors import Interrupted
 from .coordination import Coordination, Identity, LeaseLost
 from .interface import UNFINISHED
 

@@ -12,7 +12,7 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.s3 import Refused
 from ...client.blobs.bucket.tasks import Scope, in_order
 from ...client.exception import BucketRefused, BucketUnavailable, MissingObject
-from ...copying.sides import MigrationError
+from ...history.errors import MigrationError
 from ...protocol.limits import MiB
 from .interface import UNFINISHED, NewFile
 from .leases import UNFENCED

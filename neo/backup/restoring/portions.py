@@ -19,7 +19,7 @@ from ...cluster.ids import without_chunks
 from ...cluster.records import digests
 from ...cluster.table.blob_settings import bucket_of
 from ...cluster.table.partition_table import PartitionTable
-from ...copying.records import PACKED
+from ...history.records import PACKED
 from ...protocol.checksum import NO_DATA, checksum, for_neo_2_2, record_checksum
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ...protocol.types import (CHUNKS, MAX_OID, REMOVED_BY_PACK, Encoding, Imported, Record,

@@ -19,8 +19,8 @@ from ...copying.blob_sizes import BlobSizes
 from ...copying.cluster import NEOSide
 from ...copying.filestorage import NewFileSide
 from ...copying.migration import Differ, Migration
-from ...copying.records import PACKED, Past, Revision, past_of
 from ...copying.sides import Side
+from ...history.records import PACKED, Past, Revision, past_of
 from ...protocol.packets import NoteRestore
 from ...protocol.types import MAX_TID, HoldKind, Policies, StoredMetadata, Upstream
 from ..source.source import Source, State

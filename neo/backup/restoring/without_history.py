@@ -11,9 +11,9 @@ from ...client.packing.deletions import is_of_pack
 from ...cluster.ids import without_chunks
 from ...cluster.table.facts import Facts
 from ...copying.cluster import NEOSide
-from ...copying.records import Past
-from ...copying.sides import MigrationError
 from ...copying.without_history import History, StateCopy, Wanted
+from ...history.errors import MigrationError
+from ...history.records import Past
 from ...protocol.types import CHUNKS, Encoding, StoredRecord
 from ..source.source import Source
 from ..store.branches import Branch

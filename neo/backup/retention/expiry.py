@@ -3,7 +3,7 @@ import time
 from collections.abc import Callable, Generator
 from contextlib import closing
 
-from ...copying.migration import Interrupted
+from ...history.errors import Interrupted
 from ..saving.repair import read_marked
 from ..source.source import State
 from ..store.directory import Directory

@@ -13,7 +13,7 @@ from ...client.exception import BrokenData, BucketForgotten
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
 from ...cluster.table.timelines import since
-from ...copying.migration import Interrupted
+from ...history.errors import Interrupted
 from ...protocol.limits import MiB
 from ...protocol.types import NO_POLICIES, StoredMetadata
 from ..source.downloads import Downloads, Vanished

@@ -15,7 +15,7 @@ from ...client.exception import (BrokenData, BucketRefused, BucketUnavailable, M
                                  NoObject, NoRevision)
 from ...cluster.formatting import count
 from ...cluster.table.blob_settings import location_of
-from ...copying.sides import reason
+from ...history.errors import reason
 from ..source.downloads import TRIES, read_object
 from ..source.pauses import Cancelled
 from ..source.source import Source, State

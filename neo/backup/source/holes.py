@@ -2,8 +2,8 @@
 from collections.abc import Iterable
 
 from ...client.packing.deletions import is_packed_elsewhere
-from ...copying.all_copies import is_loss
-from ...copying.records import PACKED
+from ...history.all_copies import is_loss
+from ...history.records import PACKED
 from ...protocol.types import StoredMetadata
 from ..store.errors import ACCEPT_LOSS, BackupError, lost_record_advice
 from ..store.file_format import Hole

@@ -10,7 +10,7 @@ from ...client.history.iteration import Revisions, Transactions
 from ...client.history.scans import Chunk, RecordsChunk, TransactionsChunk
 from ...client.load.failover import Fetcher
 from ...cluster.nodes.node import Peer
-from ...copying.all_copies import HistoryReader
+from ...history.all_copies import HistoryReader
 from ...protocol.packets import Error, ListRecords, ListTransactions
 from ...protocol.types import CHUNKS, NO_PACK, Encoding, ErrorCode, StoredMetadata, StoredRecord
 from ..store.file_format import LOST_RECORD, Loss

@@ -24,9 +24,9 @@ from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.facts import Facts
 from ...cluster.table.sites import SiteRole, is_in_drill, role_of
 from ...cluster.table.timelines import since
-from ...copying.all_copies import is_dangling, is_loss, is_placeholder
-from ...copying.facts import ClusterFacts
-from ...copying.pages import RecordsWithChunks
+from ...history.all_copies import is_dangling, is_loss, is_placeholder
+from ...history.facts import ClusterFacts
+from ...history.pages import RecordsWithChunks
 from ...protocol.checksum import matches
 from ...protocol.limits import MAX_NAME, MiB
 from ...protocol.packets import (DescribeSite, IsPacking, ListTransactions, Load, ObjectHistory,

@@ -42,7 +42,7 @@ from typing import IO, Any, BinaryIO
 
 from ...client.blobs.imports import ForeignBlob
 from ...client.encoding.compression import decompress
-from ...copying.records import Past, Revision
+from ...history.records import Past, Revision
 from ...protocol.checksum import checksum
 from ...protocol.limits import MiB
 from ...protocol.types import CHUNKS, Encoding, StoredMetadata

@@ -3,7 +3,7 @@ import time
 from math import floor
 
 from ...cluster.ids import time_of
-from ...copying.sides import MigrationError
+from ...history.errors import MigrationError
 
 # The running storages have been asked already, and a check finds no fault if all copies lack it.
 FIND_COPY = 'start any storage that is down, and run `neoctl check`'

@@ -20,8 +20,9 @@ from ...cluster.formatting import count
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
 from ...copying.migration import Migration
-from ...copying.records import Past
-from ...copying.sides import MigrationError, Side
+from ...copying.sides import Side
+from ...history.errors import MigrationError
+from ...history.records import Past
 from ..console import Console
 from ..plan import Plan
 from ..targets.base import Target

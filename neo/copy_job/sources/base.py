@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 from ...cluster.table.facts import Facts
 from ...copying.migration import Migration, survey
 from ...copying.readers import Reader
-from ...copying.records import Past
-from ...copying.sides import MigrationError
 from ...copying.without_history import History, StateCopy
+from ...history.errors import MigrationError
+from ...history.records import Past
 from ...migrate.histories import SideHistory
 from ...migrate.history_free import HistoryFreeExport
 from ..console import Console

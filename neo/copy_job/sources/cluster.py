@@ -7,11 +7,13 @@ from ...client.Storage import Storage
 from ...cluster.table.facts import Facts
 from ...cluster.table.incomplete import incomplete_text, is_partial
 from ...copying.blob_sizes import BlobSizes
-from ...copying.cluster import NEOSide, report_backup
+from ...copying.cluster import NEOSide
 from ...copying.migration import check_ids
 from ...copying.readers import ClusterReader, Reader
-from ...copying.sides import NO_BLOB_DIR, Highest, MigrationError
+from ...copying.sides import Highest
 from ...copying.without_history import History
+from ...history.errors import NO_BLOB_DIR, MigrationError
+from ...history.facts import report_backup
 from ...jobs.blob_upkeep.references import has_blobs
 from ..console import Console
 from ..plan import Plan

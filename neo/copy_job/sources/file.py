@@ -6,8 +6,9 @@ from ...cluster.table.facts import Facts
 from ...copying.filestorage import FileSide
 from ...copying.migration import OidTooHigh, reading
 from ...copying.readers import FileReader, Reader
-from ...copying.sides import DamagedSource, MigrationError
+from ...copying.sides import DamagedSource
 from ...copying.without_history import History
+from ...history.errors import MigrationError
 from ...migrate.damaged import FileHistory, IndexedSide
 from ..console import Console
 from ..plan import Plan, Verification

@@ -7,7 +7,7 @@ from ZODB.utils import p64, z64
 from ...cluster.table.facts import Facts
 from ...copying.migration import OidTooHigh, reading
 from ...copying.readers import FileReader, Reader
-from ...copying.sides import MigrationError
+from ...history.errors import MigrationError
 from ...migrate.uris import URISide
 from ..console import Console
 from ..plan import Plan

@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
 from ...copying.readers import Reader
-from ...copying.sides import MigrationError
+from ...history.errors import MigrationError
 from ...protocol.types import Incomplete
 
 

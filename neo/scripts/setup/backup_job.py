@@ -29,7 +29,7 @@ from ...cluster.table.blob_settings import bucket_of, location_of, url_of
 from ...commands.base.admins import Admins, admin_addresses, admin_protection
 from ...configuration import options as node_options
 from ...configuration.conf_syntax import UsageError
-from ...copying.sides import MigrationError, reason
+from ...history.errors import MigrationError, reason
 from ...jobs.bucket_deletion import ownership
 from ...protocol.packets import DescribeHolds
 from ...protocol.types import NO_POLICIES, BlobSettings

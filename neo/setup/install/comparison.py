@@ -10,9 +10,9 @@ from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import tid_text
 from ...cluster.table.incomplete import incomplete_text, is_partial
-from ...copying.facts import ClusterFacts
 from ...copying.filestorage import FileSide
-from ...copying.sides import MigrationError
+from ...history.errors import MigrationError
+from ...history.facts import ClusterFacts
 from .zope import SECRET, ZopeConf
 
 READER = 'neo.setup.install.last_transaction'

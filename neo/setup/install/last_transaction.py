@@ -7,7 +7,7 @@ import sys
 from contextlib import closing
 from tempfile import NamedTemporaryFile
 
-from ...copying.sides import MigrationError
+from ...history.errors import MigrationError
 from ...migrate.uris import URISide
 
 

@@ -13,7 +13,7 @@ from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.blobs.record import wrap_reference
 from neo.client.exception import BucketRefused
 from neo.cluster.table.blob_settings import bucket_of, url_of
-from neo.copying.facts import ClusterFacts
+from neo.history.facts import ClusterFacts
 from neo.jobs.bucket_deletion import ownership, pins
 from neo.protocol.limits import MAX_BUCKETS
 from neo.protocol.packets import ForgetBucket

@@ -12,7 +12,7 @@ from neo.backup.medium.bucket import BucketMedium
 from neo.client.blobs.bucket import s3
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.exception import BucketRefused, BucketUnavailable
-from neo.copying.sides import MigrationError
+from neo.history.errors import MigrationError
 from neo.protocol.limits import MiB
 
 from .. import bucket_faults as faults

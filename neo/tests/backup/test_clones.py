@@ -18,7 +18,7 @@ from neo.backup.saving.appending import Copying
 from neo.backup.source.source import Source
 from neo.cluster.ids import tid_text
 from neo.cluster.monitoring import health
-from neo.copying.facts import ClusterFacts
+from neo.history.facts import ClusterFacts
 from neo.protocol.types import Cut
 from neo.protocol.versions import NEO_2_4, NEO_2_5
 

@@ -9,7 +9,7 @@ from neo.backup.chores import ChoreFailed
 from neo.backup.retention.preview import Preview
 from neo.backup.store.directory import Directory
 from neo.cluster.ids import tid_at
-from neo.copying.migration import Interrupted
+from neo.history.errors import Interrupted
 
 from .handmade import Format1Writer
 from .media import on_both_media

@@ -10,7 +10,7 @@ from neo.backup.store.directory import Directory
 from neo.backup.store.entries import REMOVED
 from neo.backup.store.errors import BackupError
 from neo.backup.store.file_format import Extent, Hole
-from neo.copying.migration import Interrupted
+from neo.history.errors import Interrupted
 
 from .handmade import add, begun, corrupt, on_disk, path_of, summary
 from .nights import KEEP, SECOND, Blob, damage, night, state_on, tid

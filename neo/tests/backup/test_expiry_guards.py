@@ -26,7 +26,7 @@ from neo.backup.store.file_format import Extent, Hole, Name
 from neo.backup.verifying.losses import set_uncompared, uncompared
 from neo.cli import confirmation
 from neo.cli.progress import Progress
-from neo.copying.facts import ClusterFacts
+from neo.history.facts import ClusterFacts
 from neo.scripts import neobackup
 from neo.scripts.backup_options import parse
 

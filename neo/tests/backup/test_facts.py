@@ -17,7 +17,7 @@ from neo.client.commit.undo import tid_of
 from neo.cluster.ids import time_of
 from neo.cluster.monitoring import health
 from neo.cluster.table.facts import Facts
-from neo.copying.migration import Interrupted
+from neo.history.errors import Interrupted
 from neo.protocol.limits import OID_MARGIN
 from neo.protocol.packets import SetPackGc
 

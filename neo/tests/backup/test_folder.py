@@ -17,7 +17,7 @@ from neo.backup.store.directory import Directory
 from neo.backup.store.errors import Damaged
 from neo.backup.store.file_format import Name, read_entries
 from neo.cluster.ids import tid_at, time_of
-from neo.copying.migration import Interrupted
+from neo.history.errors import Interrupted
 from neo.protocol.limits import MiB
 
 from ..daemons import wait_for

@@ -22,7 +22,7 @@ from neo.backup.store.errors import BackupError
 from neo.backup.store.file_format import Hole
 from neo.cluster.ids import moment, tid_at, time_of
 from neo.cluster.table.facts import Facts
-from neo.copying.migration import Interrupted
+from neo.history.errors import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import StoredMetadata
 

@@ -10,7 +10,7 @@ from ZODB.FileStorage import FileStorage
 
 from neo.backup.source.source import Source
 from neo.client.exception import RequestRefused
-from neo.copying.facts import ClusterFacts
+from neo.history.facts import ClusterFacts
 from neo.protocol.packets import ResumePolicies
 from neo.protocol.types import Incomplete
 from neo.scripts import neomigrate

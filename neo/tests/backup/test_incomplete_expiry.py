@@ -1,7 +1,7 @@
 """Nothing expires while the cluster or its last backup has only a part of the data."""
 import pytest
 
-from neo.copying.facts import ClusterFacts
+from neo.history.facts import ClusterFacts
 
 from .sites import Site, address, succeeds
 

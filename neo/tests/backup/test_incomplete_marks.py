@@ -6,7 +6,7 @@ from ZODB.utils import u64
 
 from neo.backup.saving import appending
 from neo.backup.source.source import Source
-from neo.copying.facts import ClusterFacts
+from neo.history.facts import ClusterFacts
 from neo.protocol.packets import SetPolicy
 from neo.protocol.types import NO_POLICIES
 

@@ -10,7 +10,7 @@ from neo.backup.medium.coordination import Identity, LeaseLost
 from neo.backup.medium.leases import FOLDER, Leases
 from neo.client.blobs.bucket.prefix import BucketClient
 from neo.client.exception import BucketUnavailable
-from neo.copying.migration import Interrupted
+from neo.history.errors import Interrupted
 from neo.protocol.types import Bucket
 
 from ..bucket_faults import Exchange, FaultyStore, Hold, away, denied, years_later

@@ -17,7 +17,7 @@ from neo.backup.store.errors import LostObjects
 from neo.client.exception import BrokenData
 from neo.client.importing.batcher import BATCH_BYTES
 from neo.client.packing.deletions import Change, deletion, return_of
-from neo.copying.migration import Interrupted
+from neo.history.errors import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import CHUNKS
 from neo.simulation.two_sites import START

@@ -15,7 +15,7 @@ from ZODB.utils import p64
 
 from neo.admin import alert_problems, prometheus
 from neo.cluster.monitoring import health
-from neo.copying.migration import Interrupted
+from neo.history.errors import Interrupted
 
 from ..advice import advised
 from ..daemons import Cluster, wait_for

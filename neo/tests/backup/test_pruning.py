@@ -16,7 +16,8 @@ from neo.client.commit.undo import id_of
 from neo.client.history.scans import ObjectsChunk
 from neo.copying.cluster import NEOSide
 from neo.copying.filestorage import NewFileSide
-from neo.copying.migration import Interrupted, Migration
+from neo.copying.migration import Migration
+from neo.history.errors import Interrupted
 from neo.migrate.following import Following
 from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Truncate
 from neo.protocol.types import CHUNKS, MAX_TID

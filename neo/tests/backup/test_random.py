@@ -21,7 +21,7 @@ from neo.backup.store.errors import BackupError
 from neo.backup.verifying.comparison import Comparison
 from neo.cli.progress import Progress
 from neo.cluster.ids import time_of
-from neo.copying.migration import Interrupted
+from neo.history.errors import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
 
 from .sites import Contents, Site, address, succeeds

@@ -14,17 +14,17 @@ from neo.cli.confirmation import Declined
 from neo.cli.progress import Progress
 from neo.client.exception import ClusterUnavailable
 from neo.client.tool_storages import WorkerStorage
-from neo.copying.migration import Differ
-from neo.copying.sides import MigrationError
-from neo.protocol.limits import MiB
-from neo.protocol.packets import AdoptFacts, DescribeCluster
-from neo.protocol.types import NodeKind
-from neo.scripts import neomigrate
 from neo.copy_job.console import Console
 from neo.copy_job.plan import Plan
 from neo.copy_job.sources.file import FileSource
 from neo.copy_job.staging import Staging as Refresh
 from neo.copy_job.targets.cluster import ImportingCluster
+from neo.copying.migration import Differ
+from neo.history.errors import MigrationError
+from neo.protocol.limits import MiB
+from neo.protocol.packets import AdoptFacts, DescribeCluster
+from neo.protocol.types import NodeKind
+from neo.scripts import neomigrate
 
 from ..advice import advised
 from ..buckets import use_bucket

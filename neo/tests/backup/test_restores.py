@@ -18,8 +18,9 @@ from neo.cli.progress import Progress
 from neo.client.blobs.record import parse
 from neo.client.history.iteration import chunks
 from neo.client.packing.deletions import Change, deletion, return_of
-from neo.copying.migration import Differ, Interrupted
-from neo.copying.pages import RecordsWithChunks
+from neo.copying.migration import Differ
+from neo.history.errors import Interrupted
+from neo.history.pages import RecordsWithChunks
 from neo.protocol.limits import BLOB_CHUNK, MiB
 from neo.protocol.packets import Truncate
 from neo.protocol.types import CHUNKS, MAX_TID, Encoding

@@ -11,7 +11,8 @@ from ZODB.FileStorage import FileStorage
 
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Differ, Migration, survey
-from ...copying.sides import MigrationError, StorageSide
+from ...copying.sides import StorageSide
+from ...history.errors import MigrationError
 from ..full_disk import SmallDisk
 from . import databases
 from .copies import migrate, records, silence

@@ -18,8 +18,9 @@ from ZODB.utils import p64, u64
 
 from ...copy_job.plan import Verification
 from ...copying.filestorage import FileSide
-from ...copying.sides import DamagedSource, MigrationError
+from ...copying.sides import DamagedSource
 from ...copying.witness import Misread
+from ...history.errors import MigrationError
 from ..daemons import Cluster
 from .jobs import copy_to_file
 from .test_neomigrate import into, neomigrate

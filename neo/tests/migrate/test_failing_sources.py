@@ -1,7 +1,6 @@
 """A source fails while it is read."""
 import time
 from functools import partial
-
 from typing import Any, cast
 
 import pytest
@@ -12,7 +11,8 @@ from ZODB.utils import z64
 
 from ...copying.cluster import NEOSide
 from ...copying.migration import Migration, survey
-from ...copying.sides import Batch, MigrationError, StorageSide
+from ...copying.sides import Batch, StorageSide
+from ...history.errors import MigrationError
 from . import databases
 from .copies import silence
 

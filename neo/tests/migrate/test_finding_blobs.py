@@ -18,7 +18,8 @@ from ...client.importing.other_storages import past
 from ...cluster.records.references import class_name
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Migration
-from ...copying.sides import MigrationError, StorageSide
+from ...copying.sides import StorageSide
+from ...history.errors import MigrationError
 from ...protocol.types import Encoding
 from ..daemons import Cluster
 from .copies import silence

@@ -23,9 +23,10 @@ from ZODB.utils import load_current, z64
 
 from ...copying.cluster import NEOSide
 from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import Differ, Interrupted, Migration
-from ...copying.records import Past
-from ...copying.sides import Batch, MigrationError, SourcePacked, StorageSide
+from ...copying.migration import Differ, Migration
+from ...copying.sides import Batch, SourcePacked, StorageSide
+from ...history.errors import Interrupted, MigrationError
+from ...history.records import Past
 from ...migrate.following import RECENT, Following
 from ...migrate.uris import URISide
 from ..daemons import Cluster, wait_for

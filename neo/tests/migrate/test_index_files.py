@@ -10,8 +10,8 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64, z64
 
-from ...copying.index_files import open_filestorage
 from ...copying.readers import FileReader
+from ...history.index_files import open_filestorage
 from ...migrate.damaged import IndexedSide
 from ...migrate.uris import URISide
 from ...standby.rescue import verify

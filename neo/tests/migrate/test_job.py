@@ -18,8 +18,8 @@ from ...copy_job.sources.base import Gap
 from ...copy_job.sources.file import FileSource
 from ...copy_job.targets.file import FileTarget
 from ...copying.filestorage import FileSide
-from ...copying.sides import MigrationError
 from ...copying.witness import Misread
+from ...history.errors import MigrationError
 from ...protocol.types import Incomplete
 from ...scripts.migration_report import print_report
 from ..daemons import Cluster

@@ -17,9 +17,10 @@ from ZODB.utils import z64
 
 from ...cli.progress import Progress
 from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import Differ, Interrupted, Migration
-from ...copying.records import Past, digest
-from ...copying.sides import Batch, MigrationError, Side, StorageSide
+from ...copying.migration import Differ, Migration
+from ...copying.sides import Batch, Side, StorageSide
+from ...history.errors import Interrupted, MigrationError
+from ...history.records import Past, digest
 from . import databases
 from .copies import migrate, records, silence
 
@@ -252,8 +253,7 @@ def test_a_server_of_zeo(tmp_path, source):
         blobs, files = str(tmp_path / 'blobs.fs'), str(tmp_path / 'files')
         databases.with_blobs(blobs, files)
         with pytest.raises(MigrationError, match='zeo cannot store blobs'):
-            to._copy_of(next(blob for past in FileSide(blobs, files).transactions()
-                             for blob in past.blobs.values()))
+            list(to.write([Batch(list(FileSide(blobs, files).transactions()), 0)]))
     finally:
         to.close()
         stop()

@@ -20,7 +20,7 @@ from ...copy_job.report import Report
 from ...copy_job.sources.file import FileSource
 from ...copy_job.sources.uri import open_uri
 from ...copy_job.targets.file import FileTarget
-from ...copying.sides import MigrationError
+from ...history.errors import MigrationError
 from ...migrate import following
 from ..buckets import use_bucket
 from .jobs import Deaf, give_up

@@ -13,7 +13,7 @@ from ...cli.progress import Blobs, Progress
 from ...client.importing.imports import batches
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import Migration, survey
-from ...copying.records import Past
+from ...history.records import Past
 from .copies import silence
 
 MB = 10 ** 6

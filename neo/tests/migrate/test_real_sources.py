@@ -12,8 +12,8 @@ from ZODB.utils import u64
 
 from ...copying.cluster import NEOSide
 from ...copying.readers import ClusterReader, IndexReader, Reader
-from ...copying.sides import MigrationError
 from ...copying.witness import Witness
+from ...history.errors import MigrationError
 from ...migrate.uris import URISide
 from ...protocol.limits import MAX_METADATA
 from ..buckets import use_bucket

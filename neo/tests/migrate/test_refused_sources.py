@@ -7,10 +7,11 @@ from ZODB.MappingStorage import MappingStorage
 from ...cluster.ids import tid_at
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.migration import survey
-from ...copying.sides import MigrationError, StorageSide, reason
+from ...copying.sides import StorageSide
+from ...history.errors import MigrationError, reason
+from ...migrate.uris import URISide
 from ...protocol.limits import MAX_OBJECT
 from ...protocol.types import MAX_OID, MOST_OIDS_AHEAD
-from ...migrate.uris import URISide
 from ...scripts import neomigrate
 from . import databases
 from .copies import migrate, silence

@@ -24,9 +24,9 @@ from ZODB.utils import u64, z64
 from ...cli.progress import Progress
 from ...copying.filestorage import FileSide, NewFileSide
 from ...copying.marks import has_placeholders, marked, point_of
-from ...copying.migration import Differ, Interrupted
-from ...copying.sides import MigrationError
+from ...copying.migration import Differ
 from ...copying.without_history import StateCopy, check_has_history
+from ...history.errors import Interrupted, MigrationError
 from ...migrate.histories import SideHistory
 from ..servers.mariadb import in_memory
 from ..transfers import carry_out

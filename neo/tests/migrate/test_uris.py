@@ -9,8 +9,8 @@ import ZODB
 from ZODB.FileStorage import FileStorage
 
 from ...copying.filestorage import NewFileSide
-from ...copying.sides import MigrationError
 from ...copying.without_history import StateCopy
+from ...history.errors import MigrationError
 from ...migrate.histories import SideHistory
 from ...migrate.uris import URISide
 from ..daemons import Cluster

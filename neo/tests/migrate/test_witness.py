@@ -17,11 +17,11 @@ from ZODB.FileStorage import FileStorage
 from ZODB.utils import p64, u64
 
 from ...copying.cluster import NEOSide
-from ...copying.migration import Interrupted
 from ...copying.oid_sets import OidSet
 from ...copying.readers import ClusterReader, CopyReader, FileReader, IndexReader, Reader
-from ...copying.records import Past, Revision
 from ...copying.witness import Misread, Witness
+from ...history.errors import Interrupted
+from ...history.records import Past, Revision
 from ...migrate.uris import URISide
 from ...protocol.limits import INDEX_SPAN
 from ..daemons import Cluster

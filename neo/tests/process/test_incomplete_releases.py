@@ -1,7 +1,7 @@
 """The marks of incomplete data beside NEO 2.3, and through a downgrade to it."""
 from pathlib import Path
 
-from neo.copying.facts import ClusterFacts
+from neo.history.facts import ClusterFacts
 from neo.protocol.packets import ResumePolicies
 from neo.protocol.types import Incomplete
 from neo.protocol.versions import NEO_2_3

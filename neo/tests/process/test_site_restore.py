@@ -13,7 +13,7 @@ import pytest
 from ...cli.confirmation import Declined
 from ...client.blobs.bucket.prefix import BucketClient
 from ...cluster.table.blob_settings import url_of
-from ...copying.facts import ClusterFacts
+from ...history.facts import ClusterFacts
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import NodeKind
 from ...scripts import neoctl

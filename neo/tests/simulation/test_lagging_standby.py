@@ -6,7 +6,7 @@ import pytest
 
 from neo.client.exception import NEOStorageError
 from neo.client.packing.deletions import METADATA, deletion
-from neo.copying.facts import ClusterFacts
+from neo.history.facts import ClusterFacts
 from neo.master.serving.history.standby_waits import STALLED
 from neo.protocol.packets import SetPolicy, Takeover
 from neo.protocol.types import HoldKind

@@ -13,7 +13,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64, z64
 
 from ...client.exception import NEOStorageError
-from ...copying.filestorage_limits import LONGEST
+from ...history.file_limits import LONGEST
 from ...scripts import neoctl
 from ...standby.rescue import rescue, verify
 from ..advice import advised

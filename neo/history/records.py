@@ -1,4 +1,4 @@
-"""The transactions that the sides of a copy exchange.  They are compared directly, or by checksum
+"""The transactions that sources and targets exchange.  They are compared directly, or by checksum
 to avoid holding many in memory."""
 import struct
 from collections.abc import Iterable

@@ -1,8 +1,10 @@
 """How a cluster reports the facts of its history, and adopts those of another one."""
 from contextlib import suppress
 
+from ZODB.utils import p64
+
 from ..client.core.primary_requests import Adopt, KeepGarbage, ReadFacts
-from ..client.exception import RequestRefused
+from ..client.exception import NEOStorageError, RequestRefused
 from ..client.packing.deletions import is_packed_elsewhere
 from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
@@ -10,6 +12,17 @@ from ..cluster.table.incomplete import incomplete_in
 from ..cluster.table.policies import settings_text
 from ..protocol.packets import AdoptFacts, AdoptPolicies, DescribeSite, IsPacking, MarkPlaceholders
 from ..protocol.types import NO_POLICIES, Incomplete, Policies
+from .errors import reason
+
+
+def report_backup(storage: Storage, tid: int, age: float) -> str | None:
+    """Report a backup to the cluster.  Return a warning if that fails: the backup is still
+    valid."""
+    try:
+        storage.report_backup(p64(tid), age)
+    except NEOStorageError as error:
+        return 'this backup could not be reported to the cluster: %s' % reason(error)
+    return None
 
 
 class ClusterFacts:
