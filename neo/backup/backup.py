@@ -16,7 +16,7 @@ from .medium.coordination import LeaseLost
 from .medium.interface import FULL_DISK
 from .saving.appending import FILE_SECONDS, Copying
 from .saving.repair import Repair, read_marked
-from .source.source import Source, State
+from .source.source import BackupClient, State
 from .store.directory import Directory
 from .store.errors import BackupError
 from .verifying.report import divergence, doubt, rejection
@@ -35,13 +35,13 @@ REJECTED = ('this cluster is on a rejected branch, so a restore would return oth
 
 
 class Backup:
-    """`connect()` returns a Source, `notify(text)` prints a message, and `stop()` returns whether
+    """`connect()` opens a client, `notify(text)` prints a message, and `stop()` returns whether
     to exit.  `keep` is the retention period in seconds (None: forever).  `full` requests a new full
     backup.  For `share`, see Pace."""
 
-    def __init__(self, directory: Directory, connect: Callable[[], Source], progress: Progress,
-                 notify: Callable[[str], None], stop: Callable[[], bool], keep: float | None = None,
-                 full: bool = False, share: float | None = 1.0,
+    def __init__(self, directory: Directory, connect: Callable[[], BackupClient],
+                 progress: Progress, notify: Callable[[str], None], stop: Callable[[], bool],
+                 keep: float | None = None, full: bool = False, share: float | None = 1.0,
                  inform: Callable[[str], None] | None = None, trusts_clock: bool = False) -> None:
         self._directory, self._connect, self._progress = directory, connect, progress
         self._notify, self._stop = notify, stop

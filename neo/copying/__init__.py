@@ -1,1 +1,1 @@
-"""Copying a history: the layer that backups, standbys and migrations share."""
+"""Copying a database: `neomigrate` and `neobackup --restore`.  Start at job.py."""

@@ -1,7 +1,9 @@
-"""An index of each object's latest revision, in a temporary file."""
+"""An index of each object's latest revision.  It is in a temporary file, so its memory is bounded.
+"""
 import os
 import sqlite3
 from collections.abc import Iterable, Iterator
+from typing import Self
 
 from ..history.errors import MigrationError
 
@@ -13,7 +15,8 @@ class Latest:
     revision that is not the latest.  They are deleted there unless a new revision is copied."""
 
     def __init__(self, spool: str) -> None:
-        self._spool, self._database = spool, sqlite3.connect(os.path.join(spool, 'latest'))
+        self._spool = spool
+        self._database = sqlite3.connect(os.path.join(spool, 'latest'))
         self._run = self._database.execute
         self._buffer: dict[int, int] = {}
         self._has_outdated = False
@@ -23,8 +26,8 @@ class Latest:
         self._run('CREATE TABLE latest (oid INTEGER PRIMARY KEY, tid INTEGER)')
         self._run('CREATE TABLE outdated (oid INTEGER PRIMARY KEY)')
 
-    def __enter__(self) -> None:
-        pass
+    def __enter__(self) -> Self:
+        return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._database.close()

@@ -13,7 +13,7 @@ from ..backup.store.sides import head_of
 from ..backup.verifying import report
 from ..cluster.formatting import printable
 from ..cluster.monitoring.health import NEEDS_RESTORE
-from ..copy_job.targets.base import writing
+from ..copying.errors import writing
 from ..history.errors import reason
 
 

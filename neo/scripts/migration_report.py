@@ -3,7 +3,7 @@ import sys
 
 from ..cluster.formatting import count, printable
 from ..cluster.table.policies import PLACEHOLDERS
-from ..copy_job.report import LIST_LOST_BLOBS, Report
+from ..copying.report import LIST_LOST_BLOBS, Report
 from ..runtime.system.output import is_result_lost
 
 

@@ -23,7 +23,7 @@ from ..backup.retention.preview import Preview, expiring
 from ..backup.saving.appending import Copying
 from ..backup.saving.machines import hosts_of, is_same_place
 from ..backup.saving.ownership import check_owner
-from ..backup.source.source import Source, State
+from ..backup.source.source import BackupClient, State
 from ..backup.store.branches import Branch, choose
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError
@@ -41,8 +41,8 @@ from ..cluster.durations import period_words
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
 from ..cluster.monitoring.health import NEEDS_RESTORE, WHY_DIVERGED
-from ..copy_job.console import Stop
-from ..copy_job.targets.base import writing
+from ..copying.console import Stop
+from ..copying.errors import writing
 from ..disk import precreate_as_owner
 from ..history.errors import Interrupted, MigrationError, reason
 from ..runtime.system import journal
@@ -73,7 +73,7 @@ class Command:
         self.options = options
         self.progress, self.stop = Progress(sys.stderr), Stop()
         self.share = options.background_share and options.background_share / 100
-        self._source: Source | None = None
+        self._source: BackupClient | None = None
 
     def run(self, job: str) -> int:
         bucket = self.options.bucket
@@ -131,12 +131,12 @@ class Command:
     def inform(self, text: str) -> None:
         self.notify(text, logging.INFO)
 
-    def connect(self, read_only: bool = True) -> Source:
+    def connect(self, read_only: bool = True) -> BackupClient:
         """Open a client, which also tries the masters that the previous one has learned of."""
         options = self.options
         masters = [*parse_list(options.masters), *(self._source.masters if self._source else ())]
         open_storage = BackupStorage if read_only else WorkerStorage
-        self._source = Source(options.cluster, open_storage(
+        self._source = BackupClient(options.cluster, open_storage(
             [readable(address) for address in dict.fromkeys(masters)], options.cluster,
             read_only=read_only, cache_size=0, read_ahead=False,
             slow_after=0, wait=False, compress=options.compress or False, ca=options.ca,
@@ -376,7 +376,7 @@ class Command:
             if not (passed and isinstance(error, RequestRefused)):  # older releases have no alert
                 self.notify('this check could not be reported to the cluster: %s' % reason(error))
 
-    def own_branch(self, directory: Directory, source: Source) -> int | None:
+    def own_branch(self, directory: Directory, source: BackupClient) -> int | None:
         """Return the branch with the cluster's present data, unless that is the default."""
         copying, state = Copying(directory, source, self.notify, self.stop), source.read_state()
         own = copying.own_branch(state) if len(directory.sides) > 1 else None

@@ -23,21 +23,19 @@ from ..configuration.client_options import (add_client_options, check_config, co
 from ..configuration.option_sources import CREDENTIALS
 from ..configuration.option_values import boolean, path
 from ..configuration.options import Parser, UsageError
-from ..copy_job.console import Console, Stop
-from ..copy_job.job import Job
-from ..copy_job.plan import Plan, Verification
-from ..copy_job.report import Preview
-from ..copy_job.sources.base import Source
-from ..copy_job.sources.cluster import ClusterSource
-from ..copy_job.sources.file import FileSource
-from ..copy_job.sources.uri import open_uri
-from ..copy_job.targets.base import Target
-from ..copy_job.targets.cluster import ImportingCluster
-from ..copy_job.targets.file import FileTarget
-from ..copy_job.targets.storage import StorageTarget
+from ..copying.cluster.target import ClusterTarget
+from ..copying.console import Console, Stop
+from ..copying.endpoints import Destination, Source, Target
+from ..copying.filestorage.source import FileSource
+from ..copying.filestorage.target import FileTarget
+from ..copying.job import Job
+from ..copying.kinds import cluster_source, source_at, target_at
+from ..copying.locations import check_masters, is_cluster, is_uri
+from ..copying.plan import Plan, Verification
+from ..copying.report import Preview
+from ..copying.zodb.uris import OpenStorage
 from ..disk import precreate_as_owner
 from ..history.errors import MigrationError, reason
-from ..migrate.locations import check_masters, is_cluster, is_uri
 from ..runtime.system.output import declare_result, program
 from .arguments import hide, keep_private
 from .migration_report import print_report
@@ -190,24 +188,32 @@ def connect(options: argparse.Namespace, masters: str, read_only: bool) -> Stora
                         compress=options.compress, **credentials(options))
 
 
+def open_cluster(options: argparse.Namespace, masters: str, read_only: bool) -> OpenStorage:
+    return OpenStorage('cluster ' + options.cluster, connect(options, masters, read_only))
+
+
 def open_source(options: argparse.Namespace, plan: Plan, console: Console) -> Source:
     place = options.source
     if is_cluster(place):
-        storage = connect(options, place, read_only=True)
-        return ClusterSource('cluster ' + options.cluster, storage, storage.close, plan, console)
+        return cluster_source(open_cluster(options, place, read_only=True), plan, console)
     if is_uri(place):
-        return open_uri(place, plan, console)
+        return source_at(place, plan, console)
     return FileSource(place, options.blob_dir, plan, console)
 
 
-def target_of(options: argparse.Namespace, console: Console) -> Target:
+def destination_of(options: argparse.Namespace, plan: Plan, console: Console) -> Destination:
     place = options.destination
+
+    def open_cluster_target(spool: str) -> Target:
+        opened = open_cluster(options, place, read_only=False)
+        return ClusterTarget(opened, console, place, plan.future)
+
     if is_cluster(place):
-        return ImportingCluster(options.cluster, place, partial(connect, options, place, False),
-                                options.future, console)
+        return Destination(open_cluster_target, place, is_cluster=True)
     if is_uri(place):
-        return StorageTarget(place, options.future, console)
-    return FileTarget(place, options.blob_dir)
+        return Destination(lambda spool: target_at(place, plan, console), place)
+    return Destination(lambda spool: FileTarget(place, options.blob_dir, console), place,
+                       takes_blobs=options.blob_dir is not None)
 
 
 def migrate(options: argparse.Namespace, progress: Progress, stop: Stop) -> None:
@@ -225,7 +231,7 @@ def migrate(options: argparse.Namespace, progress: Progress, stop: Stop) -> None
     console = Console('neomigrate', progress, stop, notify, notify, unavailable,
                       partial(guard, options))
     with closing(open_source(options, plan, console)) as source:
-        outcome = Job(plan, source, target_of(options, console), console).run()
+        outcome = Job(source, destination_of(options, plan, console), console).run()
     if isinstance(outcome, Preview):
         print(printable(outcome.text))
     else:

@@ -6,13 +6,8 @@ from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 
-from ..backup.restoring.blob_search import BlobSearch
-from ..backup.restoring.bucket_search import BucketSearch
-from ..backup.restoring.choice import Undecided, choose_point
-from ..backup.restoring.intact_points import latest_intact
-from ..backup.restoring.objects import ObjectRestore
 from ..backup.retention.merging import read_merged
-from ..backup.source.source import Source
+from ..backup.source.source import BackupClient
 from ..backup.store.branches import Branch, candidates
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError, Damaged, DamagedContent
@@ -25,15 +20,20 @@ from ..cli.progress import Progress
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
 from ..cluster.table.policies import PLACEHOLDERS
-from ..copy_job.console import Console, Stop
-from ..copy_job.job import Job
-from ..copy_job.plan import Plan
-from ..copy_job.report import LIST_LOST_BLOBS, Preview, Report
-from ..copy_job.sources.backup import BackupSource
-from ..copy_job.targets.base import Target
-from ..copy_job.targets.cluster import RestoredCluster
-from ..copy_job.targets.file import RestoredFile
-from ..copy_job.targets.standby import Standby
+from ..copying.backup.blob_search import BlobSearch
+from ..copying.backup.bucket_search import BucketSearch
+from ..copying.backup.choice import Undecided, choose_point
+from ..copying.backup.intact_points import latest_intact
+from ..copying.backup.objects import ObjectRestore
+from ..copying.backup.source import BackupSource
+from ..copying.cluster.restored import RestoredCluster
+from ..copying.cluster.standby import Standby
+from ..copying.console import Console, Stop
+from ..copying.endpoints import Destination, Target
+from ..copying.filestorage.target import RestoredFile
+from ..copying.job import Job
+from ..copying.plan import Plan
+from ..copying.report import LIST_LOST_BLOBS, Preview, Report
 from ..history.errors import Interrupted, reason
 from ..protocol.types import MAX_TID
 from .backup_forks import question
@@ -43,7 +43,7 @@ from .backup_options import with_options, with_point
 class RestoreJob:
     """`connect(read_only)` opens a client.  `notify` prints a warning, `inform` a routine line."""
 
-    def __init__(self, options: argparse.Namespace, connect: Callable[..., Source],
+    def __init__(self, options: argparse.Namespace, connect: Callable[..., BackupClient],
                  progress: Progress, stop: Stop, notify: Callable[[str], None],
                  inform: Callable[[str], None]) -> None:
         self.options, self.connect, self.progress, self.stop = options, connect, progress, stop
@@ -116,27 +116,32 @@ class RestoreJob:
 
     # -- a whole database -------------------------------------------------------------------------
     def restore(self, source: BackupSource) -> None:
-        target = self.target(source)
-        outcome = Job(self.plan, source, target, self.console).run()
+        outcome = Job(source, self.destination(source), self.console).run()
         if isinstance(outcome, Preview):
             print(printable(outcome.text))
             return
         self.print_report(outcome, source)
-        if isinstance(target, Standby):
+        if self.plan.standby:
             print('it is now a read-only standby of cluster %s. `neoctl print summary` shows how it'
-                  ' catches up' % printable(target.upstream.cluster))
+                  ' catches up' % printable(source.branch.files[-1].cluster))
         if self.options.no_blobs and self.options.blob_dir:
             print('its blob directory is %s' % printable(self.options.blob_dir))
         if source.branch.has_placeholders and self.plan.history:
             self.notify(PLACEHOLDERS)
 
-    def target(self, source: BackupSource) -> Target:
-        options, connect = self.options, partial(self.connect, read_only=False)
-        if options.to_filestorage is not None:
-            return RestoredFile(options.to_filestorage, options.blob_dir)
-        if options.standby:
-            return Standby(options.cluster, options.masters, connect, source, self.console)
-        return RestoredCluster(options.cluster, options.masters, connect, self.console)
+    def destination(self, source: BackupSource) -> Destination:
+        path = self.options.to_filestorage
+        blob_dir = self.options.blob_dir
+        if path is None:
+            return Destination(partial(self.open_cluster, source), None, is_cluster=True)
+        return Destination(partial(RestoredFile, path, blob_dir, self.console), path,
+                           takes_blobs=blob_dir is not None)
+
+    def open_cluster(self, source: BackupSource, spool: str) -> Target:
+        client = self.connect(read_only=False)
+        if self.plan.standby:
+            return Standby(client, self.options.masters, self.console, spool, source)
+        return RestoredCluster(client, self.options.masters, self.console, spool)
 
     def print_report(self, done: Report, source: BackupSource) -> None:
         for tid, lost in sorted(done.shortened.items()):

@@ -22,9 +22,9 @@ FILES = {'neo.disk', 'neo.saved_files', 'neo.platforms'}
 ENGINE_BASE = BASE | FILES | {'neo.storage.engine'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
-                      'neo.migrate', 'neo.backup', 'neo.standby', 'neo.local', *FILES,
+                      'neo.backup', 'neo.standby', 'neo.local', *FILES,
                       'neo.configuration', 'neo.commands', 'neo.setup', 'neo.jobs', 'neo.copying',
-                      'neo.copy_job', 'neo.inspection', 'neo.cli', 'neo.history'}
+                      'neo.inspection', 'neo.cli', 'neo.history'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
     'neo.platforms': set(),
@@ -43,16 +43,14 @@ MAY_IMPORT = {
     'neo.cli': BASE | {'neo.cli', 'neo.runtime'},
     'neo.jobs': BASE | {'neo.client', 'neo.jobs', 'neo.runtime'},
     'neo.history': BASE | {'neo.client', 'neo.history', 'neo.disk'},
-    'neo.copying': BASE | {'neo.client', 'neo.cli', 'neo.history', 'neo.copying'},
     'neo.inspection': BASE | {'neo.client', 'neo.jobs', 'neo.inspection'},
-    'neo.migrate': BASE | {'neo.client', 'neo.cli', 'neo.history', 'neo.copying', 'neo.migrate'},
-    'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.copying',
-                          'neo.backup', *FILES},
+    'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.backup', *FILES},
+    'neo.copying': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.backup',
+                           'neo.copying', 'neo.disk'},
     'neo.standby': BASE | {'neo.client', 'neo.history', 'neo.runtime', 'neo.standby', 'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local', 'neo.disk'},
-    'neo.configuration': LIBRARY - {'neo.setup', 'neo.commands', 'neo.copy_job'},
-    'neo.commands': LIBRARY - {'neo.setup', 'neo.copy_job'},
-    'neo.copy_job': LIBRARY - {'neo.setup', 'neo.commands', 'neo.configuration'},
+    'neo.configuration': LIBRARY - {'neo.setup', 'neo.commands', 'neo.copying'},
+    'neo.commands': LIBRARY - {'neo.setup', 'neo.copying'},
     'neo.setup': LIBRARY,
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},
     'neo.tests': ALL,

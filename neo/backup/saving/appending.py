@@ -20,7 +20,7 @@ from ..source.downloads import Downloads, Vanished
 from ..source.holes import Holes
 from ..source.pauses import Pace, PaceBeside
 from ..source.salvage import Consent
-from ..source.source import Source, State
+from ..source.source import BackupClient, State
 from ..store.branches import Branch, not_diverged
 from ..store.directory import Directory
 from ..store.entries import LOST, NO_DIGEST, REMOVED, STORED, STORED_BLOB, Entry, Oids
@@ -68,7 +68,7 @@ class Copying:
     """`stop()` is asked after each transaction, and `notify(text)` announces a new branch.
     `copied` counts transactions, `written` bytes.  For `share`, see Pace."""
 
-    def __init__(self, directory: Directory, source: Source, notify: Callable[[str], None],
+    def __init__(self, directory: Directory, source: BackupClient, notify: Callable[[str], None],
                  stop: Callable[[], bool], share: float | None = 1.0) -> None:
         self._directory, self.source, self._notify, self._stop = directory, source, notify, stop
         self.copied = self.written = 0

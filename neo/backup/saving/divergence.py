@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from ...cluster.table.timelines import REFRESHED, since
 from ...protocol.types import Cut, RestoredFrom
-from ..source.source import Source, State
+from ..source.source import BackupClient, State
 from ..store.branches import Branch
 from ..store.commits import have_in_common, last_tid
 from ..store.directory import Directory
@@ -31,7 +31,7 @@ class Evidence(NamedTuple):
 class Lineage:
     """`has(tid)` returns whether the cluster has that transaction, or may have pruned it."""
 
-    def __init__(self, directory: Directory, source: Source, state: State,
+    def __init__(self, directory: Directory, source: BackupClient, state: State,
                  has: Callable[[int], bool]) -> None:
         self._directory = directory
         self._source = source

@@ -13,7 +13,7 @@ from ...cluster.table.blob_settings import location_of
 from ...protocol.types import Bucket
 from ..source.downloads import Downloads, Vanished
 from ..source.pauses import Cancelled
-from ..source.source import Source, State
+from ..source.source import BackupClient, State
 from ..store import flags
 from ..store.contents import Additions, Contents
 from ..store.directory import Directory
@@ -72,7 +72,7 @@ class Completion:
                 self._marked.add(bucket.id)
                 self._retry_at.pop(bucket.id, None)
 
-    def run(self, source: Source, state: State) -> Iterator[None]:
+    def run(self, source: BackupClient, state: State) -> Iterator[None]:
         """This is a chore.  After Damaged or an error of a bucket, the next one continues."""
         for bucket in state.buckets:
             is_due = time.monotonic() >= self._retry_at.get(bucket.id, 0)
@@ -83,7 +83,7 @@ class Completion:
                 elif bucket.id not in self._marked:     # else it was forgotten again
                     flags.change(self._directory, MARK + bucket.id.hex(), False)
 
-    def _complete(self, source: Source, bucket: Bucket) -> Generator[None, None, bool]:
+    def _complete(self, source: BackupClient, bucket: Bucket) -> Generator[None, None, bool]:
         directory, contents, cancelled = self._directory, self._directory.contents, Event()
         wanted = missing = 0
         for name in [name for name, file in directory.intact.items() if file.blobs]:
@@ -112,7 +112,8 @@ def _include(contents: Contents, lost: list[IndexedBlob]) -> Iterator[None]:
         yield
 
 
-def _fetch(contents: Contents, source: Source, blobs: list[IndexedBlob], cancelled: Event) -> int:
+def _fetch(contents: Contents, source: BackupClient, blobs: list[IndexedBlob],
+           cancelled: Event) -> int:
     """Add the contents of these blobs, and return how many are missing or corrupt."""
     def check(tid: int) -> None:
         if cancelled.is_set():

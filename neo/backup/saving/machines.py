@@ -2,11 +2,11 @@
 import socket
 
 from ...cluster.addresses import is_loopback, parse, readable
-from ..source.source import Source
+from ..source.source import BackupClient
 from ..store.branches import Branch
 
 
-def hosts_of(source: Source) -> tuple[str, ...]:
+def hosts_of(source: BackupClient) -> tuple[str, ...]:
     """Return `Summary.hosts` for a file of this cluster."""
     return socket.gethostname(), *map(readable, source.masters)
 

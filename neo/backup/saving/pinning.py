@@ -11,7 +11,7 @@ from ...client.exception import BucketRefused, BucketUnavailable
 from ...cluster.table.blob_settings import location_of, url_of
 from ...jobs.bucket_deletion import pins
 from ...protocol.types import Bucket
-from ..source.source import Source, State
+from ..source.source import BackupClient, State
 from ..store import flags
 from ..store.directory import Directory
 from ..store.entries import REFERENCED, Entry
@@ -55,7 +55,7 @@ class Pinning:
                 'only referenced' if references else 'included'))
 
     # -- before references are read ---------------------------------------------------------------
-    def pin(self, source: Source, state: State) -> None:
+    def pin(self, source: BackupClient, state: State) -> None:
         """Pin the buckets of the cluster, unless that was done.  A previous bucket that fails
         stops only a file that refers to it."""
         self._pinned -= set(state.forgotten)
@@ -113,7 +113,7 @@ class Pinning:
         return (blob.reference for blob in references(self._directory, files) if blob.reference)
 
     # -- the chore --------------------------------------------------------------------------------
-    def maintain(self, source: Source, state: State) -> Iterator[None]:
+    def maintain(self, source: BackupClient, state: State) -> Iterator[None]:
         """Confirm the rounds that are due, and remove the pins once nothing needs them.  No other
         chore may be running.  Raises an error of the bucket, or BackupError."""
         directory, current = self._directory, self._directory.current

@@ -18,7 +18,7 @@ from ...cluster.table.blob_settings import location_of
 from ...history.errors import reason
 from ..source.downloads import TRIES, read_object
 from ..source.pauses import Cancelled
-from ..source.source import Source, State
+from ..source.source import BackupClient, State
 from ..store import flags
 from ..store.contents import Additions
 from ..store.directory import Directory
@@ -53,7 +53,7 @@ class Repair:
 
     _own: Inventory
 
-    def __init__(self, directory: Directory, source: Source, state: State,
+    def __init__(self, directory: Directory, source: BackupClient, state: State,
                  notify: Callable[[str], None], accepts: bool) -> None:
         self._directory, self._contents, self._source = directory, directory.contents, source
         self._notify, self._accepts = notify, accepts

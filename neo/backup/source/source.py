@@ -84,7 +84,7 @@ class State(NamedTuple):
                    for cut in since(self.cuts, history) if cut.history not in self.clean_cuts)
 
 
-class Source:
+class BackupClient:
     """`storage` is a client of the cluster `name`, best without a cache."""
 
     def __init__(self, name: str, storage: Storage) -> None:

@@ -1,7 +1,7 @@
 """The entries of which backup files consist, and their conversion to whole transactions.
 
-Entries hold what the cluster stores.  `Directory.stored_entries` and `Source.stored_transactions`
-yield them:
+Entries hold what the cluster stores.  `Directory.stored_entries` and
+`BackupClient.stored_transactions` yield them:
 
     METADATA, tid, ttid, status, user, description, extension, oids     a StoredMetadata
     STORED, oid, encoding, checksum, data, tid of the data

@@ -13,7 +13,7 @@ from ...protocol.checksum import checksum
 from ...protocol.types import CHUNKS
 from ..source.pauses import Pace
 from ..source.salvage import Consent
-from ..source.source import Source
+from ..source.source import BackupClient
 from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import CHUNK, METADATA, REMOVED, STORED, Entry, Oids
@@ -37,8 +37,8 @@ class Comparison:
     """Compares in one pass over both.  For `share`, see Pace.  After `run`, `problems` has the
     differences, and `result` says what was compared."""
 
-    def __init__(self, directory: Directory, branch: Branch, source: Source, progress: Progress,
-                 share: float | None) -> None:
+    def __init__(self, directory: Directory, branch: Branch, source: BackupClient,
+                 progress: Progress, share: float | None) -> None:
         self._directory, self._branch, self._source = directory, branch, source
         self._progress, self._pace = progress, Pace(share, source.count_commits)
         self._state = source.read_state()

@@ -16,8 +16,6 @@ from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
 from ...backup.medium.bucket import BucketMedium
-from ...backup.restoring.choice import Undecided, choose_point
-from ...backup.restoring.restore import facts_at
 from ...backup.store.directory import Directory
 from ...backup.store.errors import BackupError
 from ...client.blobs.bucket.prefix import BucketClient
@@ -29,6 +27,8 @@ from ...cluster.table.blob_settings import bucket_of, location_of, url_of
 from ...commands.base.admins import Admins, admin_addresses, admin_protection
 from ...configuration import options as node_options
 from ...configuration.conf_syntax import UsageError
+from ...copying.backup.choice import Undecided, choose_point
+from ...copying.backup.facts import facts_at
 from ...history.errors import MigrationError, reason
 from ...jobs.bucket_deletion import ownership
 from ...protocol.packets import DescribeHolds

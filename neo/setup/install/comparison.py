@@ -10,7 +10,7 @@ from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import tid_text
 from ...cluster.table.incomplete import incomplete_text, is_partial
-from ...copying.filestorage import FileSide
+from ...copying.filestorage.data_file import DataFile
 from ...history.errors import MigrationError
 from ...history.facts import ClusterFacts
 from .zope import SECRET, ZopeConf
@@ -27,7 +27,7 @@ def last_tid_of_file(path: str) -> int:
     try:
         if os.path.exists(path) and not os.path.isfile(path):
             raise NotCompared('it is not a regular file')
-        tid: int = max(FileSide(path).tids(), default=0)
+        tid: int = max(DataFile(path).tids(), default=0)
     except OSError as error:
         raise NotCompared('it cannot be read: %s' % error.strerror)
     return tid

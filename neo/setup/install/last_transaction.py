@@ -7,8 +7,10 @@ import sys
 from contextlib import closing
 from tempfile import NamedTemporaryFile
 
+from ZODB.utils import u64
+
+from ...copying.zodb.uris import open_for_reading
 from ...history.errors import MigrationError
-from ...migrate.uris import URISide
 
 
 def read_last_tid(section: bytes) -> int:
@@ -17,8 +19,8 @@ def read_last_tid(section: bytes) -> int:
         file.flush()
         uri = 'zconfig:' + file.name
         try:
-            with closing(URISide(uri, read_only=True)) as side:
-                tid: int = side.last_tid()
+            with closing(open_for_reading(uri)) as opened:
+                tid: int = u64(opened.storage.lastTransaction())
         except MigrationError as error:
             sys.exit(' '.join(str(error).replace(uri, 'it').split()))
     return tid

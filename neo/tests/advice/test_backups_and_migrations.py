@@ -11,13 +11,13 @@ from ZODB.FileStorage import FileStorage
 from ZODB.utils import p64
 
 from neo.cluster.ids import tid_at
-from neo.copying.cluster import NEOSide
 
 from ..backup.sites import Site, address, contents, fails, references, succeeds
 from ..backup.test_losses import PICKLE, lose
 from ..backup.test_restores import restore
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
+from ..migrate.endpoints import client_target
 from ..process.copies import wait_complete
 from ..process.test_check import equal
 from . import advised
@@ -80,7 +80,7 @@ def test_a_restore_over_other_data(site: Site, other: Cluster) -> None:
     Site(other, site.directory).commit({2: b'its own'})
     restoring = '--restore', site.folder, *address(other)
     ctl(other, *advised(fails(*restoring), 'emptied by `neoctl truncate 0x0`',
-                        'copying/cluster.py'))
+                        'copying/cluster/target.py'))
     succeeds(*restoring)
     assert data_in(other) == site.contents()
 
@@ -100,7 +100,7 @@ def test_a_restore_over_unfinished_seeding(site: Site, other: Cluster) -> None:
     use_bucket(site.cluster)
     site.commit({}, {2: b'in the bucket'})
     site.back_up()
-    restore(site, other, for_standby=True)      # all but the last step
+    restore(site, other, standby=True)      # all but the last step
     restoring = '--restore', site.folder, *address(other)
     ctl(other, *advised(fails(*restoring), 'way, or empty the cluster with `neoctl truncate 0x0`'))
     succeeds(*restoring)
@@ -216,14 +216,14 @@ def into(cluster: Cluster, source: Path) -> tuple[Any, ...]:
 def test_a_copy_that_cannot_be_continued(site: Site, other: Cluster, source: Path) -> None:
     migrate(*into(other, source), '--no-history')
     said = migrate(*into(other, source), status=1)
-    ctl(other, *advised(said, 'emptied by `neoctl truncate 0x0`', 'copying/cluster.py'))
+    ctl(other, *advised(said, 'emptied by `neoctl truncate 0x0`', 'copying/cluster/target.py'))
     migrate(*into(other, source))
     assert len(other.client().history(p64(1), 5)) == 2
 
     with closing(FileStorage(str(source))) as storage:
         storage.pack(time.time() + 1, lambda data, oids=None: references(data))
     said = migrate(*into(other, source), status=1)
-    ctl(other, *advised(said, 'emptied by `neoctl truncate 0x0`', 'copying/cluster.py'))
+    ctl(other, *advised(said, 'emptied by `neoctl truncate 0x0`', 'copying/cluster/target.py'))
     migrate(*into(other, source))
     assert data_in(other) == site.contents()
 
@@ -231,7 +231,7 @@ def test_a_copy_that_cannot_be_continued(site: Site, other: Cluster, source: Pat
 def test_a_policy_that_would_pack_the_copy(other: Cluster, source: Path) -> None:
     ctl(other, 'set', 'keep-history', '1h', '-y')
     ctl(other, *advised(migrate(*into(other, source)), 'it: run `neoctl set keep-history all`',
-                        'copy_job/job.py'))
+                        'copying/job.py'))
     assert 'keep-history' not in migrate(*into(other, source))
     assert len(other.client().history(p64(1), 5)) == 2
 
@@ -240,7 +240,7 @@ def test_the_policies_of_the_source(site: Site, other: Cluster) -> None:
     other.drop_policies()
     ctl(site.cluster, 'set', 'keep-history', '7d', '-y')
     policies = site.cluster.describe().table.policies
-    for line in NEOSide('other', other.client(), print).adopt_policies(policies):
+    for line in client_target('other', other.client()).adopt_policies(policies):
         ctl(other, *advised(line, 'after the migration, run `neoctl set %s %s`'))
     assert other.describe().table.policies == policies
 

@@ -22,7 +22,7 @@ from neo.backup.retention.consolidation import consolidate
 from neo.backup.retention.merging import LONG_GRACE, remove_merged
 from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.unused_contents import sweep
-from neo.backup.source.source import Source, State
+from neo.backup.source.source import BackupClient, State
 from neo.backup.store.directory import Directory
 from neo.cli.progress import Progress
 from neo.client.commit.undo import id_of
@@ -158,8 +158,8 @@ class Site:
 
     def back_up_with(self, stop: Callable[[], bool], **options: Any) -> None:
         """`stop` is called after each transaction."""
-        def connect() -> Source:
-            return Source('test', self.cluster.client(read_only=True, cache_size=0))
+        def connect() -> BackupClient:
+            return BackupClient('test', self.cluster.client(read_only=True, cache_size=0))
         with self.open().writing() as folder, closing(Backup(
                 folder, connect, Progress(io.StringIO()), self.said.append, stop,
                 **options)) as backup:
@@ -182,7 +182,8 @@ class Site:
         raise AssertionError('the expiry does not end')
 
     def state_at(self, moment: float) -> State:
-        return Source('test', self.storage).read_state()._replace(time=moment, last=tid_at(moment))
+        state = BackupClient('test', self.storage).read_state()
+        return state._replace(time=moment, last=tid_at(moment))
 
     def restored(self, *options: Any) -> Contents:
         with tempfile.TemporaryDirectory(dir=self.directory) as folder:

@@ -37,7 +37,7 @@ def test_records_keep_their_checksums(upgraded: Cluster, tmp_path: Path) -> None
     site.back_up()
     succeeds('--check', site.folder, *address(upgraded))
     with Cluster(admin=True) as other:
-        restore(site, other, for_standby=True)
+        restore(site, other, standby=True)
         assert stored(other) == stored(upgraded)
 
 
@@ -50,7 +50,7 @@ def test_a_restore_that_began_with_old_checksums_ends_so(
     (interrupt if has_checkpoint else restore)(single, upgraded)
     assert upgraded.ctl('finalize', '-y')[1] == 0
     # A seeding would fail rather than compare what applications see.
-    resumed = restore(single, upgraded, for_standby=not has_checkpoint)
+    resumed = restore(single, upgraded, standby=not has_checkpoint)
     assert bool(resumed.skipped) == has_checkpoint
     assert not with_new_checksums(upgraded)
     assert_same(single, upgraded)

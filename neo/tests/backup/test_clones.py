@@ -15,7 +15,7 @@ import pytest
 from ZODB.FileStorage import FileStorage
 
 from neo.backup.saving.appending import Copying
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.cluster.ids import tid_text
 from neo.cluster.monitoring import health
 from neo.history.facts import ClusterFacts
@@ -72,7 +72,7 @@ def has_alert(site: Site) -> bool:
 
 def would_diverge(site: Site, forced_at: int = 0, **changes: Any) -> bool:
     """Judge the site as if its state had these changes, or a forced start had cut its history."""
-    source = Source('test', site.storage)
+    source = BackupClient('test', site.storage)
     state = source.read_state()._replace(**changes)
     if forced_at:
         cut = Cut(state.history, b'forced', forced_at, state.last, (b'storage',))

@@ -10,7 +10,7 @@ import pytest
 
 from neo.backup.medium.interface import UNFINISHED
 from neo.backup.saving.reuse import Reuse
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.contents import PIECE
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import CHUNK, METADATA, REMOVED, STORED, STORED_BLOB, Entry
@@ -48,7 +48,7 @@ def path_of(site: Site, data: bytes) -> Path:
 
 def chunks_read(site: Site, start: int, copy: int = 1) -> int:
     """Return how many chunks a backup of the transactions from `start` reads from the cluster."""
-    source, count = Source('test', site.storage), 0
+    source, count = BackupClient('test', site.storage), 0
     with Directory(str(site.folder)).writing() as folder, folder.new_file() as writer:
         reuse = Reuse(folder, writer, copy)
         for _, entries in source.stored_transactions(start, source.read_state().last + 1,
@@ -140,11 +140,11 @@ def test_records_are_kept_as_the_cluster_stores_them(site: Site) -> None:
     site.commit({}, {1: b''})
     site.pack()
     site.back_up()
-    last = Source('test', site.storage).read_state().last
+    last = BackupClient('test', site.storage).read_state().last
     with Directory(str(site.folder)).reading() as folder:
         entries = list(folder.stored_entries(folder.branches[0].chain, last))
     metadata, root, stored = entries[:3]
-    assert metadata[1:] == tuple(Source('test', site.storage).metadata(first) or ())
+    assert metadata[1:] == tuple(BackupClient('test', site.storage).metadata(first) or ())
     assert root[:3] == (STORED, 0, Encoding.ZLIB) and root[3] == record_checksum(root[4])
     chunks = list(blob_record.chunks_of(stored[4]))
     assert len(chunks) == 2 and chunks == [

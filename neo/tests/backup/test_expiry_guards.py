@@ -19,7 +19,7 @@ from neo.backup.backup import Backup
 from neo.backup.chores import ChoreFailed
 from neo.backup.medium import leases
 from neo.backup.medium.interface import UNFINISHED
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import RECORD, REMOVED, Entry
 from neo.backup.store.file_format import Extent, Hole, Name
@@ -65,7 +65,7 @@ def site(cluster: Cluster, folder: Directory, monkeypatch: pytest.MonkeyPatch) -
 
 def add_file(site: Site, *name: int, entries: Iterable[Entry] = (), **fields: Any) -> Name:
     """Add a file to this cluster's backup.  By default, it has no transactions."""
-    state = Source('test', site.storage).read_state()
+    state = BackupClient('test', site.storage).read_state()
     file = summary(*name, cluster_id=state.cluster_id, history=state.history)
     with site.open().writing() as folder:
         return add(folder, file._replace(**fields), entries)
@@ -207,8 +207,8 @@ def test_it_does_not_count_down_if_it_cannot_delete(site: Site, proxy: FaultySto
 @contextmanager
 def opened(site: Site, keep: float = KEEP, folder: Directory | None = None,
            **options: Any) -> Iterator[Backup]:
-    def connect() -> Source:
-        return Source('test', site.cluster.client(read_only=True, cache_size=0))
+    def connect() -> BackupClient:
+        return BackupClient('test', site.cluster.client(read_only=True, cache_size=0))
     progress = Progress(io.StringIO())
     progress.start('copying', 0, None, False)
     folder = folder or site.open()

@@ -9,20 +9,23 @@ import pytest
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64, z64
 
-from neo.backup.restoring.restore import BackupSide, ClusterSide, Restore, facts_at
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.directory import Directory
 from neo.cli.progress import Progress
 from neo.client.commit.undo import tid_of
 from neo.cluster.ids import time_of
 from neo.cluster.monitoring import health
 from neo.cluster.table.facts import Facts
+from neo.copying.backup.facts import facts_at
+from neo.copying.backup.restore import Restore
 from neo.history.errors import Interrupted
 from neo.protocol.limits import OID_MARGIN
 from neo.protocol.packets import SetPackGc
+from neo.protocol.types import Incomplete
 
 from ..advice import advised
 from ..daemons import Cluster, wait_for
+from ..migrate.endpoints import backup_source, restored_cluster
 from ..migrate.test_neomigrate import neomigrate
 from ..transfers import carry_out
 from .sites import Site, address, contents, fails, references, succeeds
@@ -30,7 +33,7 @@ from .sites import Site, address, contents, fails, references, succeeds
 
 def facts_of(cluster: Cluster) -> Facts:
     with closing(cluster.client()) as storage:
-        return Source('test', storage).facts.read()
+        return BackupClient('test', storage).facts.read()
 
 
 def undoable(storage: Any) -> list[int]:
@@ -187,13 +190,13 @@ def interrupt_restore(site: Site, cluster: Cluster, after: int) -> None:
     def unavailable(error: Exception) -> None:
         raise error
     spool, calls = str(site.directory), count()
-    with Directory(str(site.folder)).reading() as folder, closing(ClusterSide(
-            Source('test', cluster.client()), spool, unavailable)) as destination:
+    with Directory(str(site.folder)).reading() as folder, closing(
+            restored_cluster(cluster.client(), spool, unavailable)) as destination:
         branch, = folder.branches
         with pytest.raises(Interrupted):
-            carry_out(Restore(BackupSide(folder, branch, branch.last, spool), destination,
+            carry_out(Restore(backup_source(folder, branch, branch.last, spool), destination,
                               Progress(io.StringIO()), lambda: next(calls) >= after, batch=1,
-                              on_copy=lambda: destination.mark_restore(True)))
+                              on_copy=lambda: destination.mark(Incomplete.RESTORE)))
 
 
 @pytest.mark.parametrize('copied, finishes', [(0, False), (1, False), (1, True)])

@@ -12,7 +12,7 @@ import pytest
 from neo.backup.retention import merging
 from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.saving.appending import Copying
-from neo.backup.source.source import Source, State
+from neo.backup.source.source import BackupClient, State
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import Damaged
 from neo.backup.store.file_format import Name, read_entries
@@ -178,7 +178,7 @@ def test_an_unfinished_full_backup_stays_if_the_old_one_cannot_continue(site: Si
     with pytest.raises(Interrupted):
         site.back_up_with(lambda: next(calls, True))
     with Directory(str(site.folder)).reading() as folder:
-        copying = Copying(folder, Source('test', site.storage), print, lambda: False)
+        copying = Copying(folder, BackupClient('test', site.storage), print, lambda: False)
         assert copying.unfinished(copying.read_state())
         assert not copying.spare_copies(copying.read_state())
 
@@ -206,7 +206,7 @@ def test_a_large_transaction_takes_little_memory(site: Site) -> None:
 
 @pytest.mark.release
 def test_small_files_are_merged_and_removed_later(site: Site) -> None:
-    source, states = Source('test', site.cluster.client()), {}
+    source, states = BackupClient('test', site.cluster.client()), {}
     with Directory(str(site.folder)).writing() as folder:
         copying = Copying(folder, source, print, lambda: False)
         for number in range(merging.MANY + 1):
@@ -237,7 +237,7 @@ def test_small_files_are_merged_and_removed_later(site: Site) -> None:
 
 def later(site: Site, days: int, tid_days: int | None = None) -> State:
     """Return the state so many days later by the local clock, and by the tids."""
-    state = Source('test', site.storage).read_state()
+    state = BackupClient('test', site.storage).read_state()
     return state._replace(time=state.time + days * DAY, last=tid_at(
         time_of(state.last) + (days if tid_days is None else tid_days) * DAY))
 

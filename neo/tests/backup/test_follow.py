@@ -9,7 +9,7 @@ from random import Random
 
 from neo.backup.backup import Backup
 from neo.backup.saving.appending import Copying
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.branches import Branch
 from neo.cli.progress import Progress
 from neo.protocol.limits import MiB
@@ -38,8 +38,8 @@ class Gate:
 
 @contextmanager
 def following(site: Site) -> Iterator[Gate]:
-    def connect() -> Source:
-        return Source('test', site.cluster.client(read_only=True, cache_size=0))
+    def connect() -> BackupClient:
+        return BackupClient('test', site.cluster.client(read_only=True, cache_size=0))
     gate = Gate()
     with site.open().writing() as directory, closing(Backup(
             directory, connect, Progress(io.StringIO()), site.said.append, gate, full=True)
@@ -105,7 +105,7 @@ def test_a_branch_that_gets_the_number_of_a_discarded_full_backup_keeps_deletion
     fork = site.commit({0: b'root 1', 1: b'deleted'})
     site.back_up()
     with site.open().writing() as directory:
-        copying = Copying(directory, Source('test', site.storage), site.said.append,
+        copying = Copying(directory, BackupClient('test', site.storage), site.said.append,
                           gate)
         with closing(copying.copy_beside()) as steps:
             next(steps)
@@ -116,7 +116,7 @@ def test_a_branch_that_gets_the_number_of_a_discarded_full_backup_keeps_deletion
         site.commit({1: None})
         site.commit({0: b'root'})
         site.pack()
-        copying.source = Source('test', site.storage)
+        copying.source = BackupClient('test', site.storage)
         copying.catch_up()
     assert (current(site).copy, current(site).number) == (1, 2)
     assert site.restored() == site.contents()
@@ -154,7 +154,7 @@ def test_commits_are_backed_up_after_the_full_backup_has_failed(single: Site) ->
 def test_the_blobs_are_not_checked_in_every_round_of_chores(single: Site) -> None:
     single.commit({0: b'root'}, {1: b'blob'})
     single.back_up()
-    source = Source('test', single.cluster.client(read_only=True, cache_size=0))
+    source = BackupClient('test', single.cluster.client(read_only=True, cache_size=0))
     with single.open().writing() as directory, closing(Backup(
             directory, lambda: source, Progress(io.StringIO()), single.said.append, Gate())
             ) as backup:

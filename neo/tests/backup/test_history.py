@@ -13,7 +13,6 @@ from ZODB.FileStorage import FileStorage
 from ZODB.serialize import ObjectWriter
 from ZODB.utils import u64
 
-from neo.backup.restoring.restore import BackupSide
 from neo.backup.source.chunks import BATCH
 from neo.backup.source.holes import Holes
 from neo.backup.source.source import State
@@ -27,6 +26,7 @@ from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.types import StoredMetadata
 
 from ..daemons import Cluster, wait_for
+from ..migrate.endpoints import backup_source
 from .media import on_both_media
 from .sites import Site, address, contents, fails, succeeds
 
@@ -97,7 +97,7 @@ def test_a_hole_within_a_hole_counts_as_packed(site: Site) -> None:
         folder.add(writer, first._replace(
             name=first.name._replace(after=tid, last=tid + 7), facts=Facts(tid + 6),
             holes=(Hole(tid + 1, tid + 6, True), Hole(tid + 2, tid + 3, True))))
-        side = BackupSide(folder, folder.branches[0], tid + 7, str(site.directory))
+        side = backup_source(folder, folder.branches[0], tid + 7, str(site.directory))
         restored = list(side.transactions())
         assert ''.join(past.status for past in restored) == 'ppppppp '
         assert restored[-1].revisions == [(0, b'undone', None)]

@@ -8,7 +8,7 @@ import pytest
 import ZODB
 from ZODB.FileStorage import FileStorage
 
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.client.exception import RequestRefused
 from neo.history.facts import ClusterFacts
 from neo.protocol.packets import ResumePolicies
@@ -27,7 +27,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 
 def reason(site: Site) -> Incomplete:
-    return Source('test', site.storage).read_state().incomplete
+    return BackupClient('test', site.storage).read_state().incomplete
 
 
 def restore_half(site: Site, tid: int) -> None:

@@ -5,7 +5,7 @@ import pytest
 from ZODB.utils import u64
 
 from neo.backup.saving import appending
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.history.facts import ClusterFacts
 from neo.protocol.packets import SetPolicy
 from neo.protocol.types import NO_POLICIES
@@ -95,5 +95,5 @@ def test_complete_data_is_copied_further_if_a_pack_overtakes_the_backup(single: 
     single.commit({0: b'replaced'})
     goal = single.storage.lastTransaction()
     with single.open().writing() as folder:
-        appending.Copying(folder, Source('test', single.storage), print, overtake).catch_up()
+        appending.Copying(folder, BackupClient('test', single.storage), print, overtake).catch_up()
     assert single.restored() == single.contents()

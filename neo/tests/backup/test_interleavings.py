@@ -22,7 +22,7 @@ from neo.backup.medium.bucket import BucketMedium
 from neo.backup.medium.coordination import LeaseLost
 from neo.backup.retention.clock import ClockGuard
 from neo.backup.retention.expiry import expire, state_of_backup
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.directory import Directory
 from neo.cli.progress import Progress
 from neo.client.blobs.bucket.prefix import BucketClient
@@ -128,8 +128,9 @@ class Actor:
         return self._polls > 2
 
     def backup(self) -> None:
-        def connect() -> Source:
-            return Source('test', self._world.site.cluster.client(read_only=True, cache_size=0))
+        def connect() -> BackupClient:
+            storage = self._world.site.cluster.client(read_only=True, cache_size=0)
+            return BackupClient('test', storage)
         with Directory(self._medium).writing() as directory, closing(Backup(
                 directory, connect, Progress(io.StringIO()), self._world.warnings.append, bool,
                 inform=print)) as backup:

@@ -11,7 +11,7 @@ import pytest
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.entries import STORED
 from neo.backup.store.errors import LostObjects
 from neo.client.exception import BrokenData
@@ -83,7 +83,7 @@ def test_a_chunk_that_a_pack_has_brought_back_is_read_from_any_copy(replicated: 
                     [return_of(it.oid, deleted, it.encoding, it.data) for it in chunks]).end()
     assert tid
     lose(site, *['tid = %d AND oid = %d' % (tid, it.oid) for it in chunks[::2]])
-    for _, entries in Source('test', site.storage).stored_transactions(tid, tid + 1):
+    for _, entries in BackupClient('test', site.storage).stored_transactions(tid, tid + 1):
         found = sorted(it[1] for it in entries if it[0] == STORED)
     assert found == sorted(it.oid for it in chunks)
 

@@ -10,21 +10,20 @@ from ZODB.POSException import UndoError
 from ZODB.utils import u64, z64
 
 from neo.backup.saving.appending import Copying
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.entries import TRANSACTION
 from neo.client.commit.undo import id_of
 from neo.client.history.scans import ObjectsChunk
-from neo.copying.cluster import NEOSide
-from neo.copying.filestorage import NewFileSide
-from neo.copying.migration import Migration
+from neo.copying.transfers.following import Following
+from neo.copying.transfers.history import HistoryCopy
 from neo.history.errors import Interrupted
-from neo.migrate.following import Following
 from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Truncate
 from neo.protocol.types import CHUNKS, MAX_TID
 
 from ..advice import advised
 from ..daemons import Cluster
 from ..migrate.copies import silence
+from ..migrate.endpoints import client_source, file_target
 from ..migrate.test_neomigrate import neomigrate
 from .handmade import entries_of
 from .media import on_both_media
@@ -130,7 +129,7 @@ def test_a_backup_is_overtaken_while_it_reads(site: Site) -> None:
     site.commit({0: b'root 1 2'})
     with site.open().writing() as folder, closing(
             site.cluster.client(cache_size=0)) as storage:
-        source, calls = Source('test', storage), count()
+        source, calls = BackupClient('test', storage), count()
 
         def overtake() -> bool:
             if next(calls) == 1:        # within the file
@@ -157,7 +156,7 @@ def test_a_pack_empties_a_transaction_while_a_full_backup_reads(site: Site, prun
         site.pack()
     with site.open().writing() as folder, closing(
             site.cluster.client(cache_size=0)) as storage:
-        copying = Copying(folder, Source('test', storage), site.said.append, at_call(0, pack))
+        copying = Copying(folder, BackupClient('test', storage), site.said.append, at_call(0, pack))
         while not copying.copy_all(30):
             pass
     assert site.restored() == site.contents()
@@ -262,12 +261,12 @@ def test_an_export_continues_after_pruning_has_passed_it(site: Site, tmp_path: P
     site.commit({1: b'deleted', 2: b'live', 3: b'old'})
     site.commit({4: b'live'})
     site.commit({5: b'live'} if how == 'quick' else {0: b'root 1 2 3 4 5'})
-    with closing(NewFileSide(str(tmp_path / 'copy.fs'))) as copy, closing(NEOSide(
-            'cluster', site.cluster.client(cache_size=0), fail)) as source:
-        migration = Migration(source, copy, silence(), tail=2)
+    with closing(file_target(str(tmp_path / 'copy.fs'))) as copy, closing(client_source(
+            'cluster', site.cluster.client(cache_size=0))) as source:
+        migration = HistoryCopy(source, copy, silence(), tail=2)
         following = Following(migration, fail)
         following.catch_up()
-        Source('test', source.storage).hold(MAX_TID)        # as when its hold expires
+        BackupClient('test', source.storage).hold(MAX_TID)        # as when its hold expires
         site.commit({0: b'root 2 3 4 5', 1: None, 3: b'new', 6: b'collected'})
         site.commit({0: b'root 2 3 4 5', 3: b'newer'})
         if how != 'quick':

@@ -13,14 +13,14 @@ import pytest
 from ZODB.POSException import UndoError
 from ZODB.utils import u64
 
-from neo.backup.restoring.restore import facts_at
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.branches import Branch
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import BackupError
 from neo.backup.verifying.comparison import Comparison
 from neo.cli.progress import Progress
 from neo.cluster.ids import time_of
+from neo.copying.backup.facts import facts_at
 from neo.history.errors import Interrupted
 from neo.protocol.limits import BLOB_CHUNK
 
@@ -87,8 +87,8 @@ class Model:
         with suppress(BackupError, FileNotFoundError), Directory(
                 str(self.site.folder)).reading() as folder:
             if folder.current:
-                comparison = Comparison(folder, folder.current, Source('test', self.site.storage),
-                                        Progress(io.StringIO()), 1)
+                client = BackupClient('test', self.site.storage)
+                comparison = Comparison(folder, folder.current, client, Progress(io.StringIO()), 1)
                 comparison.run()
                 assert not comparison.problems
 

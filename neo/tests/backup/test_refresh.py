@@ -14,12 +14,13 @@ from neo.cli.confirmation import Declined
 from neo.cli.progress import Progress
 from neo.client.exception import ClusterUnavailable
 from neo.client.tool_storages import WorkerStorage
-from neo.copy_job.console import Console
-from neo.copy_job.plan import Plan
-from neo.copy_job.sources.file import FileSource
-from neo.copy_job.staging import Staging as Refresh
-from neo.copy_job.targets.cluster import ImportingCluster
-from neo.copying.migration import Differ
+from neo.copying.cluster.target import ClusterTarget
+from neo.copying.console import Console
+from neo.copying.errors import Differ
+from neo.copying.filestorage.source import FileSource
+from neo.copying.plan import Plan
+from neo.copying.staging import Staging as Refresh
+from neo.copying.zodb.uris import OpenStorage
 from neo.history.errors import MigrationError
 from neo.protocol.limits import MiB
 from neo.protocol.packets import AdoptFacts, DescribeCluster
@@ -216,9 +217,9 @@ def test_the_last_moment(staging: Staging) -> None:
     def prepare(stop: Callable[[], bool]) -> None:
         staging.wait_until_unused()
         console = Console('test', Progress(io.StringIO()), stop, print, print, print, print)
-        target = ImportingCluster(cluster.name, cluster.masters, lambda: WorkerStorage(
-            cluster.masters, cluster.name), False, console)
-        with target.open(''):
+        opened = OpenStorage('cluster ' + cluster.name,
+                             WorkerStorage(cluster.masters, cluster.name))
+        with closing(ClusterTarget(opened, console, cluster.masters)) as target:
             Refresh(console).prepare(FileSource(path, blobs, Plan(), console), target)
 
     def empty() -> bool:

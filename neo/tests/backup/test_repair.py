@@ -11,7 +11,7 @@ import pytest
 from neo.backup import backup as backups
 from neo.backup.retention.merging import remove_spare
 from neo.backup.saving.repair import read_marked
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import Damaged
 from neo.backup.verifying.inventory import Inventory
@@ -87,8 +87,8 @@ def test_follow_repairs_and_reports_no_backup_during_a_loss(
         monkeypatch.setattr(backups, interval, .05)
     with_packed_blob(site)
 
-    def connect() -> Source:
-        return Source('test', site.cluster.client(read_only=True, cache_size=0))
+    def connect() -> BackupClient:
+        return BackupClient('test', site.cluster.client(read_only=True, cache_size=0))
     with Directory(str(site.folder)).writing() as directory, closing(backups.Backup(
             directory, connect, Progress(io.StringIO()), site.said.append, ended.is_set)
             ) as backup, ThreadPoolExecutor() as pool:

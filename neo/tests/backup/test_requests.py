@@ -15,7 +15,7 @@ from neo.backup.medium.bucket import BucketMedium
 from neo.backup.medium.listings import FEW
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.saving.appending import Copying
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.backup.store.catalog import FOLDER, MANY
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import CHUNK, REFERENCED, STORED
@@ -115,7 +115,7 @@ def test_a_blob_costs_one_request_each_way_and_an_idle_cluster_none(
     succeeds(*command)
     assert len(requests(store)) < len(blobs) + FEW + 60
     with Directory(medium).writing() as folder:
-        copying = Copying(folder, Source('test', single.storage), print, lambda: False)
+        copying = Copying(folder, BackupClient('test', single.storage), print, lambda: False)
         copying.catch_up()
         requests(store)
         copying.catch_up()              # --follow does this twice a second

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from neo.backup.source.source import Source
+from neo.backup.source.source import BackupClient
 from neo.protocol.types import RestoredFrom
 from neo.protocol.versions import NEO_2_6
 
@@ -23,7 +23,7 @@ def restore_in_place(site: Site) -> int:
 
 
 def recorded(site: Site) -> RestoredFrom | None:
-    return Source('test', site.storage).read_state().restored_from
+    return BackupClient('test', site.storage).read_state().restored_from
 
 
 def test_the_next_primary_has_the_record(tmp_path: Path) -> None:

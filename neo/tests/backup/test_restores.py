@@ -11,22 +11,22 @@ from typing import Any
 import pytest
 from ZODB.utils import u64
 
-from neo.backup.restoring.into_cluster import ClusterRestore
-from neo.backup.restoring.restore import BackupSide, ClusterSide, Restore
-from neo.backup.source.source import Source
 from neo.cli.progress import Progress
 from neo.client.blobs.record import parse
 from neo.client.history.iteration import chunks
 from neo.client.packing.deletions import Change, deletion, return_of
-from neo.copying.migration import Differ
+from neo.copying.backup.into_cluster import ClusterRestore
+from neo.copying.backup.restore import Restore
+from neo.copying.errors import Differ
 from neo.history.errors import Interrupted
 from neo.history.pages import RecordsWithChunks
 from neo.protocol.limits import BLOB_CHUNK, MiB
 from neo.protocol.packets import Truncate
-from neo.protocol.types import CHUNKS, MAX_TID, Encoding
+from neo.protocol.types import CHUNKS, MAX_TID, Encoding, Incomplete
 
 from ..buckets import use_bucket
 from ..daemons import Cluster
+from ..migrate.endpoints import backup_source, restored_cluster
 from ..transfers import carry_out
 from .handmade import Format1Writer, entries_of
 from .media import on_both_media
@@ -53,22 +53,22 @@ def restore(site: Site, cluster: Cluster, stop: Callable[[], bool] = lambda: Fal
             point: int = 0, logical: bool = False, **options: Any) -> Any:
     """Restore with a checkpoint after each batch."""
     spool = str(site.directory)
-    with site.open().reading() as folder, closing(ClusterSide(
-            Source('test', cluster.client()), spool, lambda _: None)) as destination:
+    with site.open().reading() as folder, closing(
+            restored_cluster(cluster.client(), spool, lambda _: None)) as destination:
         branch = folder.branches[-1]
-        sides = BackupSide(folder, branch, point or branch.last, spool), destination
-        options['on_copy'] = lambda: destination.mark_restore(True)
+        wishes = {name: options.pop(name) for name in ('compress', 'standby') if name in options}
+        sides = backup_source(folder, branch, point or branch.last, spool, **wishes), destination
+        options['on_copy'] = lambda: destination.mark(Incomplete.RESTORE)
         done = (Restore(*sides, Progress(io.StringIO()), stop, **options) if logical else
                 ClusterRestore(*sides, Progress(io.StringIO()), stop, segment=1, **options))
         carry_out(done)
-        destination.mark_restore(False)
+        destination.unmark(Incomplete.RESTORE, done.last)
         return done
 
 
 def interrupt(site: Site, cluster: Cluster) -> None:
     """Stop once there is a checkpoint: by the tenth batch at the latest."""
-    with pytest.raises(Interrupted), closing(ClusterSide(
-            Source('test', cluster.client()), '', lambda _: None)) as side:
+    with pytest.raises(Interrupted), closing(restored_cluster(cluster.client(), '')) as side:
         restore(site, cluster, lambda: bool(side.note_checkpoint()))
 
 
@@ -120,13 +120,13 @@ def test_a_standby_gets_the_metadata_of_packed_transactions(site: Site, other: C
     site.commit({0: b'root 2'}, {2: b'second'})
     site.pack()
     site.back_up()
-    restore(site, other, for_standby=True)
+    restore(site, other, standby=True)
     assert stored(other) == stored(site.cluster)
 
     other.ask(Truncate(0))
     restore(site, other, logical=True)
     with pytest.raises(Differ, match='not an exact copy'):
-        restore(site, other, for_standby=True)
+        restore(site, other, standby=True)
 
 
 @pytest.mark.release

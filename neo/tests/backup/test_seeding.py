@@ -159,7 +159,7 @@ def test_a_plain_restore_does_not_keep_the_references(site: Site, lyon: Cluster)
     use_bucket(site.cluster)
     site.commit({0: b'root 1'}, {1: b'in the bucket'})
     site.back_up()
-    restore(site, lyon, for_standby=True)       # all but the last step
+    restore(site, lyon, standby=True)       # all but the last step
     assert 'begun with --standby' in fails('--restore', site.folder, *address(lyon))
     assert 'blob-grace' not in seed(site, lyon)
     check_same(site, lyon)

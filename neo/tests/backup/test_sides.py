@@ -4,8 +4,6 @@ from typing import Any
 
 import pytest
 
-from neo.backup.restoring.choice import Undecided, choose_point
-from neo.backup.restoring.restore import facts_at
 from neo.backup.retention.clock import ClockGuard
 from neo.backup.retention.expiry import expire, state_of_backup
 from neo.backup.retention.old_full_backups import expired_copies, remove_expired
@@ -17,6 +15,8 @@ from neo.backup.store.sides import NEW_SIDE, followed, head_of
 from neo.backup.verifying import report
 from neo.cluster.ids import tid_at
 from neo.cluster.table.facts import Facts
+from neo.copying.backup.choice import Undecided, choose_point
+from neo.copying.backup.facts import facts_at
 
 from .handmade import add, begun, corrupt, path_of, summary
 

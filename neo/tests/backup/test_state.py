@@ -1,7 +1,6 @@
 """--no-history and --no-blobs, from backups and from a running cluster."""
 import shutil
 from contextlib import closing
-from io import StringIO
 from itertools import count
 from typing import Any
 
@@ -10,18 +9,14 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import UndoError
 from ZODB.utils import p64, u64
 
-from neo.backup.restoring.without_history import ClusterHistory
-from neo.cli.progress import Progress
 from neo.client.packing.deletions import Change, deletion
 from neo.cluster.monitoring import health
 from neo.cluster.table.policies import PLACEHOLDERS
-from neo.copying.cluster import NEOSide
-from neo.copying.filestorage import NewFileSide
-from neo.copying.without_history import StateCopy
 from neo.protocol.types import HoldKind
 
 from ..commands import run_command
 from ..daemons import wait_for
+from ..migrate.endpoints import client_source, file_target, state_copy
 from ..transfers import carry_out
 from .sites import Contents, Site, address, contents, fails, succeeds
 
@@ -124,11 +119,10 @@ def copied(site: Site, stop: Any = bool, storage: Any = None) -> Contents:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     path, blobs = str(folder / 'Data.fs'), str(folder / 'blobs')
-    source = NEOSide('cluster', storage or site.cluster.client(read_only=True),
-                     lambda error: pytest.fail(str(error)))
-    with closing(source), closing(NewFileSide(path, blobs)) as destination:
-        carry_out(StateCopy(ClusterHistory(source, 'test', str(folder), True), str(folder),
-                            destination, Progress(StringIO()), stop))
+    source = client_source('cluster test', storage or site.cluster.client(read_only=True),
+                           history=False)
+    with closing(source), closing(file_target(path, blobs)) as destination:
+        carry_out(state_copy(source, destination, str(folder), stop))
     with closing(FileStorage(path, blob_dir=blobs, read_only=True)) as storage:
         return contents(storage, site.OIDS)
 

@@ -5,16 +5,16 @@ import time
 from ZODB.FileStorage import FileStorage
 
 from ...cli.progress import Progress
-from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import Migration, survey
+from ...copying.transfers.history import HistoryCopy
+from .endpoints import file_source, file_target
 
 
 def migrate(source, destination, stop=lambda: False, quick=False, **limits):
-    from_ = FileSide(source)
-    survey(from_, silence(), time.time())
-    to = NewFileSide(destination)
+    from_ = file_source(source)
+    from_.survey_history(time.time())
+    to = file_target(destination)
     try:
-        job = Migration(from_, to, silence(), stop, **limits)
+        job = HistoryCopy(from_, to, silence(), stop, **limits)
         job.run(quick)
         job.check()
         job.verify()

@@ -4,13 +4,15 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from ...copy_job.console import Console, Stop
-from ...copy_job.job import Job
-from ...copy_job.plan import Plan
-from ...copy_job.sources.file import FileSource
-from ...copy_job.sources.uri import open_uri
-from ...copy_job.targets.file import FileTarget
+from ...copying.console import Console, Stop
+from ...copying.endpoints import Destination
+from ...copying.filestorage.source import FileSource
+from ...copying.filestorage.target import FileTarget
+from ...copying.job import Job
+from ...copying.kinds import source_at
+from ...copying.plan import Plan
 from .copies import silence
+from .endpoints import give_up
 
 
 class Deaf(Stop):
@@ -18,8 +20,9 @@ class Deaf(Stop):
         """The signals of this process belong to pytest."""
 
 
-def give_up(error: Exception) -> None:
-    raise error
+def file_destination(path: str, blob_dir: str | None, console: Console) -> Destination:
+    return Destination(lambda spool: FileTarget(path, blob_dir, console), path,
+                       takes_blobs=blob_dir is not None)
 
 
 def copy_to_file(source: Path | str, target: Path, notify: Callable[[str], None] = print,
@@ -28,6 +31,6 @@ def copy_to_file(source: Path | str, target: Path, notify: Callable[[str], None]
     plan = Plan(**wishes)
     console = Console('test', silence(), Deaf(), notify, notify, give_up, print)
     opened = (FileSource(str(source), None, plan, console) if isinstance(source, Path)
-              else open_uri(source, plan, console))
+              else source_at(source, plan, console))
     with closing(opened):
-        return Job(plan, opened, FileTarget(str(target), None), console).run()
+        return Job(opened, file_destination(str(target), None, console), console).run()

@@ -9,13 +9,13 @@ import pytest
 import ZODB
 from ZODB.FileStorage import FileStorage
 
-from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import Differ, Migration, survey
-from ...copying.sides import StorageSide
+from ...copying.errors import Differ
+from ...copying.transfers.history import HistoryCopy
 from ...history.errors import MigrationError
 from ..full_disk import SmallDisk
 from . import databases
 from .copies import migrate, records, silence
+from .endpoints import file_source, file_target, storage_source, storage_target
 
 
 def test_blobs(tmp_path, destination):
@@ -24,8 +24,8 @@ def test_blobs(tmp_path, destination):
     with pytest.raises(MigrationError, match='the source has blobs: specify .* --blob-dir'):
         migrate(source, destination)
     assert not os.path.exists(destination)
-    from_, to = FileSide(source, blob_dirs[0]), NewFileSide(destination, blob_dirs[1])
-    job = Migration(from_, to, silence())
+    from_, to = file_source(source, blob_dirs[0]), file_target(destination, blob_dirs[1])
+    job = HistoryCopy(from_, to, silence())
     job.run()
     job.check()
     job.verify()
@@ -39,38 +39,37 @@ def test_lost_blobs(tmp_path, destination):
     source, files, none = (str(tmp_path / name) for name in ('blobs.fs', 'files', 'none'))
     databases.with_blobs(source, files)
     os.mkdir(none)
-    from_, to = FileSide(source, none), NewFileSide(destination, str(tmp_path / 'copies'))
-    from_.may_lack_files = False
+    from_, to = file_source(source, none), file_target(destination, str(tmp_path / 'copies'))
     with pytest.raises(MigrationError, match='blob 0x1 .* is missing in .* --lost-blobs'):
-        Migration(from_, to, silence()).run()
-    from_.may_lack_files = True
-    survey(from_, silence(), time.time())
-    job = Migration(from_, to, silence())
+        HistoryCopy(from_, to, silence()).run()
+    from_.blobs.may_lack_files = True
+    from_.survey_history(time.time())
+    job = HistoryCopy(from_, to, silence())
     job.run()
     job.check()
     to.close()
-    assert records(source) == records(destination) and len(from_.lost) == 20 + 9 + 1
+    assert records(source) == records(destination) and len(from_.lost_blobs) == 20 + 9 + 1
 
 
 @pytest.mark.parametrize('open_side', [
-    FileSide, lambda path, files: StorageSide('zconfig:it', FileStorage(path, blob_dir=files))])
+    file_source,
+    lambda path, files: storage_source('zconfig:it', FileStorage(path, blob_dir=files))])
 def test_lost_blobs_are_found_first(tmp_path, open_side):
     """That of an undo too, whose record has no data of its own."""
     source, files = str(tmp_path / 'blobs.fs'), str(tmp_path / 'files')
     databases.with_blobs(source, files)
     side = open_side(source, files)
-    side.may_lack_files = False
-    survey(side, silence(), time.time())
+    side.survey_history(time.time())
     tid = '0x' + records(source)[-1][0].hex()
     undone, = Path(files).rglob(tid + '.blob')
     undone.unlink()
     with pytest.raises(MigrationError, match='has 1 blob without a file: 0xa in transaction %s. '
                        'Nothing was copied.* --lost-blobs' % tid):
-        survey(side, silence(), time.time())
+        side.survey_history(time.time())
     shutil.rmtree(files)
     with pytest.raises(MigrationError, match='has 30 blobs without a file: 0x1 in transaction 0x'
                        r'\w+, 0x2 in transaction 0x\w+, 0x3 in transaction 0x\w+ and others. '):
-        survey(side, silence(), time.time())
+        side.survey_history(time.time())
     side.close()
 
 
@@ -79,13 +78,13 @@ def test_a_folder_that_is_in_use(tmp_path, destination):
     file = tmp_path / 'precious'
     file.write_text('data')
     with pytest.raises(MigrationError, match='is not empty'):
-        NewFileSide(destination, str(tmp_path))
+        file_target(destination, str(tmp_path))
     assert os.listdir(tmp_path) == ['precious'] and file.read_text() == 'data'
 
 
 def test_a_folder_that_is_not_there(tmp_path):
     with pytest.raises(MigrationError, match='there is no directory %s/backup$' % tmp_path):
-        NewFileSide(str(tmp_path / 'backup' / 'Data.fs'))
+        file_target(str(tmp_path / 'backup' / 'Data.fs'))
 
 
 def test_a_full_disk_for_blobs(tmp_path, destination):
@@ -94,9 +93,9 @@ def test_a_full_disk_for_blobs(tmp_path, destination):
     databases.with_blobs(source, files)
     disk = SmallDisk(tmp_path / 'small', 1 << 20)
     try:
-        to = NewFileSide(destination, disk.folder)
+        to = file_target(destination, disk.folder)
         with pytest.raises(OSError, match='No space left') as info:
-            Migration(FileSide(source, files), to, silence()).run()
+            HistoryCopy(file_source(source, files), to, silence()).run()
         to.close()
         assert info.value.filename == os.path.join(disk.folder, 'tmp')
         assert os.listdir(info.value.filename) == []
@@ -108,9 +107,9 @@ def test_no_place_for_blobs(tmp_path, destination):
     """A storage that a URI has opened."""
     source, files = str(tmp_path / 'blobs.fs'), str(tmp_path / 'files')
     databases.with_blobs(source, files)
-    to = StorageSide('file://it', FileStorage(destination)).to_write()
+    to = storage_target('file://it', FileStorage(destination))
     with pytest.raises(MigrationError, match='file://it cannot store blobs'):
-        Migration(FileSide(source, files), to, silence()).run()
+        HistoryCopy(file_source(source, files), to, silence()).run()
     to.close()
 
 
@@ -122,9 +121,9 @@ def test_a_blob_that_differs(tmp_path, destination):
     path = max((path for path in Path(blob_dirs[1]).rglob('*.blob')), key=os.path.getsize)
     path.chmod(0o600)
     path.write_bytes(path.read_bytes()[:-1] + b'!')
-    to = NewFileSide(destination, blob_dirs[1])
+    to = file_target(destination, blob_dirs[1])
     with pytest.raises(Differ, match='blob 0x14 has 1650732 bytes'):
-        Migration(FileSide(source, blob_dirs[0]), to, silence()).run()
+        HistoryCopy(file_source(source, blob_dirs[0]), to, silence()).run()
     to.close()
 
 

@@ -16,10 +16,10 @@ from ZODB.FileStorage import FileStorage
 from ZODB.FileStorage.format import DATA_HDR_LEN, TRANS_HDR_LEN
 from ZODB.utils import p64, u64
 
-from ...copy_job.plan import Verification
-from ...copying.filestorage import FileSide
-from ...copying.sides import DamagedSource
-from ...copying.witness import Misread
+from ...copying.errors import DamagedSource
+from ...copying.filestorage.data_file import DataFile
+from ...copying.plan import Verification
+from ...copying.transfers.witness import Misread
 from ...history.errors import MigrationError
 from ..daemons import Cluster
 from .jobs import copy_to_file
@@ -158,7 +158,7 @@ def test_unusual_chains_of_revisions_are_no_damage(site: Site) -> None:
             storage.tpc_finish(commit)
         for _ in range(2):
             copy_to_file(site.path, site.copy)
-            FileSide(str(site.copy)).check_intact()
+            DataFile(str(site.copy)).check_intact()
             site.remove_copy()
             db.pack(packed)
         assert next(storage.iterator()).status == 'p'

@@ -8,10 +8,10 @@ from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
 
-from ...copying.filestorage import FileSide
-from ...copying.sides import SourcePacked
+from ...copying.errors import SourcePacked
 from ..commands import run_command
 from ..daemons import Cluster
+from .endpoints import file_source
 
 
 class Encrypting(ZlibStorage):
@@ -49,7 +49,7 @@ def fill(storage):
 
 def test_a_record_whose_file_a_pack_has_removed_is_not_copied_without_it():
     fill(Encrypting(file_storage('old')))
-    transactions = FileSide('old.fs', 'old').transactions()
+    transactions = file_source('old.fs', 'old').transactions()
     next(transactions)
     with closing(ZODB.DB(Encrypting(file_storage('old')))) as db:
         db.pack()

@@ -1,7 +1,6 @@
 """A source fails while it is read."""
 import time
 from functools import partial
-from typing import Any, cast
 
 import pytest
 from transaction.interfaces import TransientError
@@ -9,12 +8,13 @@ from ZODB.FileStorage import FileStorage
 from ZODB.MappingStorage import MappingStorage
 from ZODB.utils import z64
 
-from ...copying.cluster import NEOSide
-from ...copying.migration import Migration, survey
-from ...copying.sides import Batch, StorageSide
+from ...copying.cluster.client import ClusterClient
+from ...copying.endpoints import Batch
+from ...copying.transfers.history import HistoryCopy
 from ...history.errors import MigrationError
 from . import databases
 from .copies import silence
+from .endpoints import client_source, client_target, storage_source, storage_target
 
 
 class Failing(MappingStorage):
@@ -42,11 +42,11 @@ def filled(storage, count=10):
     return storage
 
 
-class FileSide(NEOSide):
-    """Retries as for a cluster, around a file."""
+class WithoutHolds(ClusterClient):
+    """Retries as for a cluster, around a storage that has no automatic packs."""
 
-    def _hold(self, kind: int, tid: int) -> None:
-        """Hold nothing: a file has no automatic packs."""
+    def hold(self, kind: int, tid: int) -> None:
+        pass
 
 
 class Cluster:
@@ -55,10 +55,11 @@ class Cluster:
 
     def __init__(self, path):
         self.file = FileStorage(path)
-        self.side = StorageSide('file', self.file)
+        self.target = storage_target('file', self.file)
+        self.internals = None
 
     def import_transactions(self, batches):
-        for batch in self.side.write(Batch(batch, None) for batch in batches):
+        for batch in self.target.write(Batch(batch, 0) for batch in batches):
             yield batch.transactions[-1].tid
 
     def __getattr__(self, name):
@@ -68,10 +69,10 @@ class Cluster:
 @pytest.mark.parametrize('last', [b'0', b'5', b'9'])
 def test_a_source_that_fails_is_no_success(destination, last):
     """… whatever kind of error it is: after it, the iterator of the source is at its end."""
-    failing = StorageSide('source', filled(Failing(1, last)))
-    to = FileSide('cluster', cast(Any, Cluster(destination)),
-                  lambda error: pytest.fail(str(error)))
-    job = Migration(failing, to, silence(), batch=2)
+    failing = storage_source('source', filled(Failing(1, last)))
+    to = client_target('cluster', Cluster(destination))
+    to.client = WithoutHolds(to.storage, lambda error: pytest.fail(str(error)))
+    job = HistoryCopy(failing, to, silence(), batch=2)
     with pytest.raises(MigrationError, match="source cannot be read: the server is away"):
         job.run()
     to.close()
@@ -79,18 +80,19 @@ def test_a_source_that_fails_is_no_success(destination, last):
 
 def test_a_source_that_fails_while_it_is_surveyed():
     with pytest.raises(MigrationError, match="source cannot be read: the server is away"):
-        survey(StorageSide('source', filled(Failing(1, b'5'))), silence(), time.time())
+        storage_source('source', filled(Failing(1, b'5'))).survey_history(time.time())
 
 
 def test_a_cluster_as_a_source_is_waited_for():
     """Each transaction once, however often it is lost."""
     storage, said = filled(Failing(1, b'5')), []
-    side = FileSide('cluster', storage, lambda error: said.append(str(error)))
+    side = client_source('cluster', storage)
+    side.client = WithoutHolds(storage, lambda error: said.append(str(error)))
     found = list(side.transactions())
     assert [past.description for past in found] == [b'%d' % n for n in range(10)]
     assert said == ['the server is away']
     storage.times = 1
     assert list(side.tids()) == [past.tid for past in found]
     storage.times = 1
-    survey(side, silence(), time.time())
-    assert (side.size, side.position) == (10, 0)
+    side.survey_history(time.time())
+    assert (side.cursor.size, side.cursor.position) == (10, 0)

@@ -16,14 +16,13 @@ from ZODB.utils import p64, z64
 from ...client.blobs.detection import has_blob_class
 from ...client.importing.other_storages import past
 from ...cluster.records.references import class_name
-from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import Migration
-from ...copying.sides import StorageSide
+from ...copying.transfers.history import HistoryCopy
 from ...history.errors import MigrationError
 from ...protocol.types import Encoding
 from ..daemons import Cluster
 from .copies import silence
 from .databases import with_storage
+from .endpoints import file_source, file_target, storage_source
 from .test_neomigrate import into, neomigrate
 
 PGJSONB = b'\x80\x02X\t\0\0\0ZODB.blobX\x04\0\0\0Blob\x86N\x86.\x80\x02N.'
@@ -41,7 +40,7 @@ def store_file(storage, data, content=b'content', serial=z64):
 
 @pytest.fixture
 def copy(tmp_path):
-    with closing(NewFileSide(str(tmp_path / 'Copy.fs'), str(tmp_path / 'copies'))) as side:
+    with closing(file_target(str(tmp_path / 'Copy.fs'), str(tmp_path / 'copies'))) as side:
         yield side
 
 
@@ -69,8 +68,7 @@ def zeo(tmp_path):
 
 
 def migrated(source, copy):
-    source.may_lack_files = False
-    migration = Migration(source, copy, silence())
+    migration = HistoryCopy(source, copy, silence())
     migration.run()
     migration.check()
     return migration
@@ -84,14 +82,14 @@ def content(side, tid):
 @pytest.mark.parametrize('data', [PGJSONB, RENAMED, LONG], ids=['pgjsonb', 'renamed', 'long'])
 def test_every_file_of_a_directory_is_copied(files, copy, data):
     tid = store_file(files, data)
-    migrated(FileSide(files.getName(), files.blob_dir), copy)
+    migrated(file_source(files.getName(), files.blob_dir), copy)
     assert content(copy, tid) == b'content'
 
 
 @pytest.mark.parametrize('data', [PGJSONB, RENAMED], ids=['pgjsonb', 'renamed'])
 def test_a_server_is_asked_about_records_without_state(server, copy, data):
     tid = store_file(server, data)
-    migrated(StorageSide('server', server), copy)
+    migrated(storage_source('server', server), copy)
     assert content(copy, tid) == b'content'
 
 
@@ -105,7 +103,7 @@ def test_counters_and_empty_trees_cost_no_round_trip(tmp_path, copy):
     with closing(ZODB.DB(Server(str(tmp_path / 'Data.fs'), blob_dir=str(tmp_path / 'b')))) as db:
         with db.transaction() as connection:
             connection.root.catalog = Length(3), OOBTree()
-        assert migrated(StorageSide('server', db.storage), copy).source_counts.objects == 3
+        assert migrated(storage_source('server', db.storage), copy).source_counts.objects == 3
     assert asked == {z64}       # the empty root is short
 
 
@@ -119,7 +117,7 @@ def test_a_deletion_is_imported_from_a_mere_iterator(files):
 
 def test_verification_asks_about_every_record(server, copy):
     store_file(server, LONG)
-    migration = migrated(StorageSide('server', server), copy)
+    migration = migrated(storage_source('server', server), copy)
     with pytest.raises(MigrationError, match='incomplete copy.* has no data instead of 7 bytes'):
         migration.verify()
 
@@ -151,7 +149,7 @@ def test_a_client_without_a_blob_directory_cannot_rule_out_an_encrypted_blob(zeo
 def test_a_missing_file_is_noticed_by_the_class(files, copy):
     with_storage(files, lambda txn: files.store(p64(1), z64, PGJSONB, '', txn))
     with pytest.raises(MigrationError, match='is missing'):
-        migrated(FileSide(files.getName(), files.blob_dir), copy)
+        migrated(file_source(files.getName(), files.blob_dir), copy)
 
 
 def test_a_class_that_is_given_by_names():
@@ -163,14 +161,14 @@ def test_a_class_that_is_given_by_names():
 
 def test_each_side_is_counted_when_it_is_read(files, copy):
     def counts():
-        return {str(migration.source_counts), str(migration.destination_counts)}
+        return {str(migration.source_counts), str(migration.target_counts)}
     tid = store_file(files, PGJSONB)
-    migrated(FileSide(files.getName(), files.blob_dir), copy)
+    migrated(file_source(files.getName(), files.blob_dir), copy)
     store_file(files, PGJSONB, b'new', tid)
     with_storage(files, lambda txn: files.store(p64(1025), z64, LONG, '', txn))
-    migration = Migration(FileSide(files.getName(), files.blob_dir), copy, silence())
+    migration = HistoryCopy(file_source(files.getName(), files.blob_dir), copy, silence())
     migration.run()
-    assert migration.destination_counts.transactions == 1
+    assert migration.target_counts.transactions == 1
     for step in migration.check, migration.verify:
         step()
         assert counts() == {'transactions 3, objects 2, blobs 2, bytes in blobs 10'}

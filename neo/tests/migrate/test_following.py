@@ -1,4 +1,5 @@
 """neomigrate --follow: the source goes on to serve, and is packed."""
+import os
 import shutil
 import signal
 import sqlite3
@@ -16,22 +17,25 @@ from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 from ZODB.config import storageFromURL
 from ZODB.Connection import TransactionMetaData
-from ZODB.FileStorage import FileStorage
-from ZODB.MappingStorage import MappingStorage
+from ZODB.FileStorage import FileStorage, packed_version
 from ZODB.serialize import referencesf
 from ZODB.utils import load_current, z64
 
-from ...copying.cluster import NEOSide
-from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import Differ, Migration
-from ...copying.sides import Batch, SourcePacked, StorageSide
+from ...copying.endpoints import Batch
+from ...copying.errors import Differ, SourcePacked
+from ...copying.filestorage.source import FileSource
+from ...copying.plan import Plan
+from ...copying.transfers.following import Following
+from ...copying.transfers.history import HistoryCopy
+from ...copying.transfers.same_history import RECENT
+from ...copying.zodb.source import StorageSource
+from ...copying.zodb.uris import open_for_reading
 from ...history.errors import Interrupted, MigrationError
 from ...history.records import Past
-from ...migrate.following import RECENT, Following
-from ...migrate.uris import URISide
 from ..daemons import Cluster, wait_for
 from .copies import silence
 from .databases import with_storage
+from .endpoints import client_target, file_source, file_target, quiet_console, storage_source
 from .test_neomigrate import command, ended, into, neomigrate, open_storage
 
 
@@ -62,7 +66,7 @@ class Site:
     def __init__(self, folder: Path) -> None:
         self.path, self.blobs = str(folder / 'Data.fs'), str(folder / 'blobs')
         self.db = ZODB.DB(FileStorage(self.path, blob_dir=self.blobs))
-        self.copy = NewFileSide(str(folder / 'Copy.fs'), str(folder / 'copies'))
+        self.copy = file_target(str(folder / 'Copy.fs'), str(folder / 'copies'))
 
     def is_copied(self) -> bool:
         return content(ZODB.DB(self.copy.storage)) == content(self.db)
@@ -77,7 +81,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 
 def following(site: Site, source: Any = None) -> Following:
-    migration = Migration(source or FileSide(site.path, site.blobs), site.copy, silence())
+    migration = HistoryCopy(source or file_source(site.path, site.blobs), site.copy, silence())
     return Following(migration, lambda error: pytest.fail(str(error)))
 
 
@@ -86,7 +90,7 @@ def following(site: Site, source: Any = None) -> Following:
 def test_packs_are_no_obstacle(site: Site, seed: int, served: bool) -> None:
     """Up to before the last transaction that was copied, or beyond it."""
     rnd, times = Random(seed), [time.time()]
-    follower = following(site, StorageSide('zeo', site.db.storage) if served else None)
+    follower = following(site, storage_source('zeo', site.db.storage) if served else None)
     for _ in range(12):
         for _ in range(rnd.randrange(5)):
             change(site.db, rnd)
@@ -123,7 +127,7 @@ def test_a_pack_removes_the_last_transaction(site: Site, last: str, restarts: bo
     follower = following(site)
     follower.catch_up()
     site.db.pack()
-    assert site.copy.last_tid() not in FileSide(site.path).tids()
+    assert site.copy.last_tid() not in file_source(site.path).tids()
     if restarts:
         follower = following(site)
         follower.begin()
@@ -134,8 +138,7 @@ def test_a_pack_removes_the_last_transaction(site: Site, last: str, restarts: bo
 
 
 def test_it_goes_on_after_a_blob_could_not_be_read(site: Site) -> None:
-    source, rnd = FileSide(site.path, site.blobs), Random(1)
-    source.may_lack_files = False
+    source, rnd = file_source(site.path, site.blobs), Random(1)
     follower = following(site, source)
     follower.catch_up()
     change(site.db, rnd)
@@ -158,7 +161,7 @@ def test_another_history_is_refused(site: Site, tmp_path: Path) -> None:
     change(other, rnd)
     for _ in range(2):
         with pytest.raises(Differ):
-            following(site, StorageSide('other', other.storage)).begin()
+            following(site, storage_source('other', other.storage)).begin()
         other.pack()
     other.close()
 
@@ -209,7 +212,7 @@ def test_a_transaction_that_ends_while_the_file_is_read_is_no_damage(site: Site)
     storage.tpc_begin(transaction)
     storage.store(storage.new_oid(), z64, b'data', '', transaction)
     storage.tpc_vote(transaction)
-    source = FileSide(site.path)
+    source = file_source(site.path)
     tids = source.tids()
     next(tids)
     storage.tpc_finish(transaction)
@@ -222,7 +225,7 @@ def test_the_end_of_a_file_is_not_sought_in_its_packed_successor(site: Site) -> 
     storage.tpc_begin(transaction)
     storage.store(z64, serial, data, '', transaction)
     storage.tpc_vote(transaction)
-    tids = FileSide(site.path).tids()
+    tids = file_source(site.path).tids()
     next(tids)
     storage.tpc_abort(transaction)
     with site.db.transaction('x' * 1000) as connection:
@@ -248,7 +251,7 @@ def test_what_a_pack_moves_is_not_taken_for_a_transaction(site: Site) -> None:
     assert follower.catch_up() == 1
 
 
-class WithoutHistory(URISide):
+class WithoutHistory(StorageSource):
     """A RelStorage in SQLite.  `reads` counts the passes over its transactions."""
 
     reads = 0
@@ -261,7 +264,7 @@ class WithoutHistory(URISide):
             % (folder, folder))
         site.db.close()
         site.db = ZODB.DB(storageFromURL(str(self.config)))
-        super().__init__('zconfig:%s' % self.config, read_only=True)
+        super().__init__(open_for_reading('zconfig:%s' % self.config), Plan(), quiet_console())
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
         self.reads += 1
@@ -306,17 +309,17 @@ def test_a_source_without_history_that_has_gone_back(site: Site, tmp_path: Path)
             follower.catch_up()
 
 
-class PackedWhileRead(FileSide):
+class PackedWhileRead(FileSource):
     """The application commits and packs when `site` is set, just after the file is opened."""
 
     site: Site | None = None
 
-    def read(self, transaction: Any, records: Any) -> Any:
+    def convert(self, transaction: Any, records: Any) -> Any:
         site, self.site = self.site, None
         if site:
             rewrite_blob(site.db)
             site.db.pack()
-        return super().read(transaction, records)
+        return super().convert(transaction, records)
 
 
 def rewrite_blob(db: Any) -> None:
@@ -327,8 +330,7 @@ def rewrite_blob(db: Any) -> None:
 
 @pytest.mark.parametrize('copy', ['first', 'last'])
 def test_a_pack_removes_a_blob_that_is_about_to_be_copied(site: Site, copy: str) -> None:
-    source = PackedWhileRead(site.path, site.blobs)
-    source.may_lack_files = False
+    source = PackedWhileRead(site.path, site.blobs, Plan(), quiet_console())
 
     def prepare() -> None:
         rewrite_blob(site.db)
@@ -338,7 +340,7 @@ def test_a_pack_removes_a_blob_that_is_about_to_be_copied(site: Site, copy: str)
         if migration.checked and copy == 'last':
             prepare()
         return bool(migration.checked)
-    migration = Migration(source, site.copy, silence(), stop)
+    migration = HistoryCopy(source, site.copy, silence(), stop)
     if copy == 'first':
         prepare()
     Following(migration, lambda error: pytest.fail(str(error))).run()
@@ -346,8 +348,7 @@ def test_a_pack_removes_a_blob_that_is_about_to_be_copied(site: Site, copy: str)
 
 
 def test_a_blob_that_stays_missing_ends_the_first_copy(site: Site) -> None:
-    source = FileSide(site.path, site.blobs)
-    source.may_lack_files = False
+    source = file_source(site.path, site.blobs)
     rewrite_blob(site.db)
     next(Path(site.blobs).rglob('*.blob')).unlink()
     with pytest.raises(MigrationError, match='is missing'):
@@ -356,14 +357,13 @@ def test_a_blob_that_stays_missing_ends_the_first_copy(site: Site) -> None:
 
 def test_what_is_on_its_way_is_waited_for_when_the_source_fails(site: Site) -> None:
     """Else it arrives later, like a commit of somebody else."""
-    source = FileSide(site.path, site.blobs)
-    source.may_lack_files = False
+    source = file_source(site.path, site.blobs)
     for _ in range(3):
         with_storage(site.db.storage, lambda txn: None)
     rewrite_blob(site.db)
     next(Path(site.blobs).rglob('*.blob')).unlink()
-    with Cluster() as cluster, closing(NEOSide('neo', open_storage(cluster), print)) as side:
-        migration = Migration(source, side, silence(), batch=1)
+    with Cluster() as cluster, closing(client_target('neo', open_storage(cluster))) as side:
+        migration = HistoryCopy(source, side, silence(), batch=1)
         with pytest.raises(MigrationError, match='is missing'):
             Following(migration, print).catch_up()
         assert migration.copied == 3 and migration.last == side.last_tid()
@@ -373,16 +373,15 @@ def test_a_destination_that_has_lost_its_end_does_not_have_all(site: Site) -> No
     """Although the source has nothing new."""
     def stop() -> bool:
         if migration.checked:
-            site.copy.storage.close()
-            site.copy.storage = MappingStorage()
+            os.truncate(site.copy.name, len(packed_version))
         return bool(migration.checked)
-    migration = Migration(FileSide(site.path, site.blobs), site.copy, silence(), stop)
+    migration = HistoryCopy(file_source(site.path, site.blobs), site.copy, silence(), stop)
     with pytest.raises(Differ, match='truncated'):
         Following(migration, print).run()
 
 
 def test_reading_back_goes_on_after_an_interrupt(site: Site) -> None:
-    migration = Migration(FileSide(site.path, site.blobs), site.copy, silence(), batch=1)
+    migration = HistoryCopy(file_source(site.path, site.blobs), site.copy, silence(), batch=1)
     follower = Following(migration, print)
     follower.catch_up()
     for _ in range(2):

@@ -10,11 +10,12 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64, z64
 
-from ...copying.readers import FileReader
+from ...copying.filestorage.data_file import DataFile
+from ...copying.filestorage.indexed import IndexedRevisions
+from ...copying.filestorage.reader import FileReader
 from ...history.index_files import open_filestorage
-from ...migrate.damaged import IndexedSide
-from ...migrate.uris import URISide
 from ...standby.rescue import verify
+from .endpoints import uri_target
 from .jobs import copy_to_file
 
 
@@ -73,7 +74,7 @@ def test_of_a_source_and_of_a_target(path: Path, trace: Trace, kind: str, histor
 @pytest.mark.parametrize('kind', ['file', 'zconfig'])
 def test_of_a_target_with_a_uri(path: Path, trace: Trace, kind: str) -> None:
     plant(path, trace)
-    with closing(URISide(uri(kind, path), read_only=False)) as side:
+    with closing(uri_target(uri(kind, path))) as side:
         assert len(side.storage) == 1
     assert not trace.path.exists()
 
@@ -92,8 +93,10 @@ def test_the_extension_of_a_damaged_file_is_not_run_either(path: Path, trace: Tr
         storage.store(storage.new_oid(), z64, storage.load(z64)[0], '', commit)
         storage.tpc_vote(commit)
         storage.tpc_finish(commit)
-        side = IndexedSide(str(path), None, reader := FileReader(str(path)), False)
+    reader = FileReader(str(path))
+    indexed = IndexedRevisions(DataFile(str(path)), reader, may_lack=False)
     with closing(reader):
-        side.sync()
-        assert list(side.transactions())[-1].extension == extension
+        indexed.sync()
+        last, _ = list(indexed.transactions(0))[-1]
+        assert last.extension_bytes == extension
     assert not trace.path.exists()

@@ -11,19 +11,19 @@ from persistent.mapping import PersistentMapping
 from ZODB.FileStorage import FileStorage
 
 from ...cli.progress import Progress
-from ...copy_job.console import Console
-from ...copy_job.job import Job
-from ...copy_job.plan import Plan, Verification
-from ...copy_job.sources.base import Gap
-from ...copy_job.sources.file import FileSource
-from ...copy_job.targets.file import FileTarget
-from ...copying.filestorage import FileSide
-from ...copying.witness import Misread
+from ...copying.console import Console
+from ...copying.endpoints import Destination, Gap
+from ...copying.filestorage.source import FileSource
+from ...copying.filestorage.target import FileTarget
+from ...copying.job import Job
+from ...copying.plan import Plan, Verification
+from ...copying.transfers.witness import Misread
 from ...history.errors import MigrationError
 from ...protocol.types import Incomplete
 from ...scripts.migration_report import print_report
 from ..daemons import Cluster
-from .jobs import Deaf, copy_to_file, give_up
+from .endpoints import give_up
+from .jobs import Deaf, copy_to_file
 
 
 class Site:
@@ -100,11 +100,16 @@ class Run:
     def __init__(self, site: Site, kind: type[FileSource] = FileSource, **wishes: Any) -> None:
         self.plan, self.operator = Plan(**wishes), Operator()
         self.source: Any = kind(str(site.path), None, self.plan, self.operator.console)
-        self.target = Marked(str(site.copy), None)
+        self.destination = Destination(self._open, None)
+        self._copy = str(site.copy)
+
+    def _open(self, spool: str) -> Marked:
+        self.target = Marked(self._copy, None, self.operator.console)
+        return self.target
 
     def __call__(self) -> Any:
         with closing(self.source):
-            return Job(self.plan, self.source, self.target, self.operator.console).run()
+            return Job(self.source, self.destination, self.operator.console).run()
 
 
 @pytest.fixture
@@ -144,13 +149,12 @@ def test_quick_does_not_shorten_the_check_of(site: Site, wishes: dict[str, Any])
 
 
 def test_following_fails_if_the_source_does_not_come_to_rest(site: Site) -> None:
-    class Busy(FileSide):
+    class Busy(FileSource):
         def sync(self) -> None:
             site.commit()
             super().sync()
 
-    run = Run(site, follow=True)
-    run.source.side = Busy(str(site.path), None)
+    run = Run(site, Busy, follow=True)
     with pytest.raises(MigrationError, match='is still being written to'):
         run()
     assert run.target.is_marked

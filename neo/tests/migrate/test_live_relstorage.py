@@ -4,8 +4,8 @@ from contextlib import closing
 import pytest
 import ZODB.config
 
-from ...copying.sides import StorageSide
 from ..daemons import Cluster
+from .endpoints import storage_source
 from .sites import content, edit, read
 
 CONFIG = '''%import relstorage
@@ -42,10 +42,10 @@ def live(request, tmp_path):
 
 def test_each_pass_finds_the_files_of_its_transactions(live):
     db, source = live
-    side = StorageSide('source', source)
+    side = storage_source('source', source)
     for _ in range(2):
         assert sum(len(past.blobs) for past in side.transactions()) >= 3
-        assert not side.lost
+        assert not side.lost_blobs
         edit(db)
 
 

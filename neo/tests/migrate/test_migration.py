@@ -16,13 +16,17 @@ from ZODB.TimeStamp import TimeStamp
 from ZODB.utils import z64
 
 from ...cli.progress import Progress
-from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import Differ, Migration
-from ...copying.sides import Batch, Side, StorageSide
+from ...copying.endpoints import Batch
+from ...copying.errors import Differ
+from ...copying.plan import Plan
+from ...copying.transfers.history import HistoryCopy
+from ...copying.zodb.source import StorageSource
+from ...copying.zodb.uris import OpenStorage
 from ...history.errors import Interrupted, MigrationError
-from ...history.records import Past, digest
+from ...history.records import Past, Revision, digest
 from . import databases
 from .copies import migrate, records, silence
+from .endpoints import file_source, file_target, quiet_console, storage_source, storage_target
 
 
 def stop_after(number):
@@ -99,9 +103,9 @@ def test_again_and_more(source, destination, quick):
 def test_quick_compares_the_end_only(source, destination):
     migrate(source, destination)
     total = len(records(source))
-    from_, to = FileSide(source), NewFileSide(destination)
+    from_, to = file_source(source), file_target(destination)
     shown = io.StringIO()
-    job = Migration(from_, to, Progress(shown, terminal=True), tail=2)
+    job = HistoryCopy(from_, to, Progress(shown, terminal=True), tail=2)
     job.run(quick=True)
     to.close()
     assert 'comparing' in shown.getvalue() and '-' not in shown.getvalue()     # no speed below 0
@@ -191,8 +195,8 @@ def test_a_pack_between_two_copies(source, destination, packed):
         migrate(source, destination)
     with pytest.raises(Differ, match='was packed after .* differs. Copy everything again'):
         migrate(source, destination, quick=True)
-    from_, to = FileSide(source), NewFileSide(destination)
-    job = Migration(from_, to, silence(), tail=4)
+    from_, to = file_source(source), file_target(destination)
+    job = HistoryCopy(from_, to, silence(), tail=4)
     job.run(quick=True)
     job.check()
     to.close()
@@ -213,17 +217,18 @@ def past_with(**fields):
     ('extension', b'x' * 65536, b'', 'extension has 65536 bytes, and was not copied')])
 def test_what_is_too_long_for_a_file(destination, name, long, kept, said):
     """The rest is copied, and what was lost is told, now and whenever it is compared."""
-    class Source(Side):
+    class Long(StorageSource):
         def transactions(self, start=0):
             return iter([past_with(**{name: long}), past_with(tid=(1 << 60) + 1)])
+    source = Long(OpenStorage('source', MappingStorage()), Plan(), quiet_console())
     for _ in range(2):
-        to = NewFileSide(destination)
-        job = Migration(Source('source'), to, silence())
+        to = file_target(destination)
+        job = HistoryCopy(source, to, silence())
         job.run()
         job.check()
         job.verify()
-        assert list(to.shortened) == ([1 << 60] if said else [])
-        assert said is None or re.search(said, to.shortened[1 << 60])
+        assert list(to.shortened()) == ([1 << 60] if said else [])
+        assert said is None or re.search(said, to.shortened()[1 << 60])
         first, second = to.transactions()
         assert getattr(first, name) == kept and second == past_with(tid=(1 << 60) + 1)
         to.close()
@@ -231,29 +236,30 @@ def test_what_is_too_long_for_a_file(destination, name, long, kept, said):
 
 def test_wrapped_files_are_files(tmp_path):
     wrapped = HexStorage(FileStorage(str(tmp_path / 'wrapped.fs')))
-    side = StorageSide('zconfig:it', wrapped)
+    side = storage_target('zconfig:it', wrapped)
     assert len(side.fit(past_with(user=b'x' * 70_000)).user) == 65535
     side.close()
-    assert StorageSide('memory', MappingStorage()).fit(past_with(user=b'x' * 70_000)).user[65535:]
+    side = storage_target('memory', MappingStorage())
+    assert side.fit(past_with(user=b'x' * 70_000)).user[65535:]
 
 
 def test_a_server_of_zeo(tmp_path, source):
     """Its FileStorage takes no long descriptions."""
     address, stop = ZEO.server(str(tmp_path / 'served.fs'), str(tmp_path / 'served'))
-    to = StorageSide('zeo', ZEO.client(address, blob_dir=str(tmp_path / 'cache'))).to_write()
+    to = storage_target('zeo', ZEO.client(address, blob_dir=str(tmp_path / 'cache')))
     try:
-        job = Migration(FileSide(source), to, silence())
+        job = HistoryCopy(file_source(source), to, silence())
         job.run()
         job.verify()
         assert job.total == len(records(source))
         long = Past(to.last_tid() + 1, ' ', b'', b'x' * 70_000, b'', [])
         assert list(to.write([Batch([to.fit(long)], 0)]))
-        assert list(to.shortened.values()) == [
+        assert list(to.shortened().values()) == [
             'its description has 70000 bytes, truncated to 65535']
         blobs, files = str(tmp_path / 'blobs.fs'), str(tmp_path / 'files')
         databases.with_blobs(blobs, files)
         with pytest.raises(MigrationError, match='zeo cannot store blobs'):
-            list(to.write([Batch(list(FileSide(blobs, files).transactions()), 0)]))
+            list(to.write([Batch(list(file_source(blobs, files).transactions()), 0)]))
     finally:
         to.close()
         stop()
@@ -268,13 +274,13 @@ def test_empty(tmp_path, destination):
 def test_hints_that_lead_nowhere(source, tmp_path):
     """Other storages may say that data come from a transaction that they do not have."""
     storage = FileStorage(source, read_only=True)
-    side = StorageSide('source', storage)
+    side = storage_source('source', storage)
     past = list(side.transactions())
-    assert past == list(FileSide(source).transactions())
+    assert past == list(file_source(source).transactions())
     oid, data, data_tid = next(r for p in past for r in p.revisions if r[1] and r[2])
-    assert side._known(oid, data, data_tid) == (oid, data, data_tid)
-    assert side._known(oid, data + b'x', data_tid) == (oid, data + b'x', None)
-    assert side._known(oid, data, data_tid + 1) == (oid, data, None)
+    assert side._is_valid_pointer(Revision(oid, data, data_tid))
+    assert not side._is_valid_pointer(Revision(oid, data + b'x', data_tid))
+    assert not side._is_valid_pointer(Revision(oid, data, data_tid + 1))
     assert list(side.transactions(past[3].tid)) == past[3:]
     side.close()
     transaction.abort()
@@ -282,8 +288,8 @@ def test_hints_that_lead_nowhere(source, tmp_path):
 
 # -- what is compared -------------------------------------------------------------------------
 def test_what_was_copied_is_read_back(source, destination):
-    from_, to = FileSide(source), NewFileSide(destination)
-    job = Migration(from_, to, silence(), batch=3)
+    from_, to = file_source(source), file_target(destination)
+    job = HistoryCopy(from_, to, silence(), batch=3)
     job.run()
     assert not job.checked
     with open(destination, 'r+b') as file:
@@ -296,15 +302,15 @@ def test_what_was_copied_is_read_back(source, destination):
 
 
 def test_what_was_copied_and_lost(source, destination):
-    from_, to = FileSide(source), NewFileSide(destination)
-    job = Migration(from_, to, silence())
+    from_, to = file_source(source), file_target(destination)
+    job = HistoryCopy(from_, to, silence())
     job.run()
     to.close()
     os.truncate(destination, os.path.getsize(destination) // 2)
-    job.destination = NewFileSide(destination)
+    job.target = file_target(destination)
     with pytest.raises(Differ, match='differs from what was copied'):
         job.check()
-    job.destination.close()
+    job.target.close()
 
 
 def test_digests_see_everything():

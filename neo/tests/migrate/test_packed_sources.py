@@ -13,17 +13,17 @@ from ZODB.FileStorage import FileStorage
 
 from ...cli.progress import Progress
 from ...client.importing.batcher import BATCH_BYTES
-from ...copy_job.console import Console
-from ...copy_job.job import Job
-from ...copy_job.plan import Plan, Verification
-from ...copy_job.report import Report
-from ...copy_job.sources.file import FileSource
-from ...copy_job.sources.uri import open_uri
-from ...copy_job.targets.file import FileTarget
+from ...copying.console import Console
+from ...copying.filestorage.source import FileSource
+from ...copying.job import Job
+from ...copying.kinds import source_at
+from ...copying.plan import Plan, Verification
+from ...copying.report import Report
+from ...copying.transfers import following
 from ...history.errors import MigrationError
-from ...migrate import following
 from ..buckets import use_bucket
-from .jobs import Deaf, give_up
+from .endpoints import give_up
+from .jobs import Deaf, file_destination
 from .stores import Store
 
 PAGES = 4
@@ -87,9 +87,10 @@ class Site(Deaf):
         if 'path' in self.store.variants:
             source: Any = FileSource(str(self.store.path), str(self.store.blobs), plan, console)
         else:
-            source = open_uri(self.store.uri, plan, console)
+            source = source_at(self.store.uri, plan, console)
         with closing(source):
-            report = Job(plan, source, FileTarget(self.copy, self.copy + '.blobs'), console).run()
+            destination = file_destination(self.copy, self.copy + '.blobs', console)
+            report = Job(source, destination, console).run()
         assert isinstance(report, Report) and self.packs_at is None
         return report
 

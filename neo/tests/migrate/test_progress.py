@@ -11,10 +11,9 @@ from ZODB.blob import Blob
 
 from ...cli.progress import Blobs, Progress
 from ...client.importing.imports import batches
-from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import Migration, survey
+from ...copying.transfers.history import HistoryCopy
 from ...history.records import Past
-from .copies import silence
+from .endpoints import file_source, file_target
 
 MB = 10 ** 6
 
@@ -106,10 +105,10 @@ def test_a_file_is_copied_with_the_sizes_of_its_blobs(tmp_path):
             for _ in range(2):
                 with db.transaction() as connection:
                     connection.root.file = Blob(bytes(2 * MB))
-        source, progress = FileSide(path, blobs), Lines()
-        survey(source, silence(), time.time())
-        with closing(NewFileSide(path + '.copy', blobs + '.copy')) as copy:
-            Migration(source, copy, progress, tail=1).run(quick=True)
+        source, progress = file_source(path, blobs), Lines()
+        source.survey_history(time.time())
+        with closing(file_target(path + '.copy', blobs + '.copy')) as copy:
+            HistoryCopy(source, copy, progress, tail=1).run(quick=True)
         return {' '.join(line.split()[2:5]) for line in progress.lines if 'copying' in line}
 
     assert upload_and_copy() == {'0.0 of 4.0', '2.0 of 4.0', '4.0 of 4.0'}

@@ -10,15 +10,17 @@ from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64
 
-from ...copying.cluster import NEOSide
-from ...copying.readers import ClusterReader, IndexReader, Reader
-from ...copying.witness import Witness
+from ...copying.cluster.client import ClusterClient
+from ...copying.cluster.reader import ClusterReader
+from ...copying.filestorage.reader import IndexReader
+from ...copying.transfers.witness import Witness
+from ...copying.zodb.reader import StorageReader
 from ...history.errors import MigrationError
-from ...migrate.uris import URISide
 from ...protocol.limits import MAX_METADATA
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
 from .copies import silence
+from .endpoints import uri_source
 from .moves import succeed
 from .sites import content, edit, read
 from .stores import HAS_PGJSONB, Store
@@ -71,7 +73,7 @@ def test_copy_transactions_from(source, cluster):
 @pytest.mark.parametrize('kind', ['postgresql-free', *PGJSONB[1:]])
 def test_a_revision_that_is_replaced_during_the_copy_is_no_deletion(source):
     db = source.start_site()
-    with closing(URISide(source.uri, read_only=True)) as side:
+    with closing(uri_source(source.uri)) as side:
         transactions = side.storage.iterator()
         next(transactions)
         edit(db)
@@ -102,7 +104,7 @@ def test_zeo_needs_no_blob_directory(source, cluster):
 
 @pytest.mark.parametrize('kind', ['zeo-uri'])
 def test_a_fallback_does_not_make_the_source_writable(source):
-    with closing(URISide(source.uri + '&read_only_fallback=1', read_only=True)) as side:
+    with closing(uri_source(source.uri + '&read_only_fallback=1')) as side:
         assert side.storage.isReadOnly()
 
 
@@ -274,8 +276,8 @@ def test_a_lost_server_is_no_unreadable_record(source, cluster):
     with closing(ZODB.DB(source.open())) as db:
         edit(db)
     succeed('neomigrate', *into(cluster, source.uri))
-    with closing(URISide(source.uri, read_only=True)) as side:
-        witness = witness_of(side.reader(), Reader(cluster.client()), cut_off)
+    with closing(uri_source(source.uri)) as side:
+        witness = witness_of(side.reader(), StorageReader(cluster.client()), cut_off)
         with pytest.raises(MigrationError, match='the site cannot be read'):
             witness.check(side.last_tid())
 
@@ -287,7 +289,7 @@ def test_what_a_cluster_has_packed_is_counted(cluster, tmp_path):
         copy.copyTransactionsFrom(db.storage)
         edit(db)
         db.pack()
-        reader = ClusterReader(NEOSide('the site', cluster.client(), print))
+        reader = ClusterReader(ClusterClient(cluster.client(), print))
         witness = witness_of(reader, IndexReader(copy))
         witness.check(u64(copy.lastTransaction()))
     assert 'that the source has since changed or packed' in witness.unchecked()[0]

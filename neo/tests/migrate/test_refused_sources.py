@@ -2,26 +2,23 @@
 from types import SimpleNamespace
 
 import pytest
-from ZODB.MappingStorage import MappingStorage
+from ZODB.FileStorage import FileStorage
 
 from ...cluster.ids import tid_at
-from ...copying.filestorage import FileSide, NewFileSide
-from ...copying.migration import survey
-from ...copying.sides import StorageSide
 from ...history.errors import MigrationError, reason
-from ...migrate.uris import URISide
 from ...protocol.limits import MAX_OBJECT
 from ...protocol.types import MAX_OID, MOST_OIDS_AHEAD
 from ...scripts import neomigrate
 from . import databases
-from .copies import migrate, silence
+from .copies import migrate
+from .endpoints import file_source, storage_source, uri_source, uri_target
 
 
 def test_not_a_file_storage(tmp_path):
     path = tmp_path / 'text'
     path.write_text('something else')
     with pytest.raises(MigrationError, match='not a FileStorage'):
-        FileSide(str(path))
+        file_source(str(path))
 
 
 def test_a_file_of_python_2(source, destination):
@@ -34,10 +31,14 @@ def test_a_file_of_python_2(source, destination):
 def test_storages_that_can_be_written():
     with pytest.raises(MigrationError,
                        match='memory:// cannot preserve the original transaction ids'):
-        StorageSide('memory://', MappingStorage()).to_write()
+        uri_target('memory://')
 
 
 NOW = 1.7e9
+
+
+def through_storage(path):
+    return storage_source(path, FileStorage(path))
 
 
 @pytest.mark.parametrize('kind', ['file', 'storage'])
@@ -53,9 +54,9 @@ NOW = 1.7e9
 def test_ids_that_are_refused(tmp_path, kind, ids, said):
     source = str(tmp_path / 'source.fs')
     databases.with_ids(source, **ids)
-    side = FileSide(source) if kind == 'file' else NewFileSide(source)
+    side = file_source(source) if kind == 'file' else through_storage(source)
     with pytest.raises(MigrationError, match=said) as error:
-        survey(side, silence(), NOW)
+        side.survey_history(NOW)
     assert '\n' not in str(error.value)
     side.close()
 
@@ -65,22 +66,22 @@ def test_ids_that_are_refused(tmp_path, kind, ids, said):
 def test_ids_that_are_not(tmp_path, destination, ids):
     source = str(tmp_path / 'source.fs')
     databases.with_ids(source, **ids)
-    survey(FileSide(source), silence(), NOW)
-    survey(NewFileSide(source), silence(), NOW)
+    file_source(source).survey_history(NOW)
+    through_storage(source).survey_history(NOW)
 
 
 def test_ids_ahead_of_the_clock(tmp_path):
     """Up to a year, or as far as is wanted."""
     source = str(tmp_path / 'source.fs')
     databases.with_ids(source, tid=tid_at(NOW + 3e7))
-    assert 'ahead of the clock' in survey(FileSide(source), silence(), NOW)
-    assert survey(FileSide(source), silence(), NOW + 3e7) is None
-    assert 'ahead of the clock' in survey(FileSide(source), silence(), NOW - 1e9, future=True)
+    assert 'ahead of the clock' in file_source(source).survey_history(NOW)
+    assert file_source(source).survey_history(NOW + 3e7) is None
+    assert 'ahead of the clock' in file_source(source, future=True).survey_history(NOW - 1e9)
     databases.with_ids(source, tid=tid_at(NOW + 4e7), oid=MAX_OID)
-    survey(FileSide(source), silence(), NOW, future=True)
+    file_source(source, future=True).survey_history(NOW)
 
 
-@pytest.mark.parametrize('kind', [FileSide, NewFileSide])
+@pytest.mark.parametrize('kind', [file_source, through_storage])
 def test_tids_that_go_back(tmp_path, kind):
     source = str(tmp_path / 'source.fs')
     databases.with_ids(source, tid_at(NOW))
@@ -88,25 +89,25 @@ def test_tids_that_go_back(tmp_path, kind):
     side = kind(source)
     with pytest.raises(MigrationError, match='%#018x comes after %#x' % (
             tid_at(NOW) - 5, tid_at(NOW))):
-        survey(side, silence(), NOW)
+        side.survey_history(NOW)
     side.close()
 
 
 @pytest.mark.release
-@pytest.mark.parametrize('kind', [FileSide, NewFileSide])
+@pytest.mark.parametrize('kind', [file_source, through_storage])
 def test_an_object_that_is_too_large(tmp_path, kind):
     source = str(tmp_path / 'source.fs')
     databases.with_ids(source, tid_at(NOW), 7, bytes(MAX_OBJECT + 1))
     side = kind(source)
     with pytest.raises(MigrationError, match='an object of %d bytes, 0x7 in' % (MAX_OBJECT + 1)):
-        survey(side, silence(), NOW)
+        side.survey_history(NOW)
     side.close()
 
 
 def test_a_password_is_not_shown():
-    assert URISide('memory://me:hunter2@db', True).name == 'memory://me@db'
+    assert uri_source('memory://me:hunter2@db').name == 'memory://me@db'
     given = SimpleNamespace(source='nosuch://me:hunter2@db', destination='x.fs')
-    for refused in lambda: URISide(given.source, True), lambda: neomigrate.check_sides(given):
+    for refused in lambda: uri_source(given.source), lambda: neomigrate.check_sides(given):
         with pytest.raises(MigrationError) as info:
             refused()
         said = reason(info.value)

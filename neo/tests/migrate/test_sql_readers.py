@@ -12,11 +12,14 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
-from ...copying import sql_readers
-from ...copying.readers import IndexReader, Reader, Served
-from ...copying.witness import Misread, Witness
-from ...migrate.uris import URISide
+from ...copying.endpoints import Reader, Served
+from ...copying.filestorage.reader import IndexReader
+from ...copying.transfers.witness import Misread, Witness
+from ...copying.zodb import sql_readers
+from ...copying.zodb.reader import StorageReader
+from ...copying.zodb.source import StorageSource
 from .copies import silence
+from .endpoints import uri_source
 from .stores import HAS_PGJSONB, Store
 
 SERVERS = ['postgresql', 'postgresql-free', 'mariadb', 'mariadb-free']
@@ -43,18 +46,18 @@ def add_pages(db: ZODB.DB) -> None:
         connection.root()['many'] = [PersistentMapping(text='x' * 99) for _ in range(OBJECTS)]
 
 
-def check(side: URISide, copy: Reader) -> None:
+def check(side: StorageSource, copy: Reader) -> None:
     witness = Witness(side.reader(), copy, ('the site', 'the copy'), True, silence(), bool)
     witness.check(copy.last_tid())
     assert witness.unchecked() == []
 
 
 @pytest.mark.parametrize('kind', ['sqlite', 'sqlite-free-zlib'])
-@pytest.mark.parametrize('reader', [IndexReader, Reader], ids=['listing', 'walking'])
-def test_few_queries(store: Store, copy: FileStorage, reader: type[Reader]) -> None:
+@pytest.mark.parametrize('reader', [IndexReader, StorageReader], ids=['listing', 'walking'])
+def test_few_queries(store: Store, copy: FileStorage, reader: type[StorageReader]) -> None:
     with closing(store.create_database()) as db:
         add_pages(db)
-    with closing(URISide(store.uri, read_only=True)) as side:
+    with closing(uri_source(store.uri)) as side:
         copy.copyTransactionsFrom(side.storage)
         statements: list[str] = []
         connection, _ = side.storage._load_connection.open_if_needed()
@@ -72,7 +75,7 @@ def test_what_the_iterator_omits(store: Store, copy: FileStorage) -> None:
             connection.root()['other'] = 1
     with closing(sqlite3.connect(store.directory / 'sqlite' / 'main.sqlite3')) as sql, sql:
         sql.execute('DELETE FROM "transaction" WHERE tid = ?', [u64(tid)])
-    with closing(URISide(store.uri, read_only=True)) as side:
+    with closing(uri_source(store.uri)) as side:
         copy.copyTransactionsFrom(side.storage)
         with pytest.raises(Misread, match='lacks it'):
             check(side, IndexReader(copy))
@@ -93,8 +96,8 @@ def test_the_same_as_loads(store: Store, monkeypatch: pytest.MonkeyPatch) -> Non
     if store.has_history:
         with db.transaction() as connection:
             db.undo(db.undoLog(0, 1)[0]['id'], connection.transaction_manager.get())
-    with closing(URISide(store.uri, read_only=True)) as side:
-        reader, loads = side.reader(), Reader(side.storage)
+    with closing(uri_source(store.uri)) as side:
+        reader, loads = side.reader(), StorageReader(side.storage)
         oids = sorted({oid for past in side.transactions() for oid in past.oids()})
         for before in middle + 1, side.last_tid() + 1:
             served = {oid: load(loads, oid, before) for oid in oids}

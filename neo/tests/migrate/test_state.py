@@ -7,7 +7,6 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from io import StringIO
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -21,17 +20,16 @@ from ZODB.POSException import UndoError
 from ZODB.serialize import referencesf
 from ZODB.utils import u64, z64
 
-from ...cli.progress import Progress
-from ...copying.filestorage import FileSide, NewFileSide
+from ...copying.errors import Differ
 from ...copying.marks import has_placeholders, marked, point_of
-from ...copying.migration import Differ
-from ...copying.without_history import StateCopy, check_has_history
+from ...copying.plan import Verification
+from ...copying.transfers.state import check_has_history
 from ...history.errors import Interrupted, MigrationError
-from ...migrate.histories import SideHistory
 from ..servers.mariadb import in_memory
 from ..transfers import carry_out
 from . import databases
 from .copies import records
+from .endpoints import file_source, file_target, state_copy
 
 
 class Database:
@@ -58,12 +56,11 @@ class Database:
                     root[key]['value'] = value
 
     def run(self, stop: Callable[[], Any] = bool, with_blobs: bool = True) -> None:
-        source = FileSide(self.path, self.path + '.blobs' if with_blobs else None)
-        source.may_lack_files = False
-        with closing(NewFileSide(self.copy, self.copy + '.blobs')) as destination, (
+        source = file_source(self.path, self.path + '.blobs' if with_blobs else None, history=False,
+                             blobs=with_blobs, verification=Verification.NONE)
+        with closing(file_target(self.copy, self.copy + '.blobs')) as destination, (
                 tempfile.TemporaryDirectory()) as spool:
-            copy = StateCopy(SideHistory(source, with_blobs, False, print), spool, destination,
-                             Progress(StringIO()), stop)
+            copy = state_copy(source, destination, spool, stop)
             copy.batch = 1
             carry_out(copy)
 
@@ -205,10 +202,10 @@ def test_copies_with_and_without_history_do_not_mix(database: Database) -> None:
     database.run()
     with pytest.raises(Differ, match='was begun without --no-blobs'):
         database.run(with_blobs=False)
-    source = FileSide(database.path, database.path + '.blobs')
-    with closing(NewFileSide(database.copy)) as destination, pytest.raises(
+    source = file_source(database.path, database.path + '.blobs')
+    with closing(file_target(database.copy)) as destination, pytest.raises(
             Differ, match='holds a copy made with --no-history, which'):
-        check_has_history(source, destination, lambda tid: next(source.transactions(tid)))
+        check_has_history(source, destination)
     database.copy = shutil.copy(database.path, database.path + '2')
     with pytest.raises(Differ, match='was not begun with --no-history'):
         database.run()
@@ -224,8 +221,8 @@ def test_the_mark_of_placeholders_survives_a_pack(database: Database) -> None:
             connection.root().clear()
             connection.root().update([max(blobs.items(), key=lambda it: it[1]._p_serial)])
         db.pack(time.time() + 1)
-    side = FileSide(database.copy, database.copy + '.blobs')
-    side.survey(lambda *_: None)
+    side = file_source(database.copy, database.copy + '.blobs')
+    side.survey_history(time.time())
     assert side.facts().placeholders
 
 

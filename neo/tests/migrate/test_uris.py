@@ -8,14 +8,13 @@ import ZEO
 import ZODB
 from ZODB.FileStorage import FileStorage
 
-from ...copying.filestorage import NewFileSide
-from ...copying.without_history import StateCopy
+from ...copying.plan import Plan
+from ...copying.zodb.source import StorageSource
+from ...copying.zodb.uris import open_for_reading
 from ...history.errors import MigrationError
-from ...migrate.histories import SideHistory
-from ...migrate.uris import URISide
 from ..daemons import Cluster
 from ..transfers import carry_out
-from .copies import silence
+from .endpoints import file_target, quiet_console, state_copy, uri_source, uri_target
 from .sites import content, edit, read, snapshot
 from .test_neomigrate import into, neomigrate
 
@@ -64,10 +63,10 @@ def test_a_source_stays_as_it_is(site, form):
     for path in site.glob('Data.fs.*'):
         path.unlink()
     before = snapshot(site)
-    assert blob_sizes(URISide(uri(FORMS[form], site), read_only=True)) == [0, 1000, 300_000]
+    assert blob_sizes(uri_source(uri(FORMS[form], site))) == [0, 1000, 300_000]
     for mistake in {'file': 'mistyped'}, {'blobs': 'mistyped'}:
         with pytest.raises(MigrationError, match='cannot be opened: .*site/mistyped'):
-            URISide(uri(FORMS[form], site, **mistake), read_only=True)
+            uri_source(uri(FORMS[form], site, **mistake))
     assert snapshot(site) == before
 
 
@@ -75,12 +74,12 @@ def test_a_source_stays_as_it_is(site, form):
 def test_a_destination_is_not_emptied(site, form):
     before = snapshot(site)
     with pytest.raises(MigrationError, match='blobs is not empty, but .*New.fs is new'):
-        URISide(uri(FORMS[form], site, 'New.fs'), read_only=False)
+        uri_target(uri(FORMS[form], site, 'New.fs'))
     assert snapshot(site) == before
-    assert len(blob_sizes(URISide(uri(FORMS[form], site), read_only=False))) == 3
+    assert len(blob_sizes(uri_target(uri(FORMS[form], site)))) == 3
     (site / 'empty').mkdir()
     for name in 'empty', 'missing':
-        with closing(URISide(uri(FORMS[form], site, name + '.fs', name), read_only=False)) as side:
+        with closing(uri_target(uri(FORMS[form], site, name + '.fs', name))) as side:
             assert not side.storage.isReadOnly()
 
 
@@ -94,12 +93,12 @@ def test_a_damaged_file_is_not_copied_in_part(site, form, length):
         file.seek(damaged._tpos + 8 if length == 'transaction' else damaged._pos + 34)
         file.write(b'\0\0\1')
     with pytest.raises(MigrationError, match='is damaged at byte'):
-        blob_sizes(URISide(uri(FORMS[form], site), read_only=True))
+        blob_sizes(uri_source(uri(FORMS[form], site)))
 
 
 @pytest.mark.parametrize('form', ['file', 'uri'])
 def test_a_pack_during_a_copy_without_history(site, tmp_path, form):
-    class PackedOnce(URISide):
+    class PackedOnce(StorageSource):
         passes = 0
 
         def transactions(self, start=0):
@@ -111,10 +110,10 @@ def test_a_pack_during_a_copy_without_history(site, tmp_path, form):
             yield from found
 
     with (closing(ZODB.DB(str(site / 'Data.fs'), blob_dir=str(site / 'blobs'))) as db,
-          closing(PackedOnce(uri(FORMS[form], site), True, may_lack_files=False)) as source,
-          closing(NewFileSide(str(tmp_path / 'Copy.fs'), str(tmp_path / 'copies'))) as copy):
-        history = SideHistory(source, True, False, print)
-        carry_out(StateCopy(history, str(tmp_path), copy, silence(), lambda: False))
+          closing(PackedOnce(open_for_reading(uri(FORMS[form], site)), Plan(history=False),
+                             quiet_console())) as source,
+          closing(file_target(str(tmp_path / 'Copy.fs'), str(tmp_path / 'copies'))) as copy):
+        carry_out(state_copy(source, copy, str(tmp_path)))
         assert content(copy.storage) == read(db)
 
 
@@ -123,7 +122,7 @@ def test_a_zeo_source_is_read_only_and_leaves_the_caches_of_the_site_alone(site)
     form = 'zeo://%s:%d?blob_dir={blobs}&client=zope&var=%s&read_only_fallback=1' % (*address, site)
     try:
         before = snapshot(site)
-        side = URISide(uri(form, site, blobs='cache'), read_only=True)
+        side = uri_source(uri(form, site, blobs='cache'))
         is_read_only = side.storage.isReadOnly()
         assert len(blob_sizes(side)) == 3 and is_read_only
         assert snapshot(site) == before
@@ -133,9 +132,9 @@ def test_a_zeo_source_is_read_only_and_leaves_the_caches_of_the_site_alone(site)
 
 def test_a_fragment_chooses_the_database(site):
     both = uri('<zodb temporary>\n<mappingstorage/>\n</zodb>\n' + FORMS['zodb'], site)
-    assert len(blob_sizes(URISide(both + '#main', read_only=True))) == 3
+    assert len(blob_sizes(uri_source(both + '#main'))) == 3
     with pytest.raises(MigrationError, match='no such storage'):
-        URISide(both + '#other', read_only=True)
+        uri_source(both + '#other')
 
 
 @pytest.mark.parametrize('form', [
@@ -144,7 +143,7 @@ def test_a_fragment_chooses_the_database(site):
 def test_no_sqlite_database_is_created(site, form):
     before = snapshot(site)
     with pytest.raises(MigrationError, match='main.sqlite3: No such file'):
-        URISide(uri(form, site), read_only=True)
+        uri_source(uri(form, site))
     assert snapshot(site) == before
 
 
@@ -163,7 +162,7 @@ def test_a_cluster_as_a_uri_and_an_export_to_a_uri(site):
         for form in ('neo://test@%s?blob-dir={blobs}&client=zope&var=%s&read_only_fallback=1',
                      '%%import neo.client\n<NEOStorage>\nname test\nmaster_nodes %s\n'
                      'blob-dir {blobs}\nclient zope\nvar %s\n</NEOStorage>'):
-            side = URISide(uri(form % (cluster.masters, site), site, blobs='cache'), True)
+            side = uri_source(uri(form % (cluster.masters, site), site, blobs='cache'))
             cache = side.storage.temporaryDirectory()
             assert side.storage.isReadOnly() and len(blob_sizes(side)) == 3
             assert not os.path.exists(cache)

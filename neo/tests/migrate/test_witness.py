@@ -16,19 +16,22 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import p64, u64
 
-from ...copying.cluster import NEOSide
+from ...copying.cluster.client import ClusterClient
+from ...copying.cluster.reader import ClusterReader, CopyReader
+from ...copying.endpoints import Reader
+from ...copying.filestorage.reader import FileReader, IndexReader
 from ...copying.oid_sets import OidSet
-from ...copying.readers import ClusterReader, CopyReader, FileReader, IndexReader, Reader
-from ...copying.witness import Misread, Witness
+from ...copying.transfers.witness import Misread, Witness
+from ...copying.zodb.reader import StorageReader
 from ...history.errors import Interrupted
 from ...history.records import Past, Revision
-from ...migrate.uris import URISide
 from ...protocol.limits import INDEX_SPAN
 from ..daemons import Cluster
 from .copies import silence
+from .endpoints import uri_target
 
 
-class Counting(Reader):
+class Counting(StorageReader):
     loads = 0
 
     def load_before(self, oid: int, before: int) -> Any:
@@ -92,7 +95,7 @@ def pair(tmp_path: Path) -> Iterator[Pair]:
 
 @pytest.fixture(params=['walking', 'listing'])
 def source(request: Any, pair: Pair) -> Reader:
-    return Reader(pair.db.storage) if request.param == 'walking' else FileReader(pair.path)
+    return StorageReader(pair.db.storage) if request.param == 'walking' else FileReader(pair.path)
 
 
 def test_a_missing_object(pair: Pair, source: Reader) -> None:
@@ -153,7 +156,7 @@ def test_what_cannot_be_followed_is_counted(pair: Pair) -> None:
     storage.tpc_vote(commit)
     storage.tpc_finish(commit)
     pair.copy.copyTransactionsFrom(storage)
-    (witness := pair.witness(Reader(storage))).check(pair.last)
+    (witness := pair.witness(StorageReader(storage))).check(pair.last)
     assert witness.unchecked() == ['1 object that the source refers to, but does not have',
                                    '1 record whose data or references cannot be read',
                                    '1 weak or foreign reference']
@@ -189,7 +192,7 @@ def test_a_copied_object_that_is_collected_is_no_dangling_reference(pair: Pair,
 
 def test_a_later_object_that_is_collected_is_no_dangling_reference(pair: Pair) -> None:
     """The walk finds it in the present revision of the folder, and the copy never had it."""
-    class Packing(Reader):
+    class Packing(StorageReader):
         def load_before(self, oid: int, before: int) -> Any:
             if p64(oid) == new and before == pair.last + 1:
                 remove_page_and_pack(pair, 'new')
@@ -218,7 +221,7 @@ def test_an_increment_reads_only_what_has_changed(pair: Pair) -> None:
 def test_an_interrupted_walk_is_continued(pair: Pair) -> None:
     pair.transfer(without=pair.page)
     answers = iter([False, True, False, False])
-    witness = pair.witness(Reader(pair.db.storage), stop=answers.__next__)
+    witness = pair.witness(StorageReader(pair.db.storage), stop=answers.__next__)
     with pytest.raises(Interrupted):
         witness.check(pair.last)
     with pytest.raises(Misread):
@@ -227,7 +230,7 @@ def test_an_interrupted_walk_is_continued(pair: Pair) -> None:
 
 def test_an_undone_creation_is_no_dangling_reference(pair: Pair) -> None:
     pair.transfer()
-    (witness := pair.witness(Reader(pair.db.storage))).check(pair.last)
+    (witness := pair.witness(StorageReader(pair.db.storage))).check(pair.last)
     pair.edit('new')
     with pair.db.transaction() as connection:
         pair.db.undo(pair.db.undoLog(0, 1)[0]['id'], connection.transaction_manager.get())
@@ -240,7 +243,7 @@ def test_an_undone_creation_is_no_dangling_reference(pair: Pair) -> None:
 def test_commits_between_two_parts_of_the_first_walk_are_checked(pair: Pair) -> None:
     pair.transfer()
     answers = chain([False, False, True], repeat(False))
-    witness = pair.witness(Reader(pair.db.storage), stop=answers.__next__)
+    witness = pair.witness(StorageReader(pair.db.storage), stop=answers.__next__)
     with pytest.raises(Interrupted):
         witness.check(pair.last)
     for past in pair.transfer(without=pair.edit('new')):
@@ -270,10 +273,10 @@ def test_relstorage_as_the_copy(pair: Pair, tmp_path: Path) -> None:
     config = tmp_path / 'sql.conf'
     config.write_text('%%import relstorage\n<relstorage>\n<sqlite3>\ndata-dir %s/sql\n</sqlite3>\n'
                       '</relstorage>' % tmp_path)
-    with closing(URISide('zconfig:%s' % config, read_only=False)) as side:
+    with closing(uri_target('zconfig:%s' % config)) as side:
         side.storage.copyTransactionsFrom(pair.db.storage)
-        witness = Witness(Reader(pair.db.storage), side.reader(), ('the site', 'the copy'), True,
-                          silence(), bool)
+        witness = Witness(StorageReader(pair.db.storage), side.reader(), ('the site', 'the copy'),
+                          True, silence(), bool)
         witness.check(side.last_tid())
     assert witness.unchecked() == []
 
@@ -286,7 +289,7 @@ def test_a_cluster_lists_what_a_file_lists(tmp_path: Path) -> None:
             db.storage.set_max_oid(p64(first))
             with db.transaction() as connection:
                 connection.root()[first] = [Blob(b'x'), *(PersistentMapping() for _ in range(9))]
-        side = NEOSide('the copy', cluster.client(), print)
+        side = ClusterClient(cluster.client(), print)
         side.storage.copyTransactionsFrom(db.storage)
         before = side.last_tid()
         for with_data in False, True:

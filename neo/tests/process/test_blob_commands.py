@@ -20,7 +20,6 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...client.blobs.bucket.s3 import ATTEMPTS
 from ...client.blobs.record import wrap_reference
 from ...cluster.table.blob_settings import url_of
-from ...copying.cluster import NEOSide
 from ...jobs.blob_upkeep.moving import Move
 from ...jobs.blob_upkeep.probing import probe
 from ...jobs.bucket_deletion import ownership
@@ -36,6 +35,7 @@ from ..buckets import new_prefix, server
 from ..consenting import with_yes
 from ..daemons import DEADLINE, Cluster, sync_with_primary
 from ..fetching import fetch
+from ..migrate.endpoints import client_target
 
 LARGE = bytes(range(256)) * (BLOB_CHUNK // 100)
 
@@ -209,7 +209,7 @@ def test_blobs_move_everywhere_and_can_still_be_undone(site: Operator) -> None:
     del blobs[5]
     one, other = new_prefix(), new_prefix()
     site.use(one, '--above', '5')
-    importer = NEOSide('test', site.cluster.client(), print)
+    importer = client_target('test', site.cluster.client())
     assert not list(importer.write([]))         # as `neomigrate --follow` between two transactions
     assert 'could not continue after a move' in site.ctl('blobs', 'move', status=1)
     assert 'would move 2 blobs' in site.ctl('blobs', 'move', '-n') and not objects(one, BLOBS)

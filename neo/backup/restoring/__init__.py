@@ -1,1 +1,0 @@
-"""`--restore` in all its forms."""

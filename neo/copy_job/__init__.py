@@ -1,1 +1,0 @@
-"""The one procedure of `neomigrate` and `neobackup --restore` (docs/design/migration.md)."""

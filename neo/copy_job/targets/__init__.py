@@ -1,1 +1,0 @@
-"""What a database can be copied into: one file for each kind."""

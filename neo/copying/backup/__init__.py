@@ -1,0 +1,1 @@
+"""A backup as a source: `neobackup --restore` in all its forms."""

@@ -1,0 +1,1 @@
+"""A NEO cluster, as a source and as a target."""

@@ -1,0 +1,1 @@
+"""The file of a FileStorage, as a source and as a target."""

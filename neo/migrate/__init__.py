@@ -1,1 +1,0 @@
-"""Copying and comparing histories: what neomigrate does."""
