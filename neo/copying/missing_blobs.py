@@ -27,11 +27,15 @@ class MissingFiles:
         self.number, self._first = 0, list[str]()
         self._sizes = BlobSizes()
         self._oids = OidSet()
+        self._blob_records: tuple[bytes, ...] = ()      # the last one, if any
 
     def check(self, record: Any) -> None:
         """Count this record of a ZODB iterator if it is a blob without a file."""
-        if not has_blob_class(record.data):
-            return
+        # A blob has no state, so nearly all have the same record, which is slow to unpickle.
+        if record.data not in self._blob_records:
+            if not has_blob_class(record.data):
+                return
+            self._blob_records = (record.data,)
         self._oids.update([u64(record.oid)])
         try:
             size = os.path.getsize(self._files.loadBlob(record.oid, record.tid))
