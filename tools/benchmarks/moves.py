@@ -32,8 +32,8 @@ USUAL_SOURCES = ['file-path', 'file-path-blobs', 'zeo', 'postgresql', 'postgresq
                  'postgresql-blobs', 'mariadb', 'sqlite', 'cluster']
 if find_spec('zodb_pgjsonb'):
     USUAL_SOURCES.append('pgjsonb')
-OBJECTS = 30_000
-OBJECTS_IN_ZEO = 4000           # its iterator takes a round trip for each record
+OBJECTS = 20_000
+OBJECTS_IN_ZEO = 3000           # its iterator takes a round trip for each record
 PER_TRANSACTION = 200
 BLOB_EVERY = 100                # objects
 BLOB_SIZE = 100_000
