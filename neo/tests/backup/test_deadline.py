@@ -350,6 +350,12 @@ def test_a_kept_branch_postpones_the_erasure(folder: Directory) -> None:
     assert 'before a fork' in warning(folder, 30)
 
 
+def test_an_unconfirmed_full_backup_is_reported(folder: Directory) -> None:
+    with_secret(folder)
+    night(folder, 20, {}, after=0, unconfirmed=True, **SECOND)
+    assert 'a clone may have made' in warning(folder, 22)
+
+
 def test_an_undecided_fork_is_reported(folder: Directory) -> None:
     with_secret(folder)
     night(folder, 20, {}, after=0, history=b'clone', diverged=True, **SECOND)

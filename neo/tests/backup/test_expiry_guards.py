@@ -135,8 +135,19 @@ def test_the_commits_of_a_rejected_cluster_do_not_age_the_default(site: Site) ->
 def test_it_refuses_a_clone_that_the_backup_has_never_seen(site: Site) -> None:
     add_file(site, 0, 1)
     add_file(site, 0, 1, 2, 2)          # the cluster lacks this transaction
-    assert 'may be a clone' in fails(*EXPIRE, site.folder, *address(site.cluster), '--trust-clock')
+    expire = *EXPIRE, site.folder, *address(site.cluster), '--trust-clock'
+    assert 'may be a clone' in fails(*expire)
+    ClusterFacts(site.storage).mark_restore(True)
+    assert WAITS in succeeds(*expire)
+    ClusterFacts(site.storage).mark_restore(False)
+    add_file(site, 0, 2, 3, 3, diverged=True)
+    assert 'until you decide' in succeeds(*expire)
     assert has_first_backup(site)
+
+
+def test_it_accepts_the_cluster_of_an_unfinished_first_backup(site: Site) -> None:
+    add_file(site, 0, 1, complete=False)
+    assert 'no backup was completed' in succeeds(*EXPIRE, site.folder, *address(site.cluster), '-n')
 
 
 @pytest.mark.parametrize('is_elsewhere', [False, True])
@@ -145,9 +156,11 @@ def test_only_the_commits_of_production_age_the_backup(site: Site, is_elsewhere:
     masters = 'db1:2000' if is_elsewhere else site.cluster.masters
     add_file(site, 0, 1)
     add_file(site, 0, last, 2, 2, hosts=(socket.gethostname(), masters))
-    assert 'clone' not in succeeds(*EXPIRE, site.folder, *address(site.cluster), '-n')
+    expire = [*EXPIRE, str(site.folder), *address(site.cluster), '-n']
+    assert 'or a clone' not in succeeds(*expire)
     site.commit({0: b'root'})
-    _, options = parse([*EXPIRE, str(site.folder), *address(site.cluster)])
+    assert ('or a clone' in succeeds(*expire)) == is_elsewhere
+    _, options = parse(expire)
     command = neobackup.Command(options)
     with site.open().reading() as folder:
         assert (command.state_for_expiry(folder).last == last) == is_elsewhere
@@ -157,6 +170,14 @@ def test_it_waits_for_the_confirmation_of_a_full_backup(site: Site) -> None:
     add_expired(site, unconfirmed=True)
     assert 'or from a clone' in succeeds(*EXPIRE, site.folder)
     assert has_first_backup(site)
+    succeeds(site.folder, '--make-default', '--branch', 2)
+    succeeds(*EXPIRE, site.folder)
+    assert not has_first_backup(site)
+
+
+def test_a_preview_heeds_a_jump_of_the_clock(site: Site) -> None:
+    add_expired(site, time=time.time() - KEEP)
+    assert 'the clock may be wrong' in succeeds(*EXPIRE, site.folder, '-n')
 
 
 def test_only_a_preview_can_run_during_a_backup(site: Site) -> None:
