@@ -19,6 +19,7 @@ from neo.backup.source.source import Source
 from neo.cluster.ids import tid_text
 from neo.cluster.monitoring import health
 from neo.copying.facts import ClusterFacts
+from neo.protocol.packets import RecordRestore
 from neo.protocol.types import Cut
 from neo.protocol.versions import NEO_2_4, NEO_2_5
 
@@ -328,7 +329,10 @@ def test_the_record_of_a_restore_lasts(good: str, single: Site, clone: Site, cas
     decide_after_a_pack(clone, single)
     restore_in_place(clone, '--at', good, *['--no-history'] * (case == 'without history'))
     if case == 'resumed':
-        ClusterFacts(clone.storage).mark_restore(True)
+        record = Source('test', clone.storage).read_state().restored_from
+        ClusterFacts(clone.storage).mark_restore(True)      # as a killed restore leaves it
+        clone.storage.internals.ask(RecordRestore(record))
+        assert 'marked as incomplete' in clone.back_up()
         succeeds('--restore', clone.folder, *address(clone.cluster), '--at', good, '--branch', 1)
     elif case == 'restarted':
         clone.storage.close()
