@@ -10,10 +10,11 @@ from typing import Any
 from ..cluster.table.blob_settings import copy_notice
 from ..cluster.table.incomplete import ACCEPT
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
-from ..copying.migration import Differ, Interrupted
-from ..copying.sides import WAY_IN, MigrationError
+from ..copying.migration import Differ
+from ..copying.sides import WAY_IN, SourcePacked
 from ..copying.without_history import check_has_history
 from ..copying.witness import Misread, Witness
+from ..history.errors import Interrupted, MigrationError
 from ..migrate.following import Following
 from ..protocol.types import Incomplete
 from .console import Console
@@ -178,6 +179,10 @@ class Job:
             way_in = '. ' + WAY_IN if self._source.has_file else ''
             raise Misread('%s, so the source is probably damaged%s. Do not use this copy: begin'
                           ' again with %s' % (error, way_in, side.replacement)) from error
+        except SourcePacked as error:
+            if self._is_migration and self._target.may_follow and not self._plan.follow:
+                raise MigrationError('%s, with --follow' % error) from error
+            raise
         except Differ as error:
             if not (self._is_migration and self._target.is_cluster):
                 raise

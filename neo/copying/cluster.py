@@ -6,29 +6,17 @@ from operator import attrgetter
 from typing import Any, TypeVar
 
 from transaction.interfaces import TransientError
-from ZODB.utils import p64
 
-from ..client.exception import NEOStorageError
 from ..client.internals import Internals
 from ..client.Storage import Storage
 from ..cluster.table.facts import Facts
 from ..cluster.table.policies import POLICIES
+from ..history.facts import ClusterFacts
+from ..history.records import Past, Revision
 from ..protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Incomplete, Policies
-from .facts import ClusterFacts
-from .records import Past, Revision
-from .sides import Batch, StorageSide, reason
+from .sides import Batch, StorageSide
 
 T = TypeVar('T')
-
-
-def report_backup(storage: Storage, tid: int, age: float) -> str | None:
-    """Report a backup to the cluster.  Return a warning if that fails: the backup is still
-    valid."""
-    try:
-        storage.report_backup(p64(tid), age)
-    except NEOStorageError as error:
-        return 'this backup could not be reported to the cluster: %s' % reason(error)
-    return None
 
 
 class NEOSide(StorageSide):
@@ -63,10 +51,18 @@ class NEOSide(StorageSide):
             self.size += 1
             update(self.size, self.size)
 
+    def may_have_blobs(self) -> bool:
+        """Return that cheaply.  Their sizes are only in their records."""
+        cluster = self.cluster
+        return bool(self.retry(cluster.history.has_chunks) or cluster.blobs.buckets.are_in_use())
+
     def verify_objects(self, past: Past) -> None:
         for blob in past.blobs.values():
             if blob.sha256 is not None:
                 self.retry(blob.open).close()
+
+    def has_revision(self, oid: int, tid: int) -> bool:
+        return not self.retry(self.cluster.reads.is_packed_away, oid, tid)
 
     def facts(self) -> Facts:
         return self.retry(self._facts.read)

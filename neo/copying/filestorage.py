@@ -5,26 +5,27 @@ from collections import OrderedDict
 from contextlib import closing, suppress
 
 from ZODB.blob import LAYOUT_MARKER, BlobStorageMixin, FilesystemHelper
-from ZODB.FileStorage import FileIterator, FileStorage, packed_version
+from ZODB.FileStorage import FileIterator, packed_version
 from ZODB.FileStorage.format import DATA_HDR_LEN, CorruptedError
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
-from ..disk import makedirs_as_owner, open_as_owner, precreate_as_owner
+from ..history.errors import NO_BLOB_DIR, MigrationError
+from ..history.file_limits import check_format
+from ..history.records import Revision
+from ..history.writers import FileWriter
 from .marks import has_placeholders
 from .missing_blobs import Mentions, MissingFiles
-from .records import Revision
-from .sides import (NO_BLOB_DIR, DamagedSource, Highest, MigrationError, Side, StorageSide,
-                    not_in_order)
+from .revision_chains import RevisionChains
+from .sides import DamagedSource, Highest, Side, SourcePacked, StorageSide, not_in_order
 
 _OID = struct.Struct('>Q26xQ')          # of the header of a record: its oid, the length of its data
 _POINTER = 8                            # what stands there if it has no data
-OF_PYTHON_2 = b'FS21'
 _FIRST = len(packed_version)            # the place of the first transaction
-_NEW_INDEX = '.index.index_tmp'         # ZODB writes the index there, and renames it
 _PLACES = 10_000                        # transactions whose places are remembered
-# What ZODB raises if a header, or a pointer to earlier data, makes no sense.
-_NONSENSE = CorruptedError, ValueError, OverflowError, POSKeyError
+# What ZODB raises if a header, or a pointer to earlier data, makes no sense.  A wrong pointer can
+# make it read any bytes as a length.
+_NONSENSE = CorruptedError, ValueError, OverflowError, MemoryError, POSKeyError
 
 
 class FileSide(Side):
@@ -39,9 +40,8 @@ class FileSide(Side):
         self.files = NoFiles() if blob_dir is None else Files(blob_dir)
         if blob_dir is not None and os.path.exists(os.path.join(blob_dir, LAYOUT_MARKER)):
             self.blob_lookup = self.files
-        with open(path, 'rb') as file:
-            _check_format(path, file.read(4))
-            self.size = os.fstat(file.fileno()).st_size
+        check_format(path)
+        self.size = os.path.getsize(path)
         self._places = OrderedDict()    # tid: (place, length), of those that were read last
 
     def survey(self, update):
@@ -50,10 +50,11 @@ class FileSide(Side):
         highest, count = Highest(self.name), 0
         missing, mentions = MissingFiles(self.files), Mentions(self.name, b'ZODB.blob')
         with open(self.name, 'rb') as file:
+            chains = RevisionChains(file)
             for transaction in self._read():
                 highest.begin(u64(transaction.tid))
                 self.placeholders |= has_placeholders(transaction.extension_bytes)
-                for place in self._look_at(file, transaction, highest.see, mentions):
+                for place in self._look_at(file, transaction, highest.see, mentions, chains):
                     record = self._record(transaction, place)
                     self.check_recognizable(record)
                     missing.check(record)
@@ -63,16 +64,23 @@ class FileSide(Side):
         return highest
 
     def check_intact(self) -> None:
-        """Raise MigrationError where ZODB's iterators would only log the damage, and end early."""
-        for transaction in self._read():
-            records = iter(transaction)
-            with suppress(*_NONSENSE):
-                for _ in records:
-                    pass
-            if records._pos != records._tend:
-                raise self._damaged(records._pos)
+        """Raise MigrationError where ZODB's iterators would only log the damage, and end early,
+        or would not notice it."""
+        with open(self.name, 'rb') as file:
+            chains = RevisionChains(file)
+            for transaction in self._read():
+                records = iter(transaction)
+                with suppress(*_NONSENSE):
+                    for record in records:
+                        if not self.checks_oids:
+                            continue
+                        file.seek(record.pos)
+                        if not chains.add(file.read(DATA_HDR_LEN), record.pos, transaction._tpos):
+                            raise self._broken_chain(record.pos)
+                if records._pos != records._tend:
+                    raise self._damaged(records._pos)
 
-    def _look_at(self, file, transaction, see, mentions):
+    def _look_at(self, file, transaction, see, mentions, chains):
         """`see(oid, size)` is called for the record with the highest oid, and for the largest.
         Gives the places of those that may be blobs: they are `mentions`, or undo something; and
         of those that `check_recognizable` may refuse."""
@@ -88,6 +96,8 @@ class FileSide(Side):
             start, place = place, place + DATA_HDR_LEN + (length or _POINTER)
             if place > end:
                 raise self._damaged(start)
+            if self.checks_oids and not chains.add(header, start, transaction._tpos):
+                raise self._broken_chain(start)
             if oid > highest:
                 highest = oid
             if length > largest[1]:
@@ -142,6 +152,7 @@ class FileSide(Side):
         """Transactions from this tid on; `position` is where each ends."""
         transactions = FileIterator(self.name)
         self.size, places = transactions._file_size, self._places
+        inode = os.fstat(transactions._file.fileno()).st_ino
         place, length = places.get(start, (_FIRST, 0))
         # The tid alone is in each of its records, too.
         if os.pread(transactions._file.fileno(), 16, place) != p64(start) + p64(length):
@@ -162,6 +173,8 @@ class FileSide(Side):
         finally:
             transactions.close()
         if place < self.size and not self._unfinished(place):
+            if self.inode() != inode:   # the place means nothing in the new file
+                raise SourcePacked('%s was packed during the copy' % self.name)
             raise self._damaged(place)
         self.position = self.size
 
@@ -178,6 +191,10 @@ class FileSide(Side):
 
     def _damaged(self, place):
         return DamagedSource('%s is damaged at byte %d' % (self.name, place))
+
+    def _broken_chain(self, place: int) -> DamagedSource:
+        return DamagedSource('%s is damaged: the record at byte %d does not point to the previous'
+                             ' revision of its object' % (self.name, place))
 
 
 class Files(BlobStorageMixin):
@@ -202,64 +219,10 @@ class NewFileSide(StorageSide):
     """A FileStorage that is written."""
 
     def __init__(self, path, blob_dir=None):
-        folder = os.path.dirname(os.path.abspath(path))
-        if not os.path.isdir(folder):
-            raise MigrationError('%s: there is no directory %s' % (path, folder))
-        if os.path.exists(path) and os.path.getsize(path):
-            with open(path, 'rb') as file:
-                _check_format(path, file.read(4))
-        if blob_dir is not None and not os.path.exists(path):
-            _begin(path, blob_dir)
-        _precreate(path, blob_dir)
-        super().__init__(path, FileStorage(path, blob_dir=blob_dir))
+        writer = FileWriter(path, blob_dir)
+        super().__init__(path, writer.storage)
+        self._writer, self.shortened = writer, writer.shortened
         self._has_files = blob_dir is not None
 
     def close(self):
-        """Without an index that is empty: ZODB refuses such a one, or fails where a pack has
-        emptied the first transactions and no other was copied yet."""
-        empty = not len(self.storage)
-        with suppress(OSError):         # ZODB, too, closes without an index if it has to
-            precreate_as_owner(self.name + _NEW_INDEX)
-        super().close()
-        if empty:
-            with suppress(FileNotFoundError):
-                os.remove(self.name + '.index')
-
-    def _copy_of(self, blob):
-        if not self._has_files:
-            raise MigrationError(NO_BLOB_DIR)
-        return super()._copy_of(blob)
-
-
-def _check_format(path: str, start: bytes) -> None:
-    if start == OF_PYTHON_2:
-        raise MigrationError(
-            '%s was written by Python 2. Convert a copy of it first: `zodbupdate'
-            ' --convert-py3 --file COPY` (pip install zodbupdate)' % path)
-    if start == b'SQLi':
-        raise MigrationError('%s is not a FileStorage, but an SQLite database. To name a cluster,'
-                             ' give its masters or its configuration file (-f)' % path)
-    if start != packed_version:
-        raise MigrationError('%s is not a FileStorage' % path)
-
-
-def _precreate(path: str, blob_dir: str | None) -> None:
-    """Create for the owners of the directories what ZODB would create for root."""
-    for suffix in '', '.lock', '.tmp', _NEW_INDEX:
-        precreate_as_owner(path + suffix)
-    if blob_dir is not None:
-        files = FilesystemHelper(blob_dir)
-        marker = os.path.join(blob_dir, LAYOUT_MARKER)
-        makedirs_as_owner(blob_dir)
-        if not os.path.exists(marker):
-            with open(marker, 'w', opener=open_as_owner) as file:
-                file.write(files.layout_name)
-        makedirs_as_owner(files.temp_dir)
-
-
-def _begin(path, blob_dir):
-    """Make the file: where there is none, ZODB removes the whole folder, whatever is in it."""
-    if os.path.isdir(blob_dir) and os.listdir(blob_dir):
-        raise MigrationError('%s is not empty, but %s is new: specify an empty blob directory'
-                             % (blob_dir, path))
-    NewFileSide(path).close()
+        self._writer.close()

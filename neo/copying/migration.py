@@ -3,25 +3,24 @@ from collections import deque, namedtuple
 from contextlib import contextmanager
 from itertools import chain, islice
 
+from ..cli.progress import Blobs, Progress
 from ..client.importing.batcher import BATCH_TRANSACTIONS
 from ..client.importing.imports import batches
 from ..cluster.ids import moment, tid_at, tid_text
 from ..cluster.table.facts import Facts
+from ..history.errors import Interrupted, MigrationError, reason
+from ..history.records import Past, difference, digest, lacks_what_was_packed, without_pointers
 from ..protocol.limits import CLOCK_TOLERANCE
 from ..protocol.types import MAX_OID, MAX_TID, MOST_AHEAD, MOST_OIDS_AHEAD
 from .counts import Counts
-from .records import Past, difference, digest, lacks_what_was_packed, without_pointers
-from .sides import Batch, DamagedSource, MigrationError, reason
+from .sides import Batch, DamagedSource, Highest, SourcePacked, not_indexed
 
 # How many transactions `--quick` compares.
 QUICK = 1000
 
-# A batch that was copied: tids of the first and the last transaction, how many, and their checksum.
-Copied = namedtuple('Copied', 'first last count digest')
-
-
-class Interrupted(Exception):
-    """The user does not want to wait for the end."""
+# A batch that was copied: tids of the first and the last transaction, how many, their checksum,
+# and the size of their blobs.
+Copied = namedtuple('Copied', 'first last count digest blob_bytes')
 
 
 class Differ(MigrationError):
@@ -37,8 +36,7 @@ class OidTooHigh(MigrationError):
 
     def as_damage(self, name: str) -> DamagedSource:
         """Return the error for a FileStorage whose index does not have that object."""
-        return DamagedSource('%s is damaged: a record names object %#x, which its index does not'
-                             ' have' % (name, self.oid))
+        return not_indexed(name, self.oid)
 
 
 @contextmanager
@@ -57,12 +55,24 @@ def survey(source, progress, now, future=False):
     """Look at all there is, and refuse what can't be copied, before anything is changed; `now` is
     what the clock says, in seconds since 1970.  Gives a warning, or None: transactions may be ahead
     of the clock up to a year, or in any `future` if that is said; and so with oids."""
-    progress.start('reading', 0, source.size, source.in_bytes)
     with reading(source):
-        highest = source.survey(progress.update)
+        highest = _survey_one_file(source, progress)
     progress.clear()
     source.rewind()
     return None if highest is None else check_ids(source.name, highest, now, future)
+
+
+def _survey_one_file(source, progress: Progress) -> Highest | None:
+    """Begin again after an error if a pack has replaced the file: the blob directory, for example,
+    then lacks the files of the old revisions."""
+    while True:
+        inode = source.inode()
+        progress.start('reading', 0, source.size, source.in_bytes)
+        try:
+            return source.survey(progress.update)
+        except MigrationError:
+            if source.inode() == inode:
+                raise
 
 
 def check_ids(name, highest, now, future):
@@ -159,9 +169,8 @@ class Migration:
         facts = self._final_facts()
         facts = facts._replace(packed=max(facts.packed, packed))
         if facts.packed > max(self._facts.packed, self.last):
-            raise MigrationError('%s was packed up to %s during the copy, so %s may lack objects.'
-                                 ' Run the same command again' % (
-                                     source.name, tid_text(facts.packed), destination.name))
+            raise SourcePacked('%s was packed up to %s during the copy, so %s may lack objects'
+                               % (source.name, tid_text(facts.packed), destination.name))
         if self.last:
             self.dropped = [*destination.adopt_settings(facts),
                             *destination.adopt_pack(facts.up_to(self.last))]
@@ -196,6 +205,7 @@ class Migration:
             self.note_surplus()
         self.source_counts.add(ours)
         self.destination_counts.add(theirs)
+        self.progress.add_blobs(ours.blob_bytes())
 
     def note_surplus(self) -> None:
         self.has_surplus = True
@@ -207,7 +217,7 @@ class Migration:
         start = self._skip() if quick and self.last else 0
         transactions = self.read(start)
         if self.last:
-            self._start('comparing')
+            self._start('comparing', max(0, start - 1))
             transactions = self._compare(transactions, start)
             self._end(self.compared)
         self._copy(transactions)
@@ -240,7 +250,8 @@ class Migration:
         assert self.to_check
         if self._batches:
             number, total = 0, sum([copied.count for copied in self._batches])
-            self.progress.start('checking', 0, total, False)
+            blobs = Blobs(total=sum([copied.blob_bytes for copied in self._batches]))
+            self.progress.start('checking', 0, total, False, blobs)
             there = map(self.destination_counts.add,
                         self.destination.transactions(self._batches[0].first))
             for copied in self._batches:
@@ -248,6 +259,7 @@ class Migration:
                     raise Differ('%s differs from what was copied, in transactions %#018x to'
                                  ' %#018x' % (self.destination.name, *copied[:2]))
                 number += copied.count
+                self.progress.add_blobs(copied.blob_bytes)
                 self._update(number, number)
             self.progress.end(number, number)
             self._batches.clear()
@@ -265,8 +277,10 @@ class Migration:
         self._end(self.compared)
         self.checked = True
 
-    def _start(self, doing):
-        self.progress.start(doing, self.source.position, self.source.size, self.source.in_bytes)
+    def _start(self, doing, after=0):
+        source = self.source
+        self.progress.start(doing, source.position, source.size, source.in_bytes,
+                            source.blob_progress(after))
 
     def _update(self, position, transactions):
         self.progress.update(position, transactions)
@@ -369,7 +383,7 @@ class Migration:
 
     def _copy(self, transactions):
         self._prepare()
-        self._start('copying')
+        self._start('copying', self.last)
         self._cut_short = None
         # Without some of the batches if the user does not want to wait for them, or if the source
         # fails; those that are on their way then are waited for.
@@ -380,9 +394,11 @@ class Migration:
                 self.source_counts.add(past)
                 for watcher in self._watchers:
                     watcher(past)
+            blob_bytes = sum([past.blob_bytes() for past in batch.transactions if past.blobs])
             if self.to_check:
                 self._batches.append(Copied(first, self.last, len(batch.transactions),
-                                            batch.digest))
+                                            batch.digest, blob_bytes))
+            self.progress.add_blobs(blob_bytes)
             self.progress.update(batch.position, self.copied)
         if self._cut_short:
             raise self._cut_short

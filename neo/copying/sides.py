@@ -5,42 +5,37 @@ is: tids, status and pointers to the data of earlier revisions included.  Here a
 ZODB can open; see filestorage.py for files, cluster.py for NEO.
 """
 import os
-import re
-import shutil
 from collections import namedtuple
-from errno import ENOSPC
-from functools import cached_property
+from collections.abc import Callable
+from functools import cached_property, partial
 from itertools import takewhile
+from typing import BinaryIO
 
-from ZODB.Connection import TransactionMetaData
-from ZODB.interfaces import IBlobStorageRestoreable, IStorageRestoreable
+from ZODB.interfaces import IStorageRecordInformation, IStorageRestoreable
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
-from ..client.blobs.detection import blob_files_of, is_blob, may_hide_blobs
-from ..client.blobs.imports import blobs_of
+from ..cli.progress import UNKNOWN_BLOBS, Blobs
+from ..client.blobs.detection import NO_FILE, blob_files_of, has_blob_class, is_blob, may_hide_blobs
+from ..client.blobs.imports import ForeignBlob, blobs_of
 from ..client.importing.other_storages import records_of, transactions_of
-from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
-from ..disk import makedirs_as_owner, mkstemp_as_owner
-from ..protocol.limits import MAX_METADATA, MAX_OBJECT, MiB
-from .filestorage_limits import fitted, is_file, may_be_file
+from ..history.errors import MigrationError
+from ..history.file_limits import is_file
+from ..history.records import PACKED, Revision, extension_of, past_of
+from ..history.writers import StorageWriter
+from ..protocol.limits import MAX_METADATA, MAX_OBJECT
+from .blob_sizes import BlobSizes
 from .marks import has_placeholders
 from .missing_blobs import MissingFiles
-from .records import PACKED, Revision, extension_of, past_of
+from .revision_lookups import FileLookup, Lookup, lookup_in
 
 # Transactions that are written together, where the source is after them, and their checksum.
 Batch = namedtuple('Batch', 'transactions position digest', defaults=(None,))
 
-NO_BLOB_DIR = 'the source has blobs: specify the blob directory with --blob-dir'
 WAY_IN = ('If its site still works, name the file itself as the source, and use --no-history: see'
           ' "A damaged Data.fs" in docs/migration.md')
-_PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):[^\s/]*@')
-
-
-class MigrationError(Exception):
-    """Says in one line why it can't go on."""
 
 
 class DamagedSource(MigrationError):
@@ -51,16 +46,12 @@ class DamagedSource(MigrationError):
         self.damage = damage
 
 
-def reason(error):
-    """Why something failed, in one line."""
-    if isinstance(error, OSError) and error.filename:
-        return printable('%s: %s' % (error.filename, error.strerror))
-    return printable(shown(' '.join(str(error).split()))) or type(error).__name__
+class SourcePacked(MigrationError):
+    """A pack has removed what was about to be read.  The source is intact, and its later
+    transactions complete the copy."""
 
-
-def shown(text):
-    """… with URIs in it, whose passwords are for nobody's eyes."""
-    return _PASSWORD.sub(r'\1@', text)
+    def __init__(self, event: str) -> None:
+        super().__init__('%s. Run the same command again' % event)
 
 
 class Highest:
@@ -98,6 +89,11 @@ def not_in_order(name, tid, last):
     return DamagedSource('%s is damaged: transaction %#018x comes after %#x' % (name, tid, last))
 
 
+def not_indexed(name: str, oid: int) -> DamagedSource:
+    return DamagedSource('%s is damaged: a record names object %#x, which its index does not have'
+                         % (name, oid))
+
+
 class Side:
     """`position` and `size` say how far reading is: bytes, or transactions if not `in_bytes`.
 
@@ -111,12 +107,14 @@ class Side:
     asks_for_all = False    # for the file of every record, and whether each deletion is one
     may_lack_objects = False    # in a bucket; finding out takes a download of each blob
     placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
+    checks_oids = True      # `survey` looks for records that name the wrong object
     keeps_history = True
     hides_packs = False     # its copy counts as packed further than it does itself
     replacement = 'a new file or database'      # if it cannot be continued as a destination
     in_bytes = False
     position = 0
     size = None             # not known
+    blob_sizes: BlobSizes | None = None     # known, if at all, after `survey`
     _is_file = False
 
     def __init__(self, name, may_lack_files=True):
@@ -139,9 +137,19 @@ class Side:
     def sync(self):
         """What has been committed by now is read from here on."""
 
+    def inode(self) -> int:
+        """Return a number that changes when a pack replaces its file; 0 without a file."""
+        return os.stat(self.file).st_ino if self.file else 0
+
     def rewind(self, position: int = 0) -> None:
         """Count the progress of the next reading from here."""
         self.position = position
+
+    def blob_progress(self, tid: int) -> Blobs:
+        """Return the bytes of the blobs up to this transaction, and of all."""
+        if self.blob_sizes is None:
+            return UNKNOWN_BLOBS
+        return self.blob_sizes.progress_at(tid)
 
     def distrust(self) -> None:
         """From now on, ask for the file of every record, and whether each deletion is one."""
@@ -176,8 +184,42 @@ class Side:
             revisions[oid] = Revision(oid, record.data, record.data_txn and u64(record.data_txn))
         blobs = [record for record in records if is_blob(
             record, self.blob_lookup, self.asks_for_all or record.oid in self.listed_oids)]
-        return past_of(transaction, list(revisions.values()),
-                       blobs_of(self.files, blobs, self._lost_blob, self.may_lack_objects))
+        found = blobs_of(self.files, blobs, self._missing_blob, self.may_lack_objects)
+        if self.listed_oids and self._hidden_files is None:
+            # Only its file shows that an encrypted record is a blob, and a pack may have taken it.
+            for record in records:
+                if record.oid in self.listed_oids and record.data and u64(record.oid) not in found:
+                    self.check_kept(u64(record.oid), tid)
+        for oid, blob in found.items():
+            self.watch_blob(blob, oid, tid)
+        return past_of(transaction, list(revisions.values()), found)
+
+    def watch_blob(self, blob: ForeignBlob, oid: int, tid: int) -> None:
+        """Have the blob raise SourcePacked if a pack removes its file before it is read."""
+        blob.open = partial(self._open_blob, blob.open, oid, tid)
+
+    def _open_blob(self, open_file: Callable[[], BinaryIO], oid: int, tid: int) -> BinaryIO:
+        try:
+            return open_file()
+        except (*NO_FILE, FileNotFoundError):
+            self.check_kept(oid, tid)
+            raise
+
+    def check_kept(self, oid: int, tid: int) -> None:
+        """Raise SourcePacked if this revision, whose file was not found, no longer exists."""
+        if not self.has_revision(oid, tid):
+            event = 'was packed' if self.keeps_history else 'has changed'
+            raise SourcePacked('%s %s during the copy, and no longer has the revision %#018x of'
+                               ' blob %#x' % (self.name, event, tid, oid))
+
+    def has_revision(self, oid: int, tid: int) -> bool:
+        """Return whether it has this revision now, whatever an open iterator still sees."""
+        return self._revisions.has(oid, tid)
+
+    @cached_property
+    def _revisions(self) -> Lookup:
+        assert self.file is not None
+        return FileLookup(self.file)
 
     def verify_objects(self, past):
         """Read the blobs of this transaction that a comparison knows only by their names."""
@@ -191,10 +233,15 @@ class Side:
                 ' has no blobs, use --lost-blobs' % self.name)
 
     def check_files(self, missing):
-        """MigrationError if these MissingFiles must not be missing."""
+        """MigrationError if these MissingFiles must not be missing.  Keep the others' sizes."""
         if missing.number and not self.may_lack_files:
             raise MigrationError('%s has %s. Nothing was copied. Check --blob-dir; if the files are'
                                  ' lost, use --lost-blobs' % (self.name, missing))
+        self.blob_sizes = missing.sizes(self.listed_oids)
+
+    def _missing_blob(self, oid: int, tid: int) -> None:
+        self.check_kept(oid, tid)
+        self._lost_blob(oid, tid)
 
     def _lost_blob(self, oid, tid):
         if not self.may_lack_files:
@@ -211,10 +258,18 @@ class StorageSide(Side):
         super().__init__(name, may_lack_files)
         self.storage = self.files = storage
         self.blob_lookup = blob_files_of(storage)
-        self.shortened = {}     # tid: what of that transaction it has no room for, in words
+        self._writer = StorageWriter(name, storage)
+        self.shortened = self._writer.shortened
         self._is_file = is_file(storage)
 
+    @cached_property
+    def _revisions(self) -> Lookup:
+        # A FileStorage that is open for reading keeps the file that a pack has replaced.
+        return FileLookup(self.file) if self.file else lookup_in(self.storage)
+
     def close(self):
+        if '_revisions' in vars(self):
+            self._revisions.close()
         self.storage.close()
 
     def sync(self):
@@ -233,11 +288,7 @@ class StorageSide(Side):
 
     def fit(self, past):
         """As it can be written here."""
-        if may_be_file(self.storage):
-            past, lost = fitted(past)
-            if lost:
-                self.shortened[past.tid] = ', and '.join(lost)
-        return past
+        return self._writer.fit(past)
 
     def adopt_settings(self, facts):
         """Adopt the Facts that do not depend on transactions.  Return those that it cannot keep, in
@@ -265,6 +316,7 @@ class StorageSide(Side):
         anything is changed.  `update(position, transactions)` shows how far that is."""
         highest, count = Highest(self.name), 0
         missing = MissingFiles(self.files)
+        has_unmeasured = False
         for transaction in self.storage.iterator():
             count += 1
             highest.begin(u64(transaction.tid))
@@ -273,13 +325,21 @@ class StorageSide(Side):
             self.placeholders |= has_placeholders(extension)
             for record in transaction:
                 highest.see(u64(record.oid), len(record.data or b''))
+                self._note_surveyed(record)
                 self.check_recognizable(record)
                 if self._is_file:       # others may have to fetch it
                     missing.check(record)
+                elif not has_unmeasured:
+                    has_unmeasured = has_blob_class(record.data)
             update(count, count)
         self.size = count
         self.check_files(missing)
+        if has_unmeasured:
+            self.blob_sizes = None
         return highest
+
+    def _note_surveyed(self, record: IStorageRecordInformation) -> None:
+        """Let a subclass look at each record of the survey."""
 
     def tids(self, start=0):
         for transaction in self._iterate(start):
@@ -319,47 +379,6 @@ class StorageSide(Side):
         """Restore the transactions of these, and give each batch when it is there."""
         for batch in batches:
             for past in batch.transactions:
-                self.restore(past, [(*it, past.blobs.get(it[0])) for it in past.revisions])
+                self.listed_oids.update(map(p64, past.blobs))
+                self._writer.restore(past, [(*it, past.blobs.get(it[0])) for it in past.revisions])
             yield batch
-
-    def restore(self, past, records):
-        """Commit a transaction with the metadata of `past`.  `records` yields its revisions, each
-        extended by its ForeignBlob or None."""
-        tid = p64(past.tid)
-        transaction = TransactionMetaData(past.user, past.description, past.extension)
-        self.storage.tpc_begin(transaction, tid, past.status)
-        paths = []
-        for oid, data, data_tid, blob in records:
-            data_tid = None if data_tid is None else p64(data_tid)
-            if blob is None:
-                self.storage.restore(p64(oid), tid, data, '', data_tid, transaction)
-            else:
-                path = self._copy_of(blob)
-                paths.append(path)
-                self.listed_oids.add(p64(oid))
-                if self._is_file and hasattr(self.storage, 'fshelper'):
-                    makedirs_as_owner(self.storage.fshelper.getPathForOID(p64(oid)))
-                self.storage.restoreBlob(p64(oid), tid, data, path, data_tid, transaction)
-        self.storage.tpc_vote(transaction)
-        self.storage.tpc_finish(transaction)
-        for path in filter(os.path.exists, paths):      # RelStorage does not take them
-            os.remove(path)
-
-    def _copy_of(self, blob):
-        """The path of a file, which the storage takes away."""
-        # A client of ZEO provides what its server has, without the method.
-        if not (IBlobStorageRestoreable.providedBy(self.storage)
-                and hasattr(self.storage, 'restoreBlob')):
-            raise MigrationError('%s cannot store blobs, but the source has some' % self.name)
-        folder = self.storage.temporaryDirectory()
-        with blob.open() as file:
-            descriptor, path = mkstemp_as_owner('', 'tmp', folder)
-            try:
-                with open(descriptor, 'wb') as copy:
-                    shutil.copyfileobj(file, copy, MiB)
-            except Exception as error:
-                os.remove(path)
-                if isinstance(error, OSError) and error.errno == ENOSPC:
-                    error.filename = folder     # a full disk does not say which one it is
-                raise
-        return path

@@ -5,15 +5,15 @@ from contextlib import closing
 from itertools import chain
 from typing import Any
 
-
-from ..cli.progress import Progress
+from ..cli.progress import NO_BLOBS, UNKNOWN_BLOBS, Blobs, Progress
 from ..cluster.ids import tid_text
 from ..cluster.table.facts import Facts
+from ..history.errors import Interrupted
+from ..history.records import PACKED, Past, Revision, difference, past_of
 from .latest import Latest
 from .marks import has_placeholders, marked, point_of
-from .migration import Differ, Interrupted, Migration, reading
-from .records import PACKED, Past, Revision, difference, past_of
-from .sides import Side
+from .migration import Differ, Migration, reading
+from .sides import Side, SourcePacked
 
 RESTARTS = 5                    # after errors that a pack of the source has caused
 # Returns the objects whose latest revision is in the transaction with this tid.
@@ -26,6 +26,7 @@ class History(ABC):
 
     def __init__(self, name: str, with_blobs: bool) -> None:
         self.name, self.with_blobs = name, with_blobs
+        self.may_have_blobs = False     # known after `changes`
 
     @abstractmethod
     def facts(self) -> Facts:
@@ -100,6 +101,11 @@ class StateSide(Side):
         facts, point = self.history.facts(), self.point
         return facts._replace(packed=point, collected=point, pruned=point,
                               placeholders=self.placeholders or facts.placeholders)
+
+    def blob_progress(self, tid: int) -> Blobs:
+        if self.history.with_blobs and self.history.may_have_blobs:
+            return UNKNOWN_BLOBS
+        return NO_BLOBS
 
     def index(self, after: int, tid: int = 0) -> bool:
         """Index the transactions above `after`, and return whether `tid` is one of them."""
@@ -196,8 +202,9 @@ class StateCopy(Migration):
                 return step()
             except (Differ, Interrupted):
                 raise
-            except Exception:
-                if restarts == RESTARTS or not self.source.history.was_packed():
+            except Exception as error:
+                is_of_pack = isinstance(error, SourcePacked) or self.source.history.was_packed()
+                if restarts == RESTARTS or not is_of_pack:
                     raise
 
     def description(self) -> str:

@@ -8,7 +8,10 @@ import io
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
 from itertools import takewhile
+from typing import TypeVar
 
 from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
@@ -16,10 +19,11 @@ from ZODB.utils import p64, u64
 from ..cli.progress import Progress
 from ..cluster.formatting import count
 from ..cluster.ids import tid_text
-from ..copying.migration import Differ, Interrupted, Migration, reading
-from ..copying.records import Past, difference, is_rest_of
-from ..copying.sides import MigrationError
+from ..copying.migration import Differ, Migration, reading
+from ..copying.sides import SourcePacked
 from ..copying.witness import Witness
+from ..history.errors import Interrupted, MigrationError
+from ..history.records import Past, difference, is_rest_of
 
 PAUSE = 0.25            # seconds between two polls of an idle source
 QUIET = 1.0             # seconds for which the source must be idle at the end
@@ -28,6 +32,20 @@ RECENT = 32             # objects that show whether a source without history has
 MANY = 1000             # transactions from which progress is shown
 # Possibly transient: a server restarts, or a pack has just removed a file.
 FAILURES = MigrationError, POSError, OSError
+
+T = TypeVar('T')
+
+
+def _despite_packs(step: Callable[[], T]) -> T:
+    """Repeat the step, without a warning, for as long as each attempt meets another removal."""
+    seen = set()
+    while True:
+        try:
+            return step()
+        except SourcePacked as error:
+            if str(error) in seen:
+                raise
+            seen.add(str(error))
 
 
 class Following:
@@ -43,6 +61,8 @@ class Following:
         self._is_unsure = False         # how far the last copy got is unknown
         self._anchor = 0                # the last copied transaction that the source still has
         self._is_current = False        # the last round was brief
+        self._is_first_round = True
+        self._has_adopted = False       # the copy has adopted the facts of the source
         self._recent: dict[int, int] = {}       # the objects that were copied last, with their tids
         self._has_sampled = False       # they have stood in for a comparison
         if not self._source.keeps_history:
@@ -59,14 +79,14 @@ class Following:
         """Copy until asked to stop, then once more.  Raises Interrupted if it has not caught up
         yet."""
         migration, stop = self._migration, self._migration.stop
-        self.begin()
+        _despite_packs(self.begin)
         has_caught_up, said = False, None
         while not stop():
             began = time.monotonic()
             try:
-                behind = self.catch_up() if has_caught_up else self._retry()
-                if not has_caught_up:
-                    self._finish()      # the long part of that, while applications still run
+                behind = _despite_packs(self.catch_up) if has_caught_up else self._retry()
+                if not self._has_adopted:
+                    self._adopt_facts()
             except Differ:
                 raise
             except Interrupted:
@@ -80,7 +100,7 @@ class Following:
                 self._recent.clear()    # the source may come back from a backup
             else:
                 has_caught_up, said = True, None
-                self._is_current = time.monotonic() - began < BRIEF
+                self._is_current = self._has_adopted and time.monotonic() - began < BRIEF
                 if self._is_current:
                     self._progress.status('following: up to date')
             if not behind:
@@ -96,9 +116,16 @@ class Following:
                                  ' transactions. Stop all applications, then run the same command'
                                  ' again' % (self._source.name, self._destination.name))
         if self._has_sampled:
-            self._compare(is_known=True)
+            _despite_packs(partial(self._compare, is_known=True))
         if migration.last and next(self._destination.tids(migration.last), None) != migration.last:
             raise self._changed()
+
+    def _adopt_facts(self) -> None:
+        """Do the long part of `finish` while applications still run.  If the source was packed
+        beyond the copy during this round, a later round completes the copy."""
+        with suppress(SourcePacked):
+            self._finish()
+            self._has_adopted = True
 
     def _retry(self) -> int:
         """Catch up, retrying until an error repeats: after a pack, different data is read."""
@@ -137,13 +164,18 @@ class Following:
         if behind:
             if self._destination.last_tid() != migration.last:
                 raise self._changed()
-            migration.progress = self._progress if behind >= MANY else Progress(io.StringIO())
+            # In the first round, a few transactions may have any amount of blobs.
+            is_shown = behind >= MANY or self._is_first_round
+            migration.progress = self._progress if is_shown else Progress(io.StringIO())
             self._is_unsure = True
             self._anchor = 0
             migration.copy_from(first)
             self._is_unsure = False
         if migration.to_check:          # also what an interrupt has left
             migration.check()
+        if self._is_first_round and self._source.blob_progress(0).total:
+            self._source.blob_sizes = None      # the survey has not seen the later ones
+        self._is_first_round = False
         if self._witness is not None:
             self._witness.check(migration.last)
         return behind
@@ -162,13 +194,17 @@ class Following:
             tids = self._source.tids(anchor)
             first = next(tids, None)
             is_there = False
+            place = 0
             while first is not None and first <= last:
                 is_there = first == anchor
+                place = self._source.position
                 first = next(tids, None)
             behind = (first is not None) + sum(1 for _ in tids)
             is_explained = is_there or behind and self._is_overwritten(last)
         if last and not is_explained:
             self._compare(is_known=True)
+        if self._source.in_bytes:       # counting has moved its position to the end
+            self._source.rewind(place)
         return behind, first or 0
 
     def _is_overwritten(self, last: int) -> bool:

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, BinaryIO
 
-from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from ..client.blobs.detection import NO_FILE
@@ -14,9 +13,10 @@ from ..client.blobs.imports import ForeignBlob
 from ..cluster.table.facts import Facts
 from ..copying.filestorage import NoFiles
 from ..copying.migration import check_ids
-from ..copying.records import Past
-from ..copying.sides import NO_BLOB_DIR, Highest, MigrationError
+from ..copying.sides import Highest
 from ..copying.without_history import History, Wanted
+from ..history.errors import NO_BLOB_DIR, MigrationError
+from ..history.records import Past
 from ..protocol.types import MAX_OID, MAX_TID
 
 
@@ -42,7 +42,7 @@ class SideHistory(History):
 
     def changes(self, after: int) -> Iterator[tuple[Past, list[int]]]:
         self._side.sync()
-        self._inode, highest = self._current_inode(), Highest(self.name)
+        self._inode, highest = self._side.inode(), Highest(self.name)
         for past in self._side.transactions(after and after + 1):
             highest.begin(past.tid)
             highest.describe(past.user, past.description, past.extension)
@@ -52,6 +52,8 @@ class SideHistory(History):
                 break                   # refused below
             if past.blobs and self.with_blobs and isinstance(self._files, NoFiles):
                 raise MigrationError(NO_BLOB_DIR)
+            if past.blobs:
+                self.may_have_blobs = True
             yield past, [oid for oid, _, _ in past.revisions]
         warning = check_ids(self.name, highest, time.time(), self._future)
         if warning and not after:
@@ -72,12 +74,15 @@ class SideHistory(History):
             raise MigrationError('object %#x is a blob, but %s does not support blobs'
                                  % (oid, self.name))
         try:
-            return ForeignBlob(partial(self._files.openCommittedBlobFile, p64(oid), p64(tid)))
-        except NO_FILE:
-            if self.was_packed():
-                raise POSKeyError(p64(oid))
+            blob = ForeignBlob(partial(self._files.openCommittedBlobFile, p64(oid), p64(tid)))
+        except (*NO_FILE, FileNotFoundError):
+            # An unchanged file is not asked: if it is damaged, only its index leads to the record.
+            if self.was_packed() or not self._side.file:
+                self._side.check_kept(oid, tid)
             self._side._lost_blob(oid, tid)
             return None
+        self._side.watch_blob(blob, oid, tid)
+        return blob
 
     def is_overtaken(self, after: int, last: int, lacks: bool) -> bool:
         # Each pass has read a consistent file or snapshot.  But an encrypted blob whose file a pack
@@ -85,7 +90,4 @@ class SideHistory(History):
         return lacks or self._side.blob_lookup is not None and self.was_packed()
 
     def was_packed(self) -> bool:
-        return self._inode != self._current_inode()
-
-    def _current_inode(self) -> int:
-        return os.stat(self._side.file).st_ino if self._side.file else 0
+        return self._inode != self._side.inode()

@@ -3,7 +3,7 @@ from collections.abc import Iterator
 from itertools import chain
 
 from ..copying.migration import Differ, Migration
-from ..copying.records import Past, is_rest_of
+from ..history.records import Past, is_rest_of
 
 
 class HistoryFreeExport(Migration):
@@ -41,6 +41,7 @@ class HistoryFreeExport(Migration):
                 self.destination_counts.add(theirs)
                 theirs = next(there, None)
             self.compared += 1
+            self.progress.add_blobs(ours.blob_bytes())
             self._update(self.source.position, self.compared)
         if theirs:
             raise Differ('%s differs from %s in transaction %#018x: export into an empty database'

@@ -7,7 +7,6 @@ from functools import partial
 from itertools import zip_longest
 from typing import Any
 
-from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64, u64
 
@@ -15,11 +14,12 @@ from ..client.blobs.imports import ForeignBlob
 from ..client.exception import BrokenData, MissingObject, NEOStorageError
 from ..client.Storage import Storage
 from ..cluster.table.sites import RESCUER
-from ..copying.filestorage import NewFileSide
-from ..copying.filestorage_limits import LONGEST
-from ..copying.records import Past, past_of
-from ..copying.sides import MigrationError
 from ..disk import fsync_path, makedirs_as_owner, open_as_owner
+from ..history.errors import MigrationError
+from ..history.file_limits import LONGEST
+from ..history.index_files import open_filestorage
+from ..history.records import Past, past_of
+from ..history.writers import FileWriter
 from .rescued import MISSING_BLOBS
 
 
@@ -51,15 +51,15 @@ def rescue(storage: Storage, after: int, last: int, directory: str) -> str:
 
 
 def _write(storage: Storage, after: int, last: int, directory: str) -> None:
-    with closing(NewFileSide(os.path.join(directory, 'Data.fs'),
-                             os.path.join(directory, 'blobs'))) as file:
+    with closing(FileWriter(os.path.join(directory, 'Data.fs'),
+                            os.path.join(directory, 'blobs'))) as file:
         for transaction in storage.iterator(p64(after + 1), p64(last)):
             past = past_of(transaction)
             _save_long_metadata(past, directory)
             file.restore(file.fit(past), (
                 (u64(record.oid), record.data, None, _blob_of(storage, record, directory))
                 for record in transaction))
-        if file.last_tid() != last:
+        if u64(file.storage.lastTransaction()) != last:
             raise NEOStorageError('the history has changed while it was being saved')
     for parent, _, names in os.walk(directory):
         for name in *names, '':
@@ -68,8 +68,8 @@ def _write(storage: Storage, after: int, last: int, directory: str) -> None:
 
 def verify(storage: Storage, after: int, last: int, directory: str) -> None:
     """Raise NEOStorageError unless `directory` has the records and blobs of these transactions."""
-    with closing(FileStorage(os.path.join(directory, 'Data.fs'), read_only=True,
-                             blob_dir=os.path.join(directory, 'blobs'))) as file:
+    with closing(open_filestorage(os.path.join(directory, 'Data.fs'), read_only=True,
+                                  blob_dir=os.path.join(directory, 'blobs'))) as file:
         pairs = zip_longest(_contents(storage, after, last), _contents(file, after, last))
         if any(original != saved for original, saved in pairs):
             raise NEOStorageError('the saved copy differs from the cluster')

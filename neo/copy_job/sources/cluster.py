@@ -6,11 +6,14 @@ from ...backup.restoring.without_history import ClusterHistory
 from ...client.Storage import Storage
 from ...cluster.table.facts import Facts
 from ...cluster.table.incomplete import incomplete_text, is_partial
-from ...copying.cluster import NEOSide, report_backup
+from ...copying.blob_sizes import BlobSizes
+from ...copying.cluster import NEOSide
 from ...copying.migration import check_ids
 from ...copying.readers import ClusterReader, Reader
-from ...copying.sides import NO_BLOB_DIR, Highest, MigrationError
+from ...copying.sides import Highest
 from ...copying.without_history import History
+from ...history.errors import NO_BLOB_DIR, MigrationError
+from ...history.facts import report_backup
 from ...jobs.blob_upkeep.references import has_blobs
 from ..console import Console
 from ..plan import Plan
@@ -59,6 +62,8 @@ class ClusterSource(Source):
             raise MigrationError(NO_BLOB_DIR)
         if target.is_cluster:
             self._check_ids()
+        if not self.side.may_have_blobs():
+            self.side.blob_sizes = BlobSizes()
         super().survey(spool, target)
 
     def _check_ids(self) -> None:

@@ -6,8 +6,9 @@ from ...cluster.table.facts import Facts
 from ...copying.filestorage import FileSide
 from ...copying.migration import OidTooHigh, reading
 from ...copying.readers import FileReader, Reader
-from ...copying.sides import DamagedSource, MigrationError
+from ...copying.sides import DamagedSource
 from ...copying.without_history import History
+from ...history.errors import MigrationError
 from ...migrate.damaged import FileHistory, IndexedSide
 from ..console import Console
 from ..plan import Plan, Verification
@@ -21,6 +22,7 @@ class FileSource(Source):
 
     def __init__(self, path: str, blob_dir: str | None, plan: Plan, console: Console) -> None:
         super().__init__(FileSide(path, blob_dir, plan.lost_blobs), plan, console)
+        self.side.checks_oids = plan.checks_oids
         self._blob_dir = blob_dir
         self._reader = FileReader(path)
 

@@ -9,7 +9,6 @@ import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
 from ZODB.FileStorage import FileStorage
-from ZODB.utils import z64
 
 from ...cli.progress import Progress
 from ...copy_job.console import Console
@@ -19,8 +18,8 @@ from ...copy_job.sources.base import Gap
 from ...copy_job.sources.file import FileSource
 from ...copy_job.targets.file import FileTarget
 from ...copying.filestorage import FileSide
-from ...copying.sides import MigrationError
 from ...copying.witness import Misread
+from ...history.errors import MigrationError
 from ...protocol.types import Incomplete
 from ...scripts.migration_report import print_report
 from ..daemons import Cluster
@@ -39,10 +38,10 @@ class Site:
             connection.root()[name] = PersistentMapping()
 
     def commit_with_damage(self) -> None:
-        """Make an old record of the root look like the latest of the page."""
+        """Make the only record of a new object look like the latest of the page."""
         self.commit()
         with closing(FileStorage(str(self.path), read_only=True)) as storage:
-            place = storage._index[z64]
+            place = storage._index[storage._index.maxKey()]
         for _ in range(8):              # ZODB checks the last five records when it opens a file
             self.commit()
         with self.path.open('r+b') as file:

@@ -1,4 +1,4 @@
-"""The transactions that the sides of a copy exchange.  They are compared directly, or by checksum
+"""The transactions that sources and targets exchange.  They are compared directly, or by checksum
 to avoid holding many in memory."""
 import struct
 from collections.abc import Iterable
@@ -35,6 +35,11 @@ class Past(NamedTuple):
 
     def oids(self) -> set[int]:
         return {revision.oid for revision in self.revisions}
+
+    def blob_bytes(self) -> int:
+        if not self.blobs:
+            return 0
+        return sum(blob.size for blob in self.blobs.values())
 
     def only(self, oids: set[int]) -> 'Past':
         """Return the transaction without any other object."""
