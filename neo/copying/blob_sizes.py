@@ -1,4 +1,4 @@
-"""The sizes of a source's blobs, from which progress takes its total."""
+"""The size of a source's blobs up to any transaction, without another pass over the source."""
 from array import array
 from bisect import bisect_right
 

@@ -1,4 +1,4 @@
-"""How a job talks to the operator."""
+"""A job says and asks everything through a Console.  A first Ctrl-C never cuts a write short."""
 import signal
 from collections.abc import Callable
 from dataclasses import dataclass

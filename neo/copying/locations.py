@@ -1,4 +1,5 @@
-"""Whether a side of `neomigrate` names a cluster, a URI or a file."""
+"""Whether an argument of `neomigrate` names a cluster, a URI or a file.  An existing file is never
+taken for a list of masters."""
 import os
 import re
 

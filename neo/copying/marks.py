@@ -1,4 +1,5 @@
-"""How transactions mark a copy made with --no-history or --no-blobs (docs/design/backups.md).
+"""A copy made with --no-history or --no-blobs says so in its own transactions, so the marks survive
+any further copy (docs/design/backups.md).
 
 The marks are items of the extension.  They are appended to its pickle, which is never loaded."""
 import pickle

@@ -1,4 +1,4 @@
-"""What the operator has asked for."""
+"""What the operator has asked for.  It never changes during a job."""
 from dataclasses import dataclass
 from enum import Enum, auto
 

@@ -1,4 +1,4 @@
-"""What a job has done, for a script to print."""
+"""What a job has done, for a script to print.  It names all that was not copied or not compared."""
 from dataclasses import dataclass
 from typing import NamedTuple
 

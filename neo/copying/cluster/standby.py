@@ -1,4 +1,4 @@
-"""Seeding a standby: an exact restore, after which the cluster follows the one that was backed up
+"""A new standby as a target.  It follows the cluster of the backup only once it is an exact copy
 (docs/design/standby.md, "Seeding")."""
 import time
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""Asking a source whether it still has a revision, as of now.
+"""Whether a source has a revision now, whatever an open iterator still sees.
 
 An iterator reads a snapshot, but blob files are not in it.  A pack removes a record before its
 file, so a missing file is a loss only if the record is found after the file was not.  No answer

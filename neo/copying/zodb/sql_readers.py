@@ -1,4 +1,5 @@
-"""Reading the objects of an SQL database in bulk: `loadBefore` takes up to three queries for each.
+"""Reads the objects of an SQL database with a few queries for each thousand.  `loadBefore` takes up
+to three for each object.
 
 The queries begin at the table of current objects, as an application's loads do.  The iterators
 begin at the transactions.  What a query does not yield is left to the storage's `loadBefore`."""
