@@ -129,8 +129,12 @@ class StorageSource(IteratedSource):
 
     def _has_revision(self, oid: int, tid: int) -> bool:
         if self._lookup is None:
-            # A FileStorage that is open for reading keeps the file that a pack has replaced.
-            self._lookup = FileLookup(self.file) if self.file else lookup_in(self.storage)
+            # A FileStorage that is open for reading keeps the file that a pack has replaced.  But
+            # the file of a DemoStorage may have only some of its revisions.
+            if self.file and 'demostorage' not in self._opened.kinds:
+                self._lookup = FileLookup(self.file)
+            else:
+                self._lookup = lookup_in(self.storage)
         return self._lookup.has(oid, tid)
 
     # -- the survey -------------------------------------------------------------------------------

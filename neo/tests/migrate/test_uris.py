@@ -70,6 +70,17 @@ def test_a_source_stays_as_it_is(site, form):
     assert snapshot(site) == before
 
 
+def test_a_lost_blob_in_the_base_of_a_demo_storage_is_not_blamed_on_a_pack(site):
+    changes = site / 'Changes.fs'
+    changed_blobs = site / 'changed-blobs'
+    FileStorage(str(changes), blob_dir=str(changed_blobs)).close()
+    max((site / 'blobs').rglob('*.blob'), key=lambda path: path.stat().st_size).unlink()
+    form = 'demo:(%s)/(file://%s?blobstorage_dir=%s)' % (FILE_URI, changes, changed_blobs)
+    source = uri_source(uri(form, site), lost_blobs=True)
+    assert blob_sizes(source) == [0, 1000]
+    assert len(source.lost_blobs) == 1
+
+
 @pytest.mark.parametrize('form', WRITABLE)
 def test_a_destination_is_not_emptied(site, form):
     before = snapshot(site)
