@@ -177,7 +177,9 @@ class Job:
         if not (plan.history or transfer.last):
             return
         if self._is_incomplete:
-            target.mark(self._mark)
+            # A second mark would begin another restore, and so remove the record of this one.
+            if self._source.is_live or not target.is_unfinished():
+                target.mark(self._mark)
         else:
             target.unmark(self._mark, transfer.last)
             if plan.refresh and self._is_migration:

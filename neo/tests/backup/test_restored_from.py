@@ -4,6 +4,7 @@ from pathlib import Path
 import pytest
 
 from neo.backup.source.source import BackupClient
+from neo.history.facts import ClusterFacts
 from neo.protocol.types import RestoredFrom
 from neo.protocol.versions import NEO_2_6
 
@@ -24,6 +25,13 @@ def restore_in_place(site: Site) -> int:
 
 def recorded(site: Site) -> RestoredFrom | None:
     return BackupClient('test', site.storage).read_state().restored_from
+
+
+def test_a_restore_of_incomplete_data_keeps_the_record(single: Site) -> None:
+    ClusterFacts(single.storage).mark_restore(True)
+    point = restore_in_place(single)
+    record = recorded(single)
+    assert record is not None and record.point == point
 
 
 def test_the_next_primary_has_the_record(tmp_path: Path) -> None:
