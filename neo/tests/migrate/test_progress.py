@@ -83,6 +83,15 @@ def test_blobs_count(in_bytes, blobs, expected):
     assert stream.getvalue() == 'copying  %s\n' % expected
 
 
+def test_a_step_ends_complete_although_it_has_not_needed_all_blob_files():
+    stream = io.StringIO()
+    progress = Progress(stream, Clock())
+    progress.start('copying', 0, 100, True, Blobs(0, 10 * MB))
+    progress.add_blobs(MB)
+    progress.end(100, 2)
+    assert stream.getvalue().startswith('copying  100.0%  1.0 of 1.0 MB')
+
+
 class Lines(Progress):
     """Shows every update."""
 
