@@ -123,19 +123,21 @@ class DataFile:
 
     def check_intact(self) -> None:
         """Read all records, one at a time."""
-        with open(self.path, 'rb') as file:
-            chains = RevisionChains(file)
-            for transaction in self.transactions():
-                iterator = iter(transaction)
-                with suppress(*_NONSENSE):
-                    for record in iterator:
-                        if not self._checks_oids:
-                            continue
-                        file.seek(record.pos)
-                        if not chains.add(file.read(DATA_HDR_LEN), record.pos, transaction._tpos):
-                            raise self._broken_chain(record.pos)
-                if iterator._pos != iterator._tend:
-                    raise self._damaged(iterator._pos)
+        chains = None
+        for transaction in self.transactions():
+            file = transaction._file    # a second `open` could find what a pack has put there
+            if chains is None and self._checks_oids:
+                chains = RevisionChains(file)
+            iterator = iter(transaction)
+            with suppress(*_NONSENSE):
+                for record in iterator:
+                    if chains is None:
+                        continue
+                    file.seek(record.pos)
+                    if not chains.add(file.read(DATA_HDR_LEN), record.pos, transaction._tpos):
+                        raise self._broken_chain(record.pos)
+            if iterator._pos != iterator._tend:
+                raise self._damaged(iterator._pos)
 
     def outlines(self, with_wrapped: bool) -> Iterator[tuple[TransactionRecord, Outline]]:
         """Yield all transactions, and read only the headers of their records.  A record may be a
