@@ -54,8 +54,10 @@ class BlobFinder:
     @cached_property
     def listed_oids(self) -> set[bytes]:
         """The objects in the blob directory, if there is one."""
+        if not self.is_local:           # RelStorage warns if it is asked for its `fshelper`
+            return set()
         directory = getattr(self.lookup, 'fshelper', None)
-        if directory is None or not self.is_local:
+        if directory is None:
             return set()
         return {oid for oid, _ in directory.listOIDs()}
 

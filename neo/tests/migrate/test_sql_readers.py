@@ -33,6 +33,7 @@ SERVERS = ['postgresql', 'postgresql-free', 'mariadb', 'mariadb-free']
 if HAS_PGJSONB:
     SERVERS += ['pgjsonb', 'pgjsonb-free']
 OBJECTS = 300
+pytestmark = pytest.mark.filterwarnings('error::FutureWarning')     # the operator would see it
 
 
 @pytest.fixture
