@@ -329,7 +329,7 @@ def test_the_record_of_a_restore_lasts(good: str, single: Site, clone: Site, cas
     decide_after_a_pack(clone, single)
     restore_in_place(clone, '--at', good, *['--no-history'] * (case == 'without history'))
     if case == 'resumed':
-        record = Source('test', clone.storage).read_state().restored_from
+        record = BackupClient('test', clone.storage).read_state().restored_from
         ClusterFacts(clone.storage).mark_restore(True)      # as a killed restore leaves it
         clone.storage.internals.ask(RecordRestore(record))
         assert 'marked as incomplete' in clone.back_up()

@@ -291,7 +291,7 @@ def test_a_cluster_lists_what_a_file_lists(tmp_path: Path) -> None:
                 connection.root()[first] = [Blob(b'x'), *(PersistentMapping() for _ in range(9))]
         side = ClusterClient(cluster.client(), print)
         side.storage.copyTransactionsFrom(db.storage)
-        before = side.last_tid()
+        before = u64(side.storage.lastTransaction())
         for with_data in False, True:
             expected = list(IndexReader(db.storage).objects(before + 1, with_data))
             assert len(expected) == 31
