@@ -104,9 +104,6 @@ class Store(ExitStack):
             postgresql().port, self._name, self.blobs)
         return self._relstorage(section('postgresql', 'dsn ' + self._dsn(self._name)))
 
-    def _sqlite(self) -> tuple[str, str]:
-        return self._relstorage(section('sqlite3', 'data-dir %s/sql' % self.directory))
-
     def _mariadb(self) -> tuple[str, str]:
         server = databases.server(OLD_MYSQL)
         server.execute('CREATE DATABASE ' + self._name)
