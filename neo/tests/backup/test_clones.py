@@ -13,9 +13,11 @@ from typing import Any
 
 import pytest
 from ZODB.FileStorage import FileStorage
+from ZODB.utils import p64
 
 from neo.backup.saving.appending import Copying
 from neo.backup.source.source import BackupClient
+from neo.client.importing.other_storages import past
 from neo.cluster.ids import tid_text
 from neo.cluster.monitoring import health
 from neo.history.facts import ClusterFacts
@@ -311,11 +313,17 @@ def decide_after_a_pack(chosen: Site, rejected: Site, folder: Path | None = None
 
 
 @on_both_media
-def test_a_restore_of_a_packed_point_stays_the_default(good: str, single: Site,
-                                                       clone: Site) -> None:
+def test_a_restore_of_a_packed_point_stays_the_default(good: str, single: Site, clone: Site,
+                                                       monkeypatch: pytest.MonkeyPatch) -> None:
     decide_after_a_pack(clone, single)
     restore_in_place(clone, '--at', good)
     clone.commit({0: b'new work'})
+    # The record does not count if the cluster has more than it names, or runs elsewhere.
+    record = BackupClient('test', clone.storage).read_state().restored_from
+    assert would_diverge(clone, restored_from=record._replace(point=record.point - 1))
+    with monkeypatch.context() as elsewhere:
+        elsewhere.setattr(socket, 'gethostname', lambda: 'elsewhere')
+        assert would_diverge(clone)
     assert 'rejected' not in clone.back_up()
     assert single.restored() == clone.contents()
 
@@ -370,6 +378,30 @@ def test_the_record_of_a_restore_counts_only_until_the_next_backup(single: Site)
     restored = single.contents()[0][0]
     night(single)
     assert would_diverge(single, last=restored)     # as if it were started from old disks
+
+
+@pytest.mark.release
+def test_the_rest_of_a_restore_shows_its_side(good: str, single: Site, clone: Site,
+                                              monkeypatch: pytest.MonkeyPatch) -> None:
+    """A backup begins while a restore without a record has only what both sides have."""
+    shared = single.contents()[0][0]
+    night(single, clone)
+    chosen = clone.contents()
+    succeeds(single.folder, '--make-default', '--branch', 2)
+    restore_in_place(clone, '--at', hex(shared))
+    facts = ClusterFacts(clone.storage)
+    facts.mark_restore(True)
+
+    def finish_the_restore() -> bool:
+        if clone.contents() != single.contents():
+            rest = single.storage.iterator(p64(shared + 1))
+            list(clone.storage.import_transactions([[past(single.storage, it) for it in rest]]))
+            facts.mark_restore(False)
+        return False
+    monkeypatch.setattr('neo.backup.saving.appending.FILE_SIZE', 1)
+    clone.back_up_with(finish_the_restore)
+    assert clone.contents() == single.contents()
+    assert clone.restored() == chosen
 
 
 @pytest.mark.release
@@ -496,6 +528,8 @@ def test_a_pruned_clone_or_moved_site_expires_nothing(single: Site, clone: Site)
     prune_past_the_backup(clone)
     night(clone, clone)
     assert 'or from a clone' in clone.said[-1]
+    with single.open().reading() as folder:
+        assert folder.branches[-1].files[-1].unconfirmed    # a merge keeps only this summary
     assert branches(single) == [1, 2]
     assert single.restored() == clone.contents()
     assert single.restored('--at', hex(last)) == single.contents()

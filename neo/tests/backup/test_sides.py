@@ -1,5 +1,6 @@
 """The sides of a fork, the decision between them, and what a restore and an expiry make of it."""
 import time
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from neo.backup.retention.clock import ClockGuard
 from neo.backup.retention.expiry import expire, state_of_backup
 from neo.backup.retention.old_full_backups import expired_copies, remove_expired
+from neo.backup.saving.restored_from import record_of
 from neo.backup.source.source import State
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import BackupError
@@ -277,11 +279,28 @@ def test_a_full_backup_that_a_clone_may_have_made_stops_only_the_expiry(folder: 
     assert expired(folder) == [1, 2]
 
 
+def test_an_earlier_decision_does_not_confirm_a_later_full_backup(folder: Directory) -> None:
+    full(folder, 1, 10)
+    full(folder, 2, 20, unconfirmed=True)
+    decide(folder, 2)
+    full(folder, 3, 30, unconfirmed=True)
+    assert 'branch 3 came from production or from a clone' in report.doubt(folder)
+    assert not expired(folder)
+
+
 def test_a_doubtful_backup_counts_only_as_a_complete_successor(folder: Directory) -> None:
     full(folder, 1, 10, unconfirmed=True)
     full(folder, 2, 20, unconfirmed=True, complete=False)
     full(folder, 3, 30, unconfirmed=True, diverged=True)
     assert not folder.unconfirmed
+
+
+def test_the_record_of_a_restore_names_one_backup(folder: Directory, tmp_path: Path) -> None:
+    """Two backups of a cluster give the same numbers to different branches."""
+    full(folder, 1, 10, began=1.0)
+    with Directory(str(tmp_path)).writing() as other:
+        full(other, 1, 10, began=2.0)
+        assert record_of(folder.branches[0], 10) != record_of(other.branches[0], 10)
 
 
 def test_a_later_fork_is_undecided_again(folder: Directory) -> None:
