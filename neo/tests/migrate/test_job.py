@@ -1,8 +1,10 @@
 """What a copy job refuses, checks and reports, whatever its source and its target."""
 import io
+from collections.abc import Iterable, Iterator
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
@@ -12,16 +14,20 @@ from ZODB.FileStorage import FileStorage
 
 from ...cli.progress import Progress
 from ...copying.console import Console
-from ...copying.endpoints import Destination, Gap
+from ...copying.endpoints import Batch, Destination, Gap
+from ...copying.errors import Differ
 from ...copying.filestorage.source import FileSource
 from ...copying.filestorage.target import FileTarget
 from ...copying.job import Job
 from ...copying.plan import Plan, Verification
+from ...copying.transfers.history import QUICK
 from ...copying.transfers.witness import Misread
 from ...history.errors import MigrationError
 from ...protocol.types import Incomplete
 from ...scripts.migration_report import print_report
 from ..daemons import Cluster
+from ..servers.mariadb import in_memory
+from .databases import with_storage
 from .endpoints import give_up
 from .jobs import Deaf, copy_to_file
 
@@ -97,14 +103,16 @@ class Operator(Deaf):
 class Run:
     """A job whose parts can be prepared before it runs, and examined afterwards."""
 
-    def __init__(self, site: Site, kind: type[FileSource] = FileSource, **wishes: Any) -> None:
+    def __init__(self, site: Site, kind: type[FileSource] = FileSource,
+                 target_kind: type[Marked] = Marked, **wishes: Any) -> None:
         self.plan, self.operator = Plan(**wishes), Operator()
         self.source: Any = kind(str(site.path), None, self.plan, self.operator.console)
         self.destination = Destination(self._open, None)
         self._copy = str(site.copy)
+        self._target_kind = target_kind
 
     def _open(self, spool: str) -> Marked:
-        self.target = Marked(self._copy, None, self.operator.console)
+        self.target = self._target_kind(self._copy, None, self.operator.console)
         return self.target
 
     def __call__(self) -> Any:
@@ -113,8 +121,10 @@ class Run:
 
 
 @pytest.fixture
-def site(tmp_path: Path) -> Site:
-    return Site(tmp_path)
+def site() -> Iterator[Site]:
+    """In memory, where an fsync costs nothing."""
+    with TemporaryDirectory(dir=in_memory()) as directory:
+        yield Site(Path(directory))
 
 
 @pytest.mark.parametrize('denials', [0, 1], ids=['at-first', 'meanwhile'])
@@ -144,8 +154,36 @@ def test_quick_checks_what_it_adds(site: Site) -> None:
 def test_quick_does_not_shorten_the_check_of(site: Site, wishes: dict[str, Any]) -> None:
     site.commit_with_damage()
     copy_to_file(site.path, site.copy, verification=Verification.NONE)
+    run = Run(site, quick=True, **wishes)
     with pytest.raises(Misread, match='serves object 0x1 '):
-        Run(site, quick=True, **wishes)()
+        run()
+    assert run.target.is_marked         # although this run has written nothing
+
+
+def test_quick_does_not_trust_an_unfinished_copy(site: Site) -> None:
+    class Unfinished(Marked):
+        def is_unfinished(self) -> bool:
+            return True
+
+    site.commit_with_damage()
+    with closing(FileStorage(str(site.path))) as storage:
+        for _ in range(QUICK):
+            with_storage(storage, lambda txn: None)
+    copy_to_file(site.path, site.copy, verification=Verification.NONE)
+    with pytest.raises(Misread, match='serves object 0x1 '):
+        Run(site, target_kind=Unfinished, quick=True)()
+
+
+def test_another_client_commits_to_a_copy_without_history(site: Site) -> None:
+    class Shared(Marked):
+        def write(self, batches: Iterable[Batch]) -> Iterator[Batch]:
+            yield from super().write(batches)
+            with_storage(self.storage, lambda txn: None)
+
+    run = Run(site, target_kind=Shared, history=False)
+    with pytest.raises(Differ, match='another client has committed'):
+        run()
+    assert run.target.is_marked
 
 
 def test_following_fails_if_the_source_does_not_come_to_rest(site: Site) -> None:
