@@ -309,6 +309,25 @@ def test_a_source_without_history_that_has_gone_back(site: Site, tmp_path: Path)
             follower.catch_up()
 
 
+def test_what_recent_objects_cannot_show_is_compared_at_the_end(
+        site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def go_back_and_stop() -> bool:
+        if migration.checked:
+            with closing(sqlite3.connect(tmp_path / 'sql' / 'main.sqlite3')) as sql, sql:
+                sql.execute('UPDATE object_state SET tid = tid - 1 WHERE zoid = 0')
+            rewrite_blob(site.db)
+        return migration.checked
+
+    monkeypatch.setattr('neo.copying.transfers.following.QUIET', 0)
+    monkeypatch.setattr('neo.copying.transfers.same_history.RECENT', 1)
+    with closing(WithoutHistory(site, tmp_path)) as source:
+        for _ in range(2):
+            rewrite_blob(site.db)
+        migration = HistoryCopy(source, site.copy, silence(), go_back_and_stop)
+        with pytest.raises(Differ, match='different history'):
+            Following(migration, print).run()
+
+
 class PackedWhileRead(FileSource):
     """The application commits and packs when `site` is set, just after the file is opened."""
 
@@ -345,6 +364,24 @@ def test_a_pack_removes_a_blob_that_is_about_to_be_copied(site: Site, copy: str)
         prepare()
     Following(migration, lambda error: pytest.fail(str(error))).run()
     assert source.site is None and site.is_copied()
+
+
+def test_a_later_round_adopts_a_pack_beyond_the_copy(site: Site,
+                                                     monkeypatch: pytest.MonkeyPatch) -> None:
+    attempts = []
+
+    def finish() -> None:
+        attempts.append(None)
+        if len(attempts) == 1:
+            raise SourcePacked('beyond the copy')
+    monkeypatch.setattr('neo.copying.transfers.following.QUIET', 0)
+    monkeypatch.setattr('neo.copying.transfers.following.PAUSE', 0)
+    rounds = iter([False] * 3)
+    migration = HistoryCopy(file_source(site.path, site.blobs), site.copy, silence())
+    migration.run()
+    migration.stop = lambda: next(rounds, True)
+    Following(migration, print, finish=finish).run()
+    assert len(attempts) == 2
 
 
 def test_a_blob_that_stays_missing_ends_the_first_copy(site: Site) -> None:

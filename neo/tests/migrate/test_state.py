@@ -21,8 +21,10 @@ from ZODB.serialize import referencesf
 from ZODB.utils import u64, z64
 
 from ...copying.errors import Differ
+from ...copying.latest import Latest
 from ...copying.marks import has_placeholders, marked, point_of
 from ...copying.plan import Verification
+from ...copying.transfers.latest_state import LatestState
 from ...copying.transfers.state import check_has_history
 from ...history.errors import Interrupted, MigrationError
 from ..servers.mariadb import in_memory
@@ -165,6 +167,40 @@ def test_the_source_commits_and_packs(database: Database, call: int, interrupts:
     with opened(database.copy) as copy:
         last = copy.lastTransaction()
         assert state(copy, last) == (before if last == first else state(database.db.storage, last))
+
+
+def test_a_deletion_after_a_pack_that_overtakes_the_copy(database: Database) -> None:
+    with database.db.transaction() as connection:
+        connection.add(page := PersistentMapping())
+    packed = time.time()
+    database.change()
+    storage = database.db.storage
+
+    def delete_and_pack() -> None:
+        databases.with_storage(
+            storage, lambda txn: storage.deleteObject(page._p_oid, page._p_serial, txn))
+        storage.pack(packed, referencesf, gc=False)
+    database.run(at(0, delete_and_pack))
+    with opened(database.copy) as copy, pytest.raises(KeyError):
+        copy.load(page._p_oid)
+
+
+def test_any_error_after_a_pack_restarts_the_copy(database: Database) -> None:
+    def pack_and_fail() -> None:
+        database.db.pack()
+        raise FileNotFoundError
+    database.run(at(3, pack_and_fail))
+    database.check()
+
+
+def test_collected_objects_are_no_damage_of_the_index(database: Database, tmp_path: Path) -> None:
+    source = file_source(database.path, database.path + '.blobs', history=False)
+    source.prepare_state(str(tmp_path))
+    objects = len(database.db.storage)
+    pack = at(0, database.db.pack)
+    with closing(source), Latest(str(tmp_path)) as latest:
+        LatestState(source, latest, lambda position, number: pack()).index(0)
+    assert len(database.db.storage) < objects
 
 
 def test_a_later_run_brings_the_copy_up_to_date(database: Database) -> None:
