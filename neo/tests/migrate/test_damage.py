@@ -120,6 +120,14 @@ def test_a_wrong_oid_in_an_old_record(site: Site, form: str, byte: int, bit: int
     assert state_of(site.copy) == site.state
 
 
+def test_a_first_revision_with_the_oid_of_an_older_object(site: Site) -> None:
+    """It points to nothing, but the next record of that object points past it."""
+    with closing(FileStorage(str(site.path), read_only=True)) as storage:
+        site.flip(storage._index[p64(4)] + 7, 0x04)
+    with pytest.raises(DamagedSource, match='does not point to the previous revision'):
+        copy_to_file(site.path, site.copy)
+
+
 def test_no_object_is_invented_without_history_or_by_a_server(site: Site) -> None:
     site.flip(site.superseded + 5)
     copy_to_file(site.path, site.copy, history=False)

@@ -1,6 +1,7 @@
 """Blobs whose records only the application's storage wrapper can read."""
 import os
 from contextlib import closing
+from itertools import count
 
 import pytest
 import ZODB
@@ -11,7 +12,8 @@ from ZODB.FileStorage import FileStorage
 from ...copying.errors import SourcePacked
 from ..commands import run_command
 from ..daemons import Cluster
-from .endpoints import file_source
+from ..transfers import carry_out
+from .endpoints import file_source, file_target, state_copy
 
 
 class Encrypting(ZlibStorage):
@@ -55,6 +57,22 @@ def test_a_record_whose_file_a_pack_has_removed_is_not_copied_without_it():
         db.pack()
     with pytest.raises(SourcePacked):
         next(transactions)
+
+
+def test_a_pack_removes_a_file_from_the_state_that_is_being_copied():
+    fill(Encrypting(file_storage('old')))
+    calls = count()
+
+    def replace_and_pack():
+        if next(calls) == 4:            # the second pass has begun
+            with closing(ZODB.DB(Encrypting(file_storage('old')))) as db:
+                with db.transaction() as connection, connection.root.file.open('w') as file:
+                    file.write(b'third')
+                db.pack()
+    source = file_source('old.fs', 'old', history=False)
+    with closing(source), closing(file_target('new.fs', 'new')) as target:
+        carry_out(state_copy(source, target, '.', replace_and_pack))
+    assert content(Encrypting(file_storage('new'))) == b'third'
 
 
 def content(storage):

@@ -10,6 +10,7 @@ import ZODB
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
+from ZODB.utils import u64
 
 from ...cli.progress import Progress
 from ...client.importing.batcher import BATCH_BYTES
@@ -20,6 +21,7 @@ from ...copying.kinds import source_at
 from ...copying.plan import Plan, Verification
 from ...copying.report import Report
 from ...copying.transfers import following
+from ...copying.zodb.revision_lookups import FileLookup
 from ...history.errors import MigrationError
 from ..buckets import use_bucket
 from .endpoints import give_up
@@ -162,6 +164,18 @@ def test_an_idle_cluster_collects_a_blob_of_its_bucket(site: Site) -> None:
 def test_a_pack_during_the_survey(site: Site) -> None:
     site.run(0)
     assert site.is_copied()
+
+
+def test_an_answer_about_a_revision_does_not_outlast_a_pack(tmp_path: Path) -> None:
+    path = str(tmp_path / 'Data.fs')
+    with closing(ZODB.DB(path)) as db:
+        first = u64(db.lastTransaction())
+        with db.transaction() as connection:
+            connection.root()['page'] = 1
+        lookup = FileLookup(path)
+        assert lookup.has(0, first)
+        db.pack()
+        assert not lookup.has(0, first)
 
 
 @pytest.mark.parametrize('kind', WITH_FILES)

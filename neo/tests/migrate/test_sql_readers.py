@@ -13,13 +13,15 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
 from ...copying.endpoints import Reader, Served
+from ...copying.errors import Differ
 from ...copying.filestorage.reader import IndexReader
+from ...copying.transfers.history_free import HistoryFreeExport
 from ...copying.transfers.witness import Misread, Witness
 from ...copying.zodb import sql_readers
 from ...copying.zodb.reader import StorageReader
 from ...copying.zodb.source import StorageSource
 from .copies import silence
-from .endpoints import uri_source
+from .endpoints import file_source, uri_source, uri_target
 from .stores import HAS_PGJSONB, Store
 
 SERVERS = ['postgresql', 'postgresql-free', 'mariadb', 'mariadb-free']
@@ -67,7 +69,10 @@ def test_few_queries(store: Store, copy: FileStorage, reader: type[StorageReader
 
 
 @pytest.mark.parametrize('kind', ['sqlite'])
-def test_what_the_iterator_omits(store: Store, copy: FileStorage) -> None:
+@pytest.mark.parametrize('page', [1000, 10 ** 30], ids=['listing', 'the query fails'])
+def test_what_the_iterator_omits(store: Store, copy: FileStorage, page: int,
+                                 monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sql_readers, 'PAGE_WITH_DATA', page)
     with closing(store.create_database()) as db:
         add_pages(db)
         tid = db.lastTransaction()
@@ -79,6 +84,21 @@ def test_what_the_iterator_omits(store: Store, copy: FileStorage) -> None:
         copy.copyTransactionsFrom(side.storage)
         with pytest.raises(Misread, match='lacks it'):
             check(side, IndexReader(copy))
+
+
+@pytest.mark.parametrize('kind', ['sqlite-free'])
+def test_an_export_without_history_lacks_an_object(store: Store, tmp_path: Path) -> None:
+    path = str(tmp_path / 'Data.fs')
+    with closing(ZODB.DB(path)) as db:
+        add_pages(db)
+    with closing(uri_target(store.uri)) as target:
+        export = HistoryFreeExport(file_source(path), target, silence())
+        export.transfer()
+        export.check()
+        with closing(sqlite3.connect(store.directory / 'sqlite' / 'main.sqlite3')) as sql, sql:
+            sql.execute('DELETE FROM object_state WHERE zoid = 1')
+        with pytest.raises(Differ, match='lacks object 0x1'):
+            export.check()
 
 
 @pytest.mark.parametrize('kind', ['sqlite', 'sqlite-free-zlib', *(
