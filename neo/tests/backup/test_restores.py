@@ -20,7 +20,7 @@ from neo.copying.backup.restore import Restore
 from neo.copying.errors import Differ
 from neo.history.errors import Interrupted
 from neo.history.pages import RecordsWithChunks
-from neo.protocol.limits import BLOB_CHUNK, MiB
+from neo.protocol.limits import BLOB_CHUNK, OID_MARGIN, MiB
 from neo.protocol.packets import Truncate
 from neo.protocol.types import CHUNKS, MAX_TID, Encoding, Incomplete
 
@@ -112,6 +112,7 @@ def test_a_restore_is_an_exact_copy(site: Site, other: Cluster) -> None:
     succeeds('--restore', site.folder, *address(other), '--compress', 'no')
     assert Encoding.ZLIB not in {record.encoding for record in stored(other)[1]}
     assert_same(site, other)
+    assert u64(other.client().new_oid()) >= OID_MARGIN      # the source may have used more
 
 
 def test_a_standby_gets_the_metadata_of_packed_transactions(site: Site, other: Cluster) -> None:
@@ -175,15 +176,22 @@ def test_the_storages_verify_the_data(site: Site, tmp_path: Path) -> None:
 
 
 def test_what_is_imported_in_between_is_noticed(site: Site, other: Cluster) -> None:
-    tid = site.commit({0: b'root'})
+    tid = site.commit({0: os.urandom(MiB)})
+    for oid in range(1, 4):
+        site.commit({oid: os.urandom(MiB)})
     site.back_up()
+    calls = count()
 
     def import_another() -> bool:
-        with closing(other.client()) as storage:
-            list(storage.import_transactions([[(tid - 1, ' ', b'', b'', b'', [])]]))
+        if not next(calls):
+            with closing(other.client()) as storage:
+                list(storage.import_transactions([[(tid - 1, ' ', b'', b'', b'', [])]]))
         return False
     with pytest.raises(Differ, match='differs from what was copied'):
         restore(site, other, import_another)
+    # Later segments were intact, but their checkpoint would cover the first one.
+    with closing(restored_cluster(other.client(), '')) as target:
+        assert not target.note_checkpoint()
 
 
 @on_both_media

@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from hashlib import sha256
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -29,6 +30,8 @@ from ..bucket_faults import away, denied, error
 from ..buckets import new_prefix, use_bucket
 from ..daemons import Cluster, wait_for
 from . import test_buckets
+from .handmade import corrupt
+from .nights import night
 from .sites import BLOB, Site, address, fails, succeeds
 from .test_buckets import Store
 from .test_contents import path_of
@@ -356,6 +359,16 @@ def test_the_latest_intact_point_is_named(single: Site, spare: Cluster, format: 
         assert follow(destination) == tids[-3]
     second.unlink()
     assert follow(Destination(site, None, '--at=%#x' % (tids[-1] + 1))) == tids[-3]
+
+
+def test_no_advice_to_remove_what_the_target_already_had(folder: Directory, tmp_path: Path) -> None:
+    night(folder, 1, {0: b'first'})
+    last = night(folder, 2, {0: b'second'})
+    restore = '--restore', folder.path, '--to-filestorage', tmp_path / 'Data.fs'
+    succeeds(*restore)
+    corrupt(folder, last)
+    said = fails(*restore)
+    assert 'The latest intact point' in said and 'First remove' not in said
 
 
 @pytest.mark.long

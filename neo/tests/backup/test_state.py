@@ -9,9 +9,11 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import UndoError
 from ZODB.utils import p64, u64
 
+from neo.backup.source.source import BackupClient
 from neo.client.packing.deletions import Change, deletion
 from neo.cluster.monitoring import health
 from neo.cluster.table.policies import PLACEHOLDERS
+from neo.history.errors import MigrationError
 from neo.protocol.types import HoldKind
 
 from ..commands import run_command
@@ -154,13 +156,25 @@ def test_a_pack_prunes_the_deletion_of_an_object_that_was_copied(site: Site) -> 
     assert sorted(site.contents()) == [0, 1, 3, 4]
 
 
-def test_a_restore_keeps_the_compression(site: Site) -> None:
+def test_a_truncation_ends_the_copy(single: Site) -> None:
+    middle = history(single)
+    calls = count()
+
+    def truncate() -> None:
+        if next(calls) == 2:
+            single.truncate(middle)
+    with pytest.raises(MigrationError, match='was truncated'):
+        copied(single, truncate)
+
+
+def test_a_restore_keeps_the_compression_and_records_its_source(site: Site) -> None:
     site.storage = site.cluster.client(compress='zlib')
-    site.commit({0: b'root' * 10_000})
+    tid = site.commit({0: b'root' * 10_000})
     site.back_up()
     site.truncate(0)
     succeeds('--restore', site.folder, *address(site.cluster), '--no-history')
     assert site.storage.history(p64(0))[0]['size'] < 1000
+    assert BackupClient('test', site.storage).read_state().restored_from.point == tid
 
 
 def test_the_garbage_of_an_unfinished_pack_stays(site: Site) -> None:
