@@ -64,6 +64,10 @@ class Cursor:
 class Reader(ABC):
     """Reads objects as an application does."""
 
+    # Its database has a header on each record that says whether it is a deletion.  Other iterators
+    # have to infer that, and may be wrong.
+    has_headers = False
+
     @abstractmethod
     def sync(self) -> None:
         """Serve all that has been committed by now."""
@@ -137,8 +141,9 @@ class Target(ABC):
         """Have later reads see all that was written."""
 
     @abstractmethod
-    def reader(self) -> Reader:
-        """Return how an application will read the copy."""
+    def reader(self, may_list_deleted: bool = False) -> Reader:
+        """Return how an application will read the copy.  If the reader `may_list_deleted` objects,
+        its list can be faster."""
 
     def verify_blobs(self, past: Past) -> None:
         """Read those blobs of its transaction that a comparison knows only by their names."""

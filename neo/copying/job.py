@@ -138,7 +138,8 @@ class Job:
         opened.enter_context(closing(reader))
         with_data = plan.verification is Verification.FULL
         is_trusted = plan.quick and not (plan.follow or with_data or target.is_unfinished())
-        witness = Witness(reader, target.reader(), (self._source.name, target.name), with_data,
+        copy_reader = target.reader(may_list_deleted=reader.has_headers)
+        witness = Witness(reader, copy_reader, (self._source.name, target.name), with_data,
                           self._console.progress, lambda: transfer.stop(),
                           since=target.last_tid() if is_trusted else 0)
         transfer.watch(witness.note)

@@ -20,6 +20,8 @@ from .client import ClusterClient
 
 class ClusterReader(StorageReader):
 
+    has_headers = True
+
     def __init__(self, client: ClusterClient) -> None:
         super().__init__(client.storage)
         self._client = client
@@ -58,9 +60,8 @@ class ClusterReader(StorageReader):
         return takewhile(lambda row: row.oid < CHUNKS, rows)
 
 
-class CopyReader(ClusterReader):
-    """A cluster as the copy.  It lists serials from its keys alone, and so with those of deletions.
-    A source that lists its objects knows from each header whether a record is a deletion."""
+class KeyReader(ClusterReader):
+    """Lists serials from the keys alone, and so with those of deletions."""
 
     def _serials(self, before: int, start: int) -> Iterator[Listed]:
         def page(partitions: tuple[int, ...], start: int) -> _Keys:

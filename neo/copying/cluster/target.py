@@ -45,8 +45,10 @@ class ClusterTarget(StorageTarget):
     def _as_source(self, console: Console) -> ClusterSource:
         return ClusterSource(self._opened, Plan(), console)
 
-    def reader(self) -> Reader:
-        return CopyReader(self.client)
+    def reader(self, may_list_deleted: bool = False) -> Reader:
+        if may_list_deleted:
+            return KeyReader(self.client)
+        return ClusterReader(self.client)
 
     def verify_blobs(self, past: Past) -> None:
         for blob in past.blobs.values():

@@ -19,6 +19,8 @@ _HEADER = Struct('>8sQ18xQ')            # of a record: its oid, its tid, the len
 class IndexReader(StorageReader):
     """An open FileStorage, whose index lists its objects."""
 
+    has_headers = True
+
     def has(self, oid: int) -> bool:
         """Return whether the index has this object, even if it is deleted."""
         return p64(oid) in self.storage._index

@@ -27,7 +27,7 @@ class FileTarget(StorageTarget):
         super().__init__(OpenStorage(path, self._file.storage), console)
         self._writer = self._file
 
-    def reader(self) -> Reader:
+    def reader(self, may_list_deleted: bool = False) -> Reader:
         return IndexReader(self.storage)
 
     def close(self) -> None:

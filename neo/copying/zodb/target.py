@@ -55,7 +55,7 @@ class StorageTarget(Target):
     def sync(self) -> None:
         self._contents.sync()
 
-    def reader(self) -> Reader:
+    def reader(self, may_list_deleted: bool = False) -> Reader:
         return reader_of(self._opened)
 
     # -- writing ----------------------------------------------------------------------------------

@@ -3,6 +3,7 @@ import os
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,14 +13,20 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
-from ...copying.endpoints import Reader, Served
+from ...copying.endpoints import Destination, Reader, Served
 from ...copying.filestorage.reader import IndexReader
+from ...copying.job import Job
+from ...copying.plan import Plan
 from ...copying.transfers.witness import Misread, Witness
 from ...copying.zodb import sql_readers
 from ...copying.zodb.reader import StorageReader
 from ...copying.zodb.source import StorageSource
+from ...copying.zodb.uris import open_for_reading
+from ...history.records import Past, Revision
+from ..daemons import Cluster
 from .copies import silence
-from .endpoints import uri_source
+from .endpoints import client_target, quiet_console, uri_source
+from .jobs import Deaf
 from .stores import HAS_PGJSONB, Store
 
 SERVERS = ['postgresql', 'postgresql-free', 'mariadb', 'mariadb-free']
@@ -115,3 +122,25 @@ def load(reader: Reader, oid: int, before: int) -> Served | None:
         if served and served.data:
             return served
     return None
+
+
+@pytest.mark.parametrize('kind', ['sqlite'])
+def test_an_object_that_was_copied_as_a_deletion(store: Store) -> None:
+    class Forgetful(StorageSource):
+        """Its iterator takes a page for deleted, as that of zodb-pgjsonb does with a blob."""
+
+        def transactions(self, start: int = 0) -> Iterator[Past]:
+            for past in super().transactions(start):
+                revisions = [Revision(it.oid) if it.oid == page else it for it in past.revisions]
+                yield past._replace(revisions=revisions)
+
+    with closing(store.create_database()) as db:
+        add_pages(db)
+        with db.transaction() as connection:
+            page = u64(connection.root.many[0]._p_oid)
+    console = replace(quiet_console(), stop=Deaf())
+    source = Forgetful(open_for_reading(store.uri), Plan(), console)
+    with closing(source), Cluster() as cluster:
+        destination = Destination(lambda spool: client_target('the copy', cluster.client()), None)
+        with pytest.raises(Misread, match='serves object %#x .* lacks it' % page):
+            Job(source, destination, console).run()

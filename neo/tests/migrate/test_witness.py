@@ -17,7 +17,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.utils import p64, u64
 
 from ...copying.cluster.client import ClusterClient
-from ...copying.cluster.reader import ClusterReader, CopyReader
+from ...copying.cluster.reader import ClusterReader, KeyReader
 from ...copying.endpoints import Reader
 from ...copying.filestorage.reader import FileReader, IndexReader
 from ...copying.oid_sets import OidSet
@@ -295,6 +295,6 @@ def test_a_cluster_lists_what_a_file_lists(tmp_path: Path) -> None:
         for with_data in False, True:
             expected = list(IndexReader(db.storage).objects(before + 1, with_data))
             assert len(expected) == 31
-            for reader in ClusterReader(side), CopyReader(side):
+            for reader in ClusterReader(side), KeyReader(side):
                 assert list(reader.objects(before + 1, with_data)) == expected
-        assert len(list(CopyReader(side).objects(before, False))) == 21
+        assert len(list(KeyReader(side).objects(before, False))) == 21
