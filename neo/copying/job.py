@@ -138,7 +138,8 @@ class Job:
         opened.enter_context(closing(reader))
         with_data = plan.verification is Verification.FULL
         is_trusted = plan.quick and not (plan.follow or with_data or target.is_unfinished())
-        witness = Witness(reader, target.reader(), (self._source.name, target.name), with_data,
+        copy_reader = target.reader(may_list_deleted=reader.has_headers)
+        witness = Witness(reader, copy_reader, (self._source.name, target.name), with_data,
                           self._console.progress, lambda: transfer.stop(),
                           since=target.last_tid() if is_trusted else 0)
         transfer.watch(witness.note)
@@ -177,7 +178,9 @@ class Job:
         if not (plan.history or transfer.last):
             return
         if self._is_incomplete:
-            target.mark(self._mark)
+            # A second mark would begin another restore, and so remove the record of this one.
+            if self._source.is_live or not target.is_unfinished():
+                target.mark(self._mark)
         else:
             target.unmark(self._mark, transfer.last)
             if plan.refresh and self._is_migration:
