@@ -14,9 +14,11 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
 from ...copying.endpoints import Destination, Reader, Served
+from ...copying.errors import Differ
 from ...copying.filestorage.reader import IndexReader
 from ...copying.job import Job
 from ...copying.plan import Plan
+from ...copying.transfers.history_free import HistoryFreeExport
 from ...copying.transfers.witness import Misread, Witness
 from ...copying.zodb import sql_readers
 from ...copying.zodb.reader import StorageReader
@@ -25,7 +27,7 @@ from ...copying.zodb.uris import open_for_reading
 from ...history.records import Past, Revision
 from ..daemons import Cluster
 from .copies import silence
-from .endpoints import client_target, quiet_console, uri_source
+from .endpoints import client_target, file_source, quiet_console, uri_source, uri_target
 from .jobs import Deaf
 from .stores import HAS_PGJSONB, Store
 
@@ -75,7 +77,10 @@ def test_few_queries(store: Store, copy: FileStorage, reader: type[StorageReader
 
 
 @pytest.mark.parametrize('kind', ['sqlite'])
-def test_what_the_iterator_omits(store: Store, copy: FileStorage) -> None:
+@pytest.mark.parametrize('page', [1000, 10 ** 30], ids=['listing', 'the query fails'])
+def test_what_the_iterator_omits(store: Store, copy: FileStorage, page: int,
+                                 monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sql_readers, 'PAGE_WITH_DATA', page)
     with closing(store.create_database()) as db:
         add_pages(db)
         tid = db.lastTransaction()
@@ -87,6 +92,21 @@ def test_what_the_iterator_omits(store: Store, copy: FileStorage) -> None:
         copy.copyTransactionsFrom(side.storage)
         with pytest.raises(Misread, match='lacks it'):
             check(side, IndexReader(copy))
+
+
+@pytest.mark.parametrize('kind', ['sqlite-free'])
+def test_an_export_without_history_lacks_an_object(store: Store, tmp_path: Path) -> None:
+    path = str(tmp_path / 'Data.fs')
+    with closing(ZODB.DB(path)) as db:
+        add_pages(db)
+    with closing(uri_target(store.uri)) as target:
+        export = HistoryFreeExport(file_source(path), target, silence())
+        export.transfer()
+        export.check()
+        with closing(sqlite3.connect(store.directory / 'sqlite' / 'main.sqlite3')) as sql, sql:
+            sql.execute('DELETE FROM object_state WHERE zoid = 1')
+        with pytest.raises(Differ, match='lacks object 0x1'):
+            export.check()
 
 
 @pytest.mark.parametrize('kind', ['sqlite', 'sqlite-free-zlib', *(
