@@ -1,4 +1,4 @@
-"""A copy that NEO 2.5 left unfinished is resumed by the same command of this release."""
+"""A copy that NEO 2.5 or 2.6 left unfinished is resumed by the same command of this release."""
 from contextlib import closing
 from pathlib import Path
 
@@ -10,7 +10,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.interfaces import IStorage
 from ZODB.utils import z64
 
-from ...protocol.versions import NEO_2_5
+from ...protocol.versions import NEO_2_5, NEO_2_6
 from ..commands import run_command
 from ..daemons import Cluster, wait_for
 from ..former import Releases
@@ -60,11 +60,12 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     'neobackup --restore {site}/backup -m {masters} -c test',
     'neobackup --restore {site}/backup -m {masters} -c test --no-history',
 ], ids=['import', 'import-no-history', 'restore', 'restore-no-history'])
-def test_it_resumes_after_an_upgrade(site: Path, command: str) -> None:
+@pytest.mark.parametrize('release', [NEO_2_5, NEO_2_6], ids=['2.5', '2.6'])
+def test_it_resumes_after_an_upgrade(site: Path, command: str, release: int) -> None:
     source = FileStorage(str(site / 'Data.fs'), blob_dir=str(site / 'blobs'), read_only=True)
     last = source.lastTransaction()
     expected = read_pages(source)
-    releases = Releases(NEO_2_5)
+    releases = Releases(release)
     with Cluster(admin=True, spawn=releases) as cluster:
         name, *arguments = [word.format(site=site, masters=cluster.masters)
                             for word in command.split()]
