@@ -142,6 +142,8 @@ class FileSource(IteratedSource):
         if self._indexed is not None or self.plan.verification is Verification.NONE:
             return
         self._reader.sync()
+        if not self._reader.has_saved_index():
+            self._check_without_index()
         parsed = ((oid, tid, None) for oid, tid in latest.by_oid())
         for served, found in paired(self._reader.objects(point + 1, False), parsed):
             oid, serial, _ = served
@@ -151,6 +153,16 @@ class FileSource(IteratedSource):
         for oid, _ in latest.by_oid():
             if not self._reader.has(oid) and not self.was_packed():
                 raise not_indexed(self.name, oid)
+
+    def _check_without_index(self) -> None:
+        try:
+            for _ in DataFile(self.name).outlines(with_wrapped=False):
+                pass
+        except DamagedSource as error:
+            raise MigrationError(
+                '%s. Only the index of its site shows which revisions are current, but %s.index is'
+                ' missing or unusable: copy that file too. If it is lost, --no-check copies the'
+                ' objects as ZODB finds them, and some may be wrong' % (error.damage, self.name))
 
     def recover(self, error: MigrationError) -> bool:
         if isinstance(error, OidTooHigh) and not self._is_indexed(error.oid):

@@ -107,6 +107,17 @@ def test_an_old_record_that_looks_like_the_latest_of_another_object(site: Site) 
     assert 'disagree about object 0x1' in said[0]
 
 
+def test_without_the_index_nothing_shows_which_record_is_current(site: Site) -> None:
+    index = site.path.with_suffix('.fs.index')
+    index.unlink()
+    copy_to_file(site.path, site.copy, history=False)
+    site.remove_copy()
+    site.disguise_root()
+    with pytest.raises(MigrationError, match='Data.fs.index is missing.*--no-check'):
+        copy_to_file(site.path, site.copy, history=False)
+    assert copy_to_file(site.path, site.copy, history=False, verification=Verification.NONE).last
+
+
 @pytest.mark.parametrize('form', ['%s', 'file://%s'])
 @pytest.mark.parametrize('byte, bit', [(5, 0x01), (7, 0x08)], ids=['invented', 'created later'])
 def test_a_wrong_oid_in_an_old_record(site: Site, form: str, byte: int, bit: int) -> None:
