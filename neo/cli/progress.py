@@ -162,7 +162,8 @@ class Progress(Line):
 
     def end(self, position: int, transactions: int) -> None:
         """Show where the step has ended, and keep that line."""
-        if self._blobs.total:           # it may have counted files that no record needs
+        is_complete = self._size is not None and position >= self._size
+        if is_complete and self._blobs.total:       # it may have counted files that no record needs
             self._blobs = self._blobs._replace(total=min(self._blobs.total, self._blob_bytes))
         self.show(self._text(position, transactions, self._clock() - self._since))
         self.keep()
