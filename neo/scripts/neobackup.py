@@ -286,8 +286,8 @@ class Command:
                 return state            # nothing expires, and `objection` says why
             if copying.is_diverged(state):
                 raise BackupError('nothing expires: this cluster does not continue the backup. It'
-                                  ' may be a clone, or have old disks. Name the cluster of the'
-                                  ' default branch, or none')
+                                  ' may be a clone, or have old disks. If it is production, a clone'
+                                  ' has written to the backup: back up production, and see --list')
             current = directory.current
             if current and current.last < state.last and not is_same_place(
                     current, hosts_of(source)):

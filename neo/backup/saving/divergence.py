@@ -47,6 +47,8 @@ class Lineage:
         if inferred and len(self._directory.sides) == 1:
             return inferred             # no record could name another one
         recorded = self._recorded_sides(max((evidence.shared for evidence, _ in found), default=0))
+        if recorded and recorded[0][0].is_rejected and self._is_where_production_was():
+            return []                   # the decision has not foreseen this restore: ask again
         if not recorded or inferred in recorded:
             return inferred
         # The record says what data the cluster has, but not that it is production: this may be a
@@ -62,6 +64,10 @@ class Lineage:
         if inferred and inferred[0].is_rejected:
             return inferred
         return []
+
+    def _is_where_production_was(self) -> bool:
+        current = self._directory.current
+        return current is not None and is_same_place(current, hosts_of(self._source))
 
     # -- what a restore has recorded --------------------------------------------------------------
     def _recorded_sides(self, shared: int) -> list[Side]:

@@ -329,6 +329,19 @@ def test_a_restore_of_a_packed_point_stays_the_default(good: str, single: Site, 
 
 
 @pytest.mark.release
+def test_production_that_is_restored_from_a_rejected_branch_asks_again(single: Site,
+                                                                       clone: Site) -> None:
+    decide_after_a_pack(clone, single)
+    restore_in_place(clone, '--branch', 1)
+    clone.commit({0: b'new work'})
+    assert would_diverge(clone)
+    clone.back_up()
+    assert 'choose one of those above' in single.refused()
+    clone.back_up('--make-default')
+    assert single.restored() == clone.contents()
+
+
+@pytest.mark.release
 @pytest.mark.parametrize('case', ['resumed', 'without history', 'restarted', 'second backup'])
 def test_the_record_of_a_restore_lasts(good: str, single: Site, clone: Site, case: str) -> None:
     second = clone.directory / 'second'
