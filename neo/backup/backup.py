@@ -57,7 +57,6 @@ class Backup:
         self._repair_at, self._marked = 0.0, set[str]()
         self._in_drill = False
         self._divergence: str | None = None     # the last warning of it
-        self._doubt = ''                # … and of an unconfirmed full backup
         self._stop_at = 0.0
         self._running_chores: Generator[None, None, None] | None = None     # of `follow`
         self.copying = Copying(directory, connect(), notify, self._should_stop, share)
@@ -264,7 +263,6 @@ class Backup:
         if warning and warning != self._warning:
             self._notify(warning)
         self._warning = warning
-        self._warn_of_doubt()
         with suppress(NEOStorageError):     # the backup is complete, even if the cluster is lost
             self._report_divergence(state)
             self._warn_of_drill()
@@ -279,18 +277,14 @@ class Backup:
         warning = divergence(self._directory)
         if not warning and self.copying.is_rejected(state):
             warning = REJECTED
+        if not warning:
+            warning = doubt(self._directory)
         if warning and warning != self._divergence and not self.copying.makes_default:
             self._notify(warning)
         if warning or warning != self._divergence:
             with suppress(NEOStorageError):
                 self.copying.source.report_divergence(self._directory.medium, bool(warning))
         self._divergence = warning
-
-    def _warn_of_doubt(self) -> None:
-        warning = doubt(self._directory)
-        if warning and warning != self._doubt:
-            self._notify(warning)
-        self._doubt = warning
 
     def _warn_of_drill(self) -> None:
         source = self.copying.source

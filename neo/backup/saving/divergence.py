@@ -57,13 +57,20 @@ class Lineage:
             head = head_of(side)
             if self._was_continued_elsewhere(head):
                 continue
-            if head.is_diverged or is_same_place(head, hosts_of(self._source)):
+            if head.is_diverged or self._has_written(head):
                 return side
             return []
         # Another cluster has the side.  A clone that stays rejected does not fork it again.
         if inferred and inferred[0].is_rejected:
             return inferred
         return []
+
+    def _has_written(self, branch: Branch) -> bool:
+        """Return whether the cluster has been on the branch's timeline, and is in its place.
+        Clones in other namespaces or virtual machines can have the same addresses."""
+        if branch.origin is None or not since(self._state.cuts, branch.origin.history):
+            return False
+        return is_same_place(branch, hosts_of(self._source))
 
     def _is_where_production_was(self) -> bool:
         current = self._directory.current

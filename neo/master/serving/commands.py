@@ -106,10 +106,10 @@ def job_problems(backups: Backups, imports: Imports, last_tid: int | None,
     if failure := backups.failed_check():
         found.append(JobProblem(BACKUP_CHECK, failure))
     if directories := backups.diverged():
-        found.append(JobProblem(DIVERGED, 'the backup in %s has diverged, so a restore may return'
-                                ' other data: %s. Decide with `neobackup --make-default`,'
-                                ' restore this cluster if it has the wrong data, and'
-                                ' back up again' % (directories, WHY_DIVERGED)))
+        found.append(JobProblem(DIVERGED, 'the backup in %s has diverged, or is unconfirmed, so a'
+                                ' restore may return other data: %s. Decide with'
+                                ' `neobackup --make-default`, restore this cluster if it has the'
+                                ' wrong data, and back up again' % (directories, WHY_DIVERGED)))
     if incomplete is Incomplete.PROMOTED:
         found.append(JobProblem(COPY, '%s: restore a backup. %s' % (
             incomplete_text(incomplete), ACCEPT)))

@@ -321,6 +321,9 @@ def test_a_restore_of_a_packed_point_stays_the_default(good: str, single: Site, 
     # The record does not count if the cluster has more than it names, or runs elsewhere.
     record = BackupClient('test', clone.storage).read_state().restored_from
     assert would_diverge(clone, restored_from=record._replace(point=record.point - 1))
+    # Nor in a clone with the same addresses, which has never been on that side's timeline.
+    cut = BackupClient('test', clone.storage).read_state().cuts[-1]
+    assert would_diverge(clone, cuts=(cut._replace(former=bytes(16)),))
     with monkeypatch.context() as elsewhere:
         elsewhere.setattr(socket, 'gethostname', lambda: 'elsewhere')
         assert would_diverge(clone)
@@ -540,13 +543,14 @@ def test_a_pruned_clone_or_moved_site_expires_nothing(single: Site, clone: Site)
     single.back_up()
     prune_past_the_backup(clone)
     night(clone, clone)
-    assert 'or from a clone' in clone.said[-1]
+    assert 'or from a clone' in clone.said[-1] and has_alert(clone)
     with single.open().reading() as folder:
         assert folder.branches[-1].files[-1].unconfirmed    # a merge keeps only this summary
     assert branches(single) == [1, 2]
     assert single.restored() == clone.contents()
     assert single.restored('--at', hex(last)) == single.contents()
     assert 'or from a clone' not in clone.back_up('--make-default')
+    assert not has_alert(clone)
     night(clone)
     assert branches(single) == [2]
 
