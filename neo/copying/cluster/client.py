@@ -9,7 +9,7 @@ from ...client.internals import Internals
 from ...client.Storage import Storage
 from ...cluster.table.facts import Facts
 from ...history.facts import ClusterFacts
-from ...protocol.types import HoldKind, Incomplete
+from ...protocol.types import HoldKind, Incomplete, Pack
 
 T = TypeVar('T')
 
@@ -55,6 +55,16 @@ class ClusterClient:
     def incomplete(self) -> Incomplete:
         _, reason = self.retry(ClusterFacts(self.storage).last_and_incomplete)
         return reason
+
+    def last_pack(self) -> tuple[int, Pack]:
+        """Return what changes when a pack or a collection begins."""
+        table = self.internals.table()
+        return table.packed, table.last_pack
+
+    def finished_pack(self) -> tuple[int, Pack] | None:
+        """Return `last_pack`, or None while that may still remove anything."""
+        pack = self.last_pack()         # first: the next one may begin at any time
+        return None if self.retry(ClusterFacts(self.storage).is_packing) else pack
 
     def hold(self, kind: HoldKind, tid: int) -> None:
         """Hold automatic packs back until the storage is closed."""

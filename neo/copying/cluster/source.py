@@ -9,7 +9,7 @@ from ...history.errors import NO_BLOB_DIR, MigrationError
 from ...history.facts import report_backup
 from ...history.records import Past, Revision
 from ...jobs.blob_upkeep.references import has_blobs
-from ...protocol.types import HoldKind
+from ...protocol.types import HoldKind, Pack
 from ..blob_sizes import BlobSizes
 from ..console import Console
 from ..endpoints import Destination, Gap, Identity, Reader
@@ -27,6 +27,7 @@ class ClusterSource(StorageSource):
         super().__init__(opened, plan, console)
         self.client = ClusterClient(opened.storage, console.unavailable)
         self.blobs.may_lack_objects = plan.lost_blobs
+        self._finished_pack: tuple[int, Pack] | None = None     # when the last pass began
 
     def identity(self) -> Identity:
         core = self.client.retry(self.client.internals.access.ready).core
@@ -60,6 +61,7 @@ class ClusterSource(StorageSource):
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
         self.client.hold(HoldKind.BACKUP, max(0, start - 1))
+        self._finished_pack = self.client.finished_pack()
         return self.client.resume(super().transactions, start)
 
     def _is_valid_pointer(self, revision: Revision) -> bool:
@@ -69,6 +71,9 @@ class ClusterSource(StorageSource):
         return bool(revision.data_tid > self.client.internals.table().packed)
 
     def _has_revision(self, oid: int, tid: int) -> bool:
+        # A copy or a restore can keep revisions that its source's pack would have removed.
+        if self._finished_pack == self.client.last_pack():
+            return True
         return not self.client.retry(self.client.internals.reads.is_packed_away, oid, tid)
 
     # -- the survey -------------------------------------------------------------------------------

@@ -48,6 +48,9 @@ class WithoutHolds(ClusterClient):
     def hold(self, kind: int, tid: int) -> None:
         pass
 
+    def finished_pack(self) -> None:
+        return None
+
 
 class Cluster:
     """As the storage of a cluster takes imports: an error that it would be worth to try again

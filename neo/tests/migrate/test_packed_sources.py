@@ -1,5 +1,6 @@
 """The source commits and packs at a chosen moment of a copy.  That must never look like damage."""
 import io
+import os
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -21,10 +22,13 @@ from ...copying.kinds import source_at
 from ...copying.plan import Plan, Verification
 from ...copying.report import Report
 from ...copying.transfers import following
+from ...copying.transfers.history import HistoryCopy
 from ...copying.zodb.revision_lookups import FileLookup
 from ...history.errors import MigrationError
 from ..buckets import use_bucket
-from .endpoints import give_up
+from ..daemons import Cluster
+from .copies import silence
+from .endpoints import client_source, client_target, file_source, give_up
 from .jobs import Deaf, file_destination
 from .stores import Store
 
@@ -187,3 +191,23 @@ def test_a_lost_file_is_still_reported(site: Site, history: bool) -> None:
     with pytest.raises(MigrationError, match='use --lost-blobs'):
         site.run(history=history)
     assert len(site.run(history=history, lost_blobs=True).lost_blobs) == 1
+
+
+def test_a_blob_that_was_lost_before_an_adopted_pack(tmp_path: Path) -> None:
+    """The cluster keeps that revision, although a pack of its own would have removed it."""
+    path, blobs = str(tmp_path / 'Data.fs'), str(tmp_path / 'blobs')
+    with closing(ZODB.DB(path, blob_dir=blobs)) as db:
+        with db.transaction() as connection:
+            connection.root.file = Blob(b'lost')
+        with db.transaction() as connection:
+            lost = connection.root.file.committed()
+            with connection.root.file.open('w') as file:
+                file.write(b'uploaded again')
+    os.remove(lost)
+    with Cluster() as cluster, closing(client_target('the copy', cluster.client())) as target:
+        copy = HistoryCopy(file_source(path, blobs, lost_blobs=True), target, silence())
+        copy.transfer()
+        copy.finish(packed=copy.last)
+        source = client_source('the cluster', cluster.client(), lost_blobs=True)
+        assert len(list(source.transactions())) == 3
+        assert len(source.lost_blobs) == 1
