@@ -7,33 +7,29 @@ import os
 from struct import Struct
 from typing import BinaryIO
 
+from BTrees.LLBTree import LLBTree
 from ZODB.FileStorage.format import DATA_HDR_LEN
-from ZODB.fsIndex import fsIndex
 
-# Of the header of a record: its oid, its tid, and the place of its transaction.
-_RECORD = Struct('>8s8s8xQ')
-_NO_POINTER = bytes(8)          # in a first revision, and in all that a pack has copied
+# Of the header of a record: its oid, and the place of the previous record of that object.  That is
+# 0 in a first revision, and in all that a pack has copied.  An LLBTree needs signed oids.
+_LINK = Struct('>q8xQ')
+_RECORD = Struct('>q8s8xQ')     # its oid, its tid, and the place of its transaction
 
 
 class RevisionChains:
-    """Must see all records of the file, in order.  Takes as much memory as the file's index."""
+    """Must see all records of the file, in order.  Takes about 35 bytes for each object."""
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
         # Without this, each pointer would cost a read at a random place of the disk.
-        self._latest = fsIndex()
+        self._latest = LLBTree()
 
     def add(self, header: bytes, place: int, transaction_place: int) -> bool:
         """Note the next record, and return whether it continues the history of its object."""
-        oid = header[:8]
-        pointer = header[16:24]
-        if pointer == _NO_POINTER:
-            self._latest[oid] = place
-            return True
-        previous = int.from_bytes(pointer)
+        oid, previous = _LINK.unpack_from(header)
         latest = self._latest.get(oid, 0)
         self._latest[oid] = place
-        if previous == latest:
+        if not previous or previous == latest:
             return True
         named = self._oid_at(previous) if previous < place else None
         if named is None:               # only the pointer is wrong, and no copy uses it
@@ -41,7 +37,7 @@ class RevisionChains:
         # If a transaction stores an object twice, both records point to the one before.
         return named == oid and latest > transaction_place
 
-    def _oid_at(self, place: int) -> bytes | None:
+    def _oid_at(self, place: int) -> int | None:
         """Return None if no record begins there."""
         descriptor = self._file.fileno()
         header = os.pread(descriptor, DATA_HDR_LEN, place)

@@ -18,7 +18,7 @@ class Census:
         self._storage = storage
         # In this order, so that a commit in between cannot make the index seem too small.
         self._last: bytes = storage.lastTransaction()
-        self._indexed: int = _length(storage)
+        self._indexed = _length(storage)
         self._oids = OidSet()
 
     def note(self, record: IStorageRecordInformation) -> None:
@@ -27,7 +27,7 @@ class Census:
 
     def check(self) -> None:
         """Raise DamagedSource.  Only a surplus of objects costs any request."""
-        if len(self._oids) <= self._indexed:
+        if self._indexed is None or len(self._oids) <= self._indexed:
             return
         absent = set()
         while oids := self._oids.take(1):
@@ -48,7 +48,13 @@ class Census:
         return True
 
 
-def _length(storage: IStorage) -> int:
-    """Ask the server: `len` returns what it has said when the client connected."""
+def _length(storage: IStorage) -> int | None:
+    """Ask the server: `len` returns what it has said when the client connected.  Return None for a
+    RelStorage, which only estimates its length, and has no records that could be misread."""
     call = getattr(storage, '_call', None)          # a wrapper may hide it
-    return call('get_info')['length'] if call else len(storage)
+    if call is None:
+        return len(storage)
+    info = call('get_info')
+    if info['name'].startswith('RelStorage'):
+        return None
+    return int(info['length'])

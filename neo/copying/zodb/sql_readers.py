@@ -1,4 +1,4 @@
-"""Reads the objects of an SQL database with a few queries for each thousand.  `loadBefore` takes up
+"""Reads the objects of an SQL database with a query for each page or batch.  `loadBefore` takes up
 to three for each object.
 
 The queries begin at the table of current objects, as an application's loads do.  The iterators
@@ -13,7 +13,7 @@ from ..endpoints import DAMAGED, Listed, Served
 from .reader import StorageReader
 
 PAGE = 10_000                   # objects in one query without their data
-PAGE_WITH_DATA = 1000
+PAGE_WITH_DATA = 200
 LARGEST = 1 << 16               # bytes; larger objects are loaded one by one, to bound the memory
 
 
