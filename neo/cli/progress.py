@@ -134,8 +134,7 @@ class Amount(NamedTuple):
 
 
 class Progress(Line):
-    """Shows how far a copy is, in bytes or in transactions, with its speed and the time left.  A
-    percentage and the time left need all totals, that of the blobs included."""
+    """Shows how far a copy is, in bytes or in transactions, with its speed and the time left."""
     first_status_after = 0.0
     _blob_bytes = 0
 
@@ -171,18 +170,19 @@ class Progress(Line):
     def _text(self, position: int, transactions: int, elapsed: float) -> str:
         records = Amount(self._from, position, self._size)
         blobs = Amount(self._blobs.done, self._blob_bytes, self._blobs.total)
+        # Without their total, the blobs are assumed to be spread evenly.
+        amounts = [records] if blobs.share() is None else [records, blobs]
         if self._in_bytes:
             both = records.plus(blobs)
-            amounts = [both]
+            if both.share() is not None:
+                amounts = [both]
             parts = [both.in_megabytes(), '%.1f MB/s' % (both.speed(elapsed) / MB),
                      '%d transactions' % transactions]
-        elif blobs.done or blobs.total != 0:
-            amounts = [records, blobs]
+        elif blobs.done or blobs.total:
             parts = [records.in_transactions(), blobs.in_megabytes() + ' of blobs']
-            if blobs.share() is None:   # otherwise the time left needs the room
+            if records.share() is None:     # otherwise the time left needs the room
                 parts.append('%.1f MB/s' % (blobs.speed(elapsed) / MB))
         else:
-            amounts = [records]
             parts = [records.in_transactions(), '%.0f/s' % records.speed(elapsed)]
         shares = [share for amount in amounts if (share := amount.share()) is not None]
         if len(shares) < len(amounts):

@@ -67,11 +67,11 @@ def test_progress_on_a_terminal():
 
 @pytest.mark.parametrize('in_bytes, blobs, expected', [
     (True, Blobs(0, 200 * MB), ' 50.0%  100.0 of 200.0 MB  10.0 MB/s  97 transactions  9 s left'),
-    (True, Blobs(0, None), '100.0 MB  10.0 MB/s  97 transactions  in 10 s'),
-    (True, Blobs(0, 99 * MB), '100.0 MB  10.0 MB/s  97 transactions  in 10 s'),
+    (True, Blobs(0, None), ' 97.0%  100.0 MB  10.0 MB/s  97 transactions  0 s left'),
+    (True, Blobs(0, 99 * MB), ' 97.0%  100.0 MB  10.0 MB/s  97 transactions  0 s left'),
     (False, Blobs(0, 200 * MB),
      ' 50.0%  97 of 100 transactions  100.0 of 200.0 MB of blobs  10 s left'),
-    (False, Blobs(0, None), '97 of 100 transactions  100.0 MB of blobs  10.0 MB/s  in 10 s'),
+    (False, Blobs(0, None), ' 97.0%  97 of 100 transactions  100.0 MB of blobs  0 s left'),
 ])
 def test_blobs_count(in_bytes, blobs, expected):
     stream, clock = io.StringIO(), Clock()
