@@ -58,7 +58,8 @@ class ClusterClient:
 
     def last_pack(self) -> tuple[int, Pack]:
         """Return what changes when a pack or a collection begins."""
-        table = self.internals.table()
+        self.retry(self.internals.sync)     # a collection does not wait until clients know of it
+        table = self.retry(self.internals.table)
         return table.packed, table.last_pack
 
     def finished_pack(self) -> tuple[int, Pack] | None:

@@ -1,9 +1,13 @@
 """The source commits and packs at a chosen moment of a copy.  That must never look like damage."""
 import io
 import os
+import select
+import socket
+import time
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
+from threading import Event, Thread
 from typing import Any
 
 import pytest
@@ -11,11 +15,14 @@ import ZODB
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
+from ZODB.serialize import referencesf
 from ZODB.utils import u64
 
 from ...cli.progress import Progress
 from ...client.importing.batcher import BATCH_BYTES
 from ...copying.console import Console
+from ...client.Storage import Storage
+from ...copying.errors import SourcePacked
 from ...copying.filestorage.source import FileSource
 from ...copying.job import Job
 from ...copying.kinds import source_at
@@ -211,3 +218,45 @@ def test_a_blob_that_was_lost_before_an_adopted_pack(tmp_path: Path) -> None:
         source = client_source('the cluster', cluster.client(), lost_blobs=True)
         assert len(list(source.transactions())) == 3
         assert len(source.lost_blobs) == 1
+
+
+def relay(listener: socket.socket, master: str, is_late: Event) -> None:
+    """While it `is_late`, the primary's packets wait for the next one of the client."""
+    host, port = master.rsplit(':', 1)
+    with listener.accept()[0] as client, socket.create_connection((host, int(port))) as primary:
+        with suppress(OSError):
+            while True:
+                ready = select.select([client, primary], [], [])[0]
+                if client in ready or is_late.is_set():
+                    source, destination = client, primary
+                else:
+                    source, destination = primary, client
+                if not (data := source.recv(1 << 16)):
+                    return
+                is_late.clear()
+                destination.sendall(data)
+
+
+@pytest.mark.release
+def test_a_collection_that_the_client_hears_of_late(tmp_path: Path) -> None:
+    """Unlike a pack up to a later tid, a collection does not wait for the clients."""
+    is_late = Event()
+    with (Cluster(mysql=()) as cluster, closing(ZODB.DB(cluster.client())) as db,
+          socket.create_server(('127.0.0.1', 0)) as listener):
+        for name in 'kept', 'garbage':
+            with db.transaction() as connection:
+                connection.root()[name] = Blob(name.encode())
+        with db.transaction() as connection:
+            del connection.root()['garbage']
+        packed = time.time()
+        db.storage.pack(packed, referencesf, gc=False)
+        Thread(target=relay, args=(listener, cluster.masters, is_late), daemon=True).start()
+        storage = Storage('%s:%d' % listener.getsockname(), 'test', read_only=True, cache_size=0,
+                          blob_dir=str(tmp_path / 'blobs'))
+        with closing(client_source('the cluster', storage, lost_blobs=True)) as source:
+            transactions = source.transactions()
+            next(transactions)
+            is_late.set()
+            db.storage.pack(packed, referencesf)
+            with pytest.raises(SourcePacked):
+                list(transactions)
