@@ -60,8 +60,9 @@ class Lineage:
             if head.is_diverged or self._has_written(head):
                 return side
             return []
-        # Another cluster has the side.  A clone that stays rejected does not fork it again.
-        if inferred and inferred[0].is_rejected:
+        # Another cluster has the side.  A clone that stays rejected does not fork it again.  But in
+        # production's place, this may be production on old disks.
+        if inferred and inferred[0].is_rejected and not self._is_where_production_was():
             return inferred
         return []
 

@@ -345,6 +345,32 @@ def test_production_that_is_restored_from_a_rejected_branch_asks_again(single: S
 
 
 @pytest.mark.release
+def test_production_that_is_restored_on_old_disks_asks_again(good: str, single: Site,
+                                                             clone: Site) -> None:
+    decide_after_a_pack(clone, single)
+    clone.storage.close()
+    clone.cluster.stop()
+    snapshot = clone.directory / 'snapshot'
+    shutil.copytree(clone.cluster.directory, snapshot)
+    clone.cluster.start()
+    clone.storage = clone.cluster.client(cache_size=0)
+    clone.commit({0: b'damaged 2'})
+    clone.back_up()
+
+    clone.storage.close()
+    clone.cluster.stop()
+    shutil.rmtree(clone.cluster.directory)
+    shutil.copytree(snapshot, clone.cluster.directory)
+    clone.cluster.start()
+    clone.storage = clone.cluster.client(cache_size=0)
+    wait_for(lambda: not ClusterFacts(clone.storage).is_packing(), 'the pack is over')
+    restore_in_place(clone, '--at', good)
+    clone.commit({0: b'new work'})
+    clone.back_up()
+    assert is_undecided(single)
+
+
+@pytest.mark.release
 @pytest.mark.parametrize('case', ['resumed', 'without history', 'restarted', 'second backup'])
 def test_the_record_of_a_restore_lasts(good: str, single: Site, clone: Site, case: str) -> None:
     second = clone.directory / 'second'
