@@ -4,40 +4,44 @@ No checksum covers an oid.  But each record points to the previous record of its
 ZODB's iterators ignore.  So a wrong oid breaks a chain, unless its record is the object's only one.
 """
 import os
+from collections import defaultdict
 from struct import Struct
 from typing import BinaryIO
 
-from BTrees.LLBTree import LLBTree
+from BTrees.fsBTree import fsBucket
 from ZODB.FileStorage.format import DATA_HDR_LEN
 
-# Of the header of a record: its oid, and the place of the previous record of that object.  That is
-# 0 in a first revision, and in all that a pack has copied.  An LLBTree needs signed oids.
-_LINK = Struct('>q8xQ')
-_RECORD = Struct('>q8s8xQ')     # its oid, its tid, and the place of its transaction
+# Of the header of a record: the two parts of its oid, and the place of the previous record of that
+# object.  That is 0 in a first revision, and in all that a pack has copied.
+_LINK = Struct('>6s2s8xQ')
+_RECORD = Struct('>8s8s8xQ')    # its oid, its tid, and the place of its transaction
+_PLACE = 6                      # bytes
 
 
 class RevisionChains:
-    """Must see all records of the file, in order.  Takes about 35 bytes for each object."""
+    """Must see all records of the file, in order.  Takes as much memory as the file's index."""
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
         # Without this, each pointer would cost a read at a random place of the disk.
-        self._latest = LLBTree()
+        # It is laid out as ZODB's fsIndex, whose methods would double the time.
+        self._latest = defaultdict[bytes, fsBucket](fsBucket)
 
     def add(self, header: bytes, place: int, transaction_place: int) -> bool:
         """Note the next record, and return whether it continues the history of its object."""
-        oid, previous = _LINK.unpack_from(header)
-        latest = self._latest.get(oid, 0)
-        self._latest[oid] = place
+        prefix, suffix, previous = _LINK.unpack_from(header)
+        places = self._latest[prefix]
+        latest = int.from_bytes(places.get(suffix, b''))
+        places[suffix] = place.to_bytes(_PLACE)
         if not previous or previous == latest:
             return True
         named = self._oid_at(previous) if previous < place else None
         if named is None:               # only the pointer is wrong, and no copy uses it
             return True
         # If a transaction stores an object twice, both records point to the one before.
-        return named == oid and latest > transaction_place
+        return named == prefix + suffix and latest > transaction_place
 
-    def _oid_at(self, place: int) -> int | None:
+    def _oid_at(self, place: int) -> bytes | None:
         """Return None if no record begins there."""
         descriptor = self._file.fileno()
         header = os.pread(descriptor, DATA_HDR_LEN, place)
