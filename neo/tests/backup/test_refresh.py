@@ -265,8 +265,12 @@ def test_the_prefix_of_production_is_only_read(staging: Staging, tmp_path: Path)
 def test_only_a_resumed_refresh_starts_over() -> None:
     said: list[str] = []
     console = Console('test', Progress(io.StringIO()), bool, said.append, print, print, print)
-    assert not Refresh(console).starts_over(Differ())
+    refresh = Refresh(console)
+    assert not refresh.starts_over(Differ())
+    refresh._has_resumed = True
+    assert not refresh.starts_over(MigrationError('the source is away'))
     assert not said
+    assert refresh.starts_over(Differ())
 
 
 def test_the_database_of_a_storage_is_no_destination(single: Site, tmp_path: Path) -> None:
