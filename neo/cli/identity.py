@@ -51,11 +51,15 @@ def outline(addresses: Iterable[Address], size: int | None, last_tid: int, now: 
     return '; '.join(facts)
 
 
+def applications_of(description: DescribeCluster.Answer) -> list[str]:
+    return [node.name for node in description.nodes if node.kind == NodeKind.CLIENT
+            and parse_client_label(node.database)[0] in (None, ClientKind.APPLICATION)]
+
+
 def portrait(description: DescribeCluster.Answer) -> str:
     """Return the same from an admin node's description, with the connected applications."""
     addresses = [node.address for node in description.nodes if node.address]
-    names = [node.name for node in description.nodes if node.kind == NodeKind.CLIENT
-             and parse_client_label(node.database)[0] in (None, ClientKind.APPLICATION)]
+    names = applications_of(description)
     copies = description.table.replicas + 1 if description.table else 1
     return '%s\n%s connected%s' % (
         outline(addresses, description.used // copies, description.last_tid, description.clock),

@@ -9,6 +9,7 @@ from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
 from ..protocol.types import ClientKind, ClusterState, ErrorCode, NodeKind
 from . import site_watchers
+from .serving.history.in_place_note import KEPT_OUT, UNFINISHED
 from .serving.reachability.writers import kind_by_name
 
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING
@@ -137,6 +138,8 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     _check_release(master, peer, packet)    # it may have come before the table was known
     if master.serving.staging.is_unfinished() and _is_application(packet):
         raise Refused(ErrorCode.NOT_READY, 'the refresh of this staging copy has not finished')
+    if master.serving.in_place.is_unfinished() and _kind_of(packet) in KEPT_OUT:
+        raise Refused(ErrorCode.NOT_READY, UNFINISHED)
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
         raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'
@@ -150,8 +153,12 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
 
 
 def _is_application(packet: Identify) -> bool:
+    return _kind_of(packet) == ClientKind.APPLICATION
+
+
+def _kind_of(packet: Identify) -> ClientKind:
     kind, _ = parse_client_label(packet.database)
-    return (kind or kind_by_name(packet.name, packet.cluster)) == ClientKind.APPLICATION
+    return kind or kind_by_name(packet.name, packet.cluster)
 
 
 def _join(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:

@@ -62,7 +62,7 @@ from .serving.commit import handlers as commit_handlers
 from .serving.copies import handlers as copies_handlers
 from .serving.history import handlers as history_handlers
 from .serving.history import retirement
-from .serving.history import staging, truncation
+from .serving.history import in_place, staging, truncation
 from .serving.parts import MasterWithServing, Serving
 from .serving.reachability import handlers as reachability_handlers
 from .serving.reachability.delay_probes import DelayProbes
@@ -542,4 +542,4 @@ class Master(MasterWithServing):
         blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
         retirement, resume, refused_nodes, locked_storages,
         reachability_handlers, reports, settings_handlers, facts, finalize, placeholders,
-        sites_handlers, seeding, staging)
+        sites_handlers, seeding, staging, in_place)

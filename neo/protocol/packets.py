@@ -22,12 +22,12 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     MasterId, MasterList, Member, Metadata, Name, NodeId, NodeInfo, NodeKindType,
                     NodeProtocol, Note, ObjectSerial, Oid, Origin, Pack, Packing, Part,
                     PinnedStandby, Policies, PolicyStatus, Problems, ProtectionType, Record,
-                    RecordPosition, RestoredFrom, Revision, RowCopy, RowDigest, RowTid, Rows,
-                    SentAlert, Session, Site, SiteReport, SiteStatus, SlowOperation, Span, Spent,
-                    Staging, StorageActivity, StorageId, StoredMetadata, StoredRecord, Subtotal,
-                    Swept, Table, TableKey, Term, Text, Ticket, Tid, Time, TombstoneSegment, Trail,
-                    Trust, Ttid, Undone, Unfinished, Unreached, Upstream, Uuid, Version, Vitals,
-                    VoterId)
+                    RecordPosition, RestorePlan, RestoredFrom, Revision, Room, RowCopy, RowDigest,
+                    RowTid, Rows, SentAlert, Session, Site, SiteReport, SiteStatus, SlowOperation,
+                    Span, Spent, Staging, StorageActivity, StorageId, StoredMetadata, StoredRecord,
+                    Subtotal, Swept, Table, TableKey, Term, Text, Ticket, Tid, Time,
+                    TombstoneSegment, Trail, Trust, Ttid, Undone, Unfinished, Unreached, Upstream,
+                    Uuid, Version, Vitals, VoterId)
 from .versions import NEO_2_5, NEO_2_6, NEO_2_7
 
 
@@ -2181,6 +2181,32 @@ class RecordRestore:
     """Record the source of the unfinished restore, until the timeline ends or another restore
     begins.  Durable before the answer."""
     source: RestoredFrom
+
+    class Answer:
+        pass
+
+
+@request(code=328, route='client -> master', since=NEO_2_7, writes=True)
+class PlanRestore:
+    """Return the plan of an in-place restore on this timeline, after replacing it by any `plan`.
+    That is durable before the answer, and refused while such a restore `is_unfinished`."""
+    plan: Optional(RestorePlan)
+
+    class Answer:
+        plan: Optional(RestorePlan)
+        is_unfinished: Bool
+        rooms: List(Room, MAX_NODES)
+
+
+@request(code=329, route='client -> master', since=NEO_2_7, writes=True)
+class BeginRestore:
+    """If `history` and `last_tid` are the current ones, truncate to the transaction `kept`, which
+    closes the connection.  Otherwise do nothing.  If `kept` is 0, applications and backups cannot
+    connect until a restore has finished."""
+    plan: RestorePlan
+    history: Uuid
+    last_tid: Tid
+    kept: Tid
 
     class Answer:
         pass

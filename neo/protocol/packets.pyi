@@ -8,11 +8,11 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, Bu
                     Filling, Found, HolderInfo, Imported, JobProblem, Lag, LastRevision, Loaded,
                     MasterList, Member, Metadata, NodeInfo, NodeProtocol, Note, ObjectSerial,
                     Origin, Pack, Packing, PinnedStandby, Policies, PolicyStatus, Problem, Record,
-                    RecordPosition, RestoredFrom, Revision, RowCopy, RowDigest, RowTid, SentAlert,
-                    Site, SiteReport, SiteStatus, SlowOperation, Span, Spent, Staging,
-                    StorageActivity, StoredMetadata, StoredRecord, Subtotal, Swept, Table, TableKey,
-                    Ticket, TombstoneSegment, Trust, Undone, Unfinished, Unreached, Upstream,
-                    Vitals)
+                    RecordPosition, RestorePlan, RestoredFrom, Revision, Room, RowCopy, RowDigest,
+                    RowTid, SentAlert, Site, SiteReport, SiteStatus, SlowOperation, Span, Spent,
+                    Staging, StorageActivity, StoredMetadata, StoredRecord, Subtotal, Swept, Table,
+                    TableKey, Ticket, TombstoneSegment, Trust, Undone, Unfinished, Unreached,
+                    Upstream, Vitals)
 
 @dataclass_transform()
 class _Packet:
@@ -1253,6 +1253,20 @@ class NoteRestore(_Packet):
 
 class RecordRestore(_Packet):
     source: RestoredFrom
+    class Answer(_Packet): ...
+
+class PlanRestore(_Packet):
+    plan: RestorePlan | None
+    class Answer(_Packet):
+        plan: RestorePlan | None
+        is_unfinished: bool
+        rooms: tuple[Room, ...]
+
+class BeginRestore(_Packet):
+    plan: RestorePlan
+    history: bytes
+    last_tid: int
+    kept: int
     class Answer(_Packet): ...
 
 class BeginRefresh(_Packet):

@@ -418,6 +418,13 @@ last refresh began.""", source=Label, time=Time, is_unfinished=Bool)
 RestoredFrom = Struct('RestoredFrom', """The source of a restore: a `point` in time of a `branch` in
 a backup of the cluster `cluster_id`.  The branch `began` so many microseconds after 1970.""",
                       cluster_id=Uuid, branch=Count, began=Count, point=Tid)
+BackupPoint = Struct('BackupPoint', """The point in time `tid` of a `branch` in the backup at
+`location`.""", location=Label, branch=Count, tid=Tid)
+RestorePlan = Struct('RestorePlan', """An in-place restore goes to `point`, and a restore of `undo`
+reverses it.  The backups that it makes have no tid above `newest`.""",
+                     point=BackupPoint, undo=Optional(BackupPoint), newest=Tid)
+Room = Struct('Room', """A `storage` could hold its part of a database of `size` bytes, in place of
+its present data.  None: unknown.""", storage=StorageId, size=Optional(Count))
 SentAlert = Struct('SentAlert', """The last alert that was delivered to a `destination` about a
 problem, which `subject` and `kind` identify.  It `is_open` unless that alert reported its end.
 `time` is in seconds since 1970, and `times` counts how often the problem was reported.  Damage

@@ -556,6 +556,20 @@ class RestoredFrom(NamedTuple):
     began: int
     point: int
 
+class BackupPoint(NamedTuple):
+    location: str
+    branch: int
+    tid: int
+
+class RestorePlan(NamedTuple):
+    point: BackupPoint
+    undo: BackupPoint | None
+    newest: int
+
+class Room(NamedTuple):
+    storage: str
+    size: int | None
+
 class SentAlert(NamedTuple):
     destination: int
     subject: str

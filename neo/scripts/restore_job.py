@@ -59,10 +59,7 @@ class RestoreJob:
         branch, point = self.choose(directory)
         for warning in report.lost_settings(directory):
             self.notify(warning)
-        buckets = BucketSearch(referenced, self.notify, options.lost_store or ())
-        blobs = BlobSearch(directory, buckets, options.lost_blobs, options.standby)
-        source = BackupSource(directory, branch, point, not (options.at or options.branch), blobs,
-                              self.plan, self.console)
+        source = self.source_at(directory, branch, point, self.blob_search(directory, referenced))
         try:
             if options.object is None:
                 self.restore(source)
@@ -72,6 +69,16 @@ class RestoreJob:
             raise BackupError('the restore is incomplete: %s. %s' % (
                 error, self.latest_intact(directory, branch, source.reached)))
         return 0
+
+    def blob_search(self, directory: Directory, referenced: ReferencedBlobs) -> BlobSearch:
+        options = self.options
+        buckets = BucketSearch(referenced, self.notify, options.lost_store or ())
+        return BlobSearch(directory, buckets, options.lost_blobs, options.standby)
+
+    def source_at(self, directory: Directory, branch: Branch, point: int,
+                  blobs: BlobSearch) -> BackupSource:
+        is_default = not (self.options.at or self.options.branch)
+        return BackupSource(directory, branch, point, is_default, blobs, self.plan, self.console)
 
     def choose(self, directory: Directory) -> tuple[Branch, int]:
         options = self.options

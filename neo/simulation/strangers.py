@@ -21,15 +21,15 @@ from ..protocol.checksum import checksum
 from ..protocol.declare import BY_CODE
 from ..protocol.errors import ProtocolError
 from ..protocol.packets import (Abort, AddStorages, AdoptFacts, AdoptPolicies, BeginRefresh,
-                                ChangeMasters, Check, Conflict, Drill, DropStorage, Error, Finalize,
-                                Finish, ForceStart, ForgetBucket, GaveWay, GiveWay, Identify,
-                                KillNode, Lock, MarkPlaceholders, MasterListKnown, MastersKnown,
-                                MayBeAhead, OrderPack, Ping, RelaySite, ReportTakeover, Reserve,
-                                ResumePolicies, Retire, RetireHolder, SetBlobStore, SetClusterState,
-                                SetDeletion, SetPackGc, SetPackMetadata, SetPolicy, SetPrimary,
-                                SetReplicas, Store, TableChanged, TableTaken, TakeOids, TakeTtids,
-                                TakeTurn, Truncate, Tweak, Unlock, UnmarkStaging, Vote,
-                                WhatBecameOf)
+                                BeginRestore, ChangeMasters, Check, Conflict, Drill, DropStorage,
+                                Error, Finalize, Finish, ForceStart, ForgetBucket, GaveWay, GiveWay,
+                                Identify, KillNode, Lock, MarkPlaceholders, MasterListKnown,
+                                MastersKnown, MayBeAhead, OrderPack, Ping, RelaySite,
+                                ReportTakeover, Reserve, ResumePolicies, Retire, RetireHolder,
+                                SetBlobStore, SetClusterState, SetDeletion, SetPackGc,
+                                SetPackMetadata, SetPolicy, SetPrimary, SetReplicas, Store,
+                                TableChanged, TableTaken, TakeOids, TakeTtids, TakeTurn, Truncate,
+                                Tweak, Unlock, UnmarkStaging, Vote, WhatBecameOf)
 from ..protocol.types import (CHUNKS, MAX_OID, MAX_TID, MOST_OIDS_AHEAD, Ballot, ClusterState,
                               Encoding, Metadata, NodeKind, Record)
 from ..protocol.versions import OLDEST, VERSIONS, preamble
@@ -501,7 +501,7 @@ class Liar:
             return None
         elif kind in (AdoptPolicies, MarkPlaceholders, RelaySite, ReportTakeover):
             return None
-        elif kind in (BeginRefresh, TakeTurn, UnmarkStaging):
+        elif kind in (BeginRefresh, BeginRestore, TakeTurn, UnmarkStaging):
             return None
         elif kind is SetDeletion:
             packet.grace = None

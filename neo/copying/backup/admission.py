@@ -24,7 +24,8 @@ def admitting(cluster: RestoredCluster, directory: Directory, branch: Branch,
         if state.cluster_id == file.cluster_id and not plan.refresh:
             if state.history == file.history:
                 raise _own_data(cluster.name, branch, plan)
-            _exclude_backups(directory, locks)
+            if not cluster.keeps_backups_out():
+                _exclude_backups(directory, locks)
         yield
 
 

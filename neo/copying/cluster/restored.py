@@ -7,11 +7,11 @@ from ZODB.POSException import POSKeyError
 
 from ...backup.source.source import BackupClient, State
 from ...backup.store.entries import transactions
-from ...client.exception import NoBlobFile
+from ...client.exception import NoBlobFile, RequestRefused
 from ...cluster.table.facts import Facts, beyond
 from ...cluster.table.policies import for_restore
 from ...history.records import Past
-from ...protocol.packets import NoteRestore
+from ...protocol.packets import NoteRestore, PlanRestore
 from ...protocol.types import HoldKind, Policies
 from ..console import Console
 from ..zodb.uris import OpenStorage
@@ -60,6 +60,13 @@ class RestoredCluster(ClusterTarget):
     def note_checkpoint(self, numbers: tuple[int, ...] = ()) -> tuple[int, ...]:
         """Return the checkpoint that the primary keeps, after replacing it by any `numbers`."""
         return tuple(self.client.ask(NoteRestore(numbers)).numbers)
+
+    def keeps_backups_out(self) -> bool:
+        """Return whether the primary refuses backups until this restore has finished."""
+        try:
+            return bool(self.client.ask(PlanRestore(None)).is_unfinished)
+        except RequestRefused:          # an older primary, or a read-only certificate
+            return False
 
     def prepare_import(self) -> None:
         """Hold packs back, and drop the oids that were taken before the settings were adopted."""

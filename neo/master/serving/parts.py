@@ -33,6 +33,7 @@ from .history.collecting import Collecting
 from .history.completeness import Completeness
 from .history.hold_limits import LimitedHolds
 from .history.holds import Holds
+from .history.in_place_note import InPlaceNote
 from .history.lagging_copies import LaggingCopies
 from .history.packing import PACK, Packing
 from .history.pruning import PRUNE, Pruning
@@ -139,6 +140,7 @@ class Serving:
         self.retiring = Retiring(node, members, tables, storages, self.dropped, self.kept_cells,
                                  self.last_copies, self.commands)
         self.staging = StagingMark(tables, master.notes)
+        self.in_place = InPlaceNote(tables, master.notes)
         self.restore_record = RestoreRecord(tables, master.notes)
         self.truncation = Truncation(node, tables, transactions, self.packing, master.truncations,
                                      master.notes)

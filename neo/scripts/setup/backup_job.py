@@ -3,8 +3,9 @@
     python -m neo.scripts.setup.backup_job URL -f FILE [OPTION…]    with any options of neobackup
     python -m neo.scripts.setup.backup_job URL -f FILE --probe      for `deploy` and `install`
     python -m neo.scripts.setup.backup_job URL -f FILE --restore    for `neoctl restore`
+    python -m neo.scripts.setup.backup_job URL -f FILE --in-place   … --in-place; also a directory
 
-The key is beside FILE.
+The key of a bucket is beside FILE.
 """
 import sys
 from argparse import ArgumentParser, Namespace
@@ -22,9 +23,7 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import ClusterUnavailable, NEOStorageError
 from ...cluster.formatting import printable
 from ...cluster.ids import tid_text
-from ...cluster.monitoring.summary import Nothing
-from ...cluster.table.blob_settings import bucket_of, location_of, url_of
-from ...commands.base.admins import Admins, admin_addresses, admin_protection
+from ...cluster.table.blob_settings import bucket_of
 from ...configuration import options as node_options
 from ...configuration.conf_syntax import UsageError
 from ...copying.backup.choice import Undecided, choose_point
@@ -33,20 +32,21 @@ from ...history.errors import MigrationError, reason
 from ...jobs.bucket_deletion import ownership
 from ...protocol.packets import DescribeHolds
 from ...protocol.types import NO_POLICIES, BlobSettings
-from ...runtime.ask import NoAnswer
 from ...runtime.security.protection import ProtectionError
 from ...runtime.system.output import declare_result, program
 from ...setup.backups import generations
-from ...setup.backups.generations import Generation, Generations
-from ...setup.backups.recovery import Recovery, check_is_latest
+from ...setup.backups.generations import Generations
+from ...setup.backups.recovery import Recovery, to_restore
 from ...setup.bundles.backup_secrets import KEY
-from ...setup.install.bucket_backup import NEEDS_OPERATOR, RESULT, restore_advice
+from ...setup.install.bucket_backup import restore_advice
+from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
 from .. import neobackup, neoctl
 from ..backup_forks import question
 from ..backup_options import with_options
 from ..neomigrate import INTERRUPTED
-
-NO_CLUSTER = UsageError, NoAnswer, Nothing
+from . import blob_prefix
+from .in_place.steps import InPlaceRestore
+from .own_cluster import NO_CLUSTER, ask, run_neoctl
 
 
 class NeedsOperator(Exception):
@@ -67,9 +67,6 @@ class Job:
 
     def _recovery(self) -> Recovery:
         return Recovery(neoctl.parser().parse_args(['-f', self._options.file]), self._generations)
-
-    def _neoctl(self, *arguments: str) -> None:
-        neoctl.run(neoctl.parser().parse_args(['-f', self._options.file, *arguments]))
 
     def _check_key(self) -> None:
         """Another site that names this prefix must not make the latest backup in it."""
@@ -102,9 +99,7 @@ class Job:
     def _report_failed_check(self) -> None:
         """Raise the alert that the next good check ends.  The cluster knows its generation, unless
         it has never been backed up there."""
-        ctl = neoctl.parser().parse_args(['-f', self._options.file])
-        ask = Admins(admin_addresses(ctl), None, admin_protection(ctl))
-        for holder in ask(DescribeHolds()).holders:
+        for holder in ask(self._options.file, DescribeHolds()).holders:
             if holder.name.rpartition('/')[0] == self._options.url:
                 _, options = neobackup.parse([holder.name, *self._common, '--check'])
                 with closing(BucketMedium(options.bucket)) as medium:
@@ -130,7 +125,7 @@ class Job:
         for generation in self._generations.written if options.dry_run else ():
             print(generation.url + ':')
             neobackup.main(['--list', generation.url, *self._common])
-        source = self._source()
+        source = to_restore(self._generations, options.source, self._key)
         command = ['--restore', source.url, *self._common, *self._arguments]
         _, wanted = neobackup.parse(command)
         with source.reading(self._key) as directory:
@@ -156,9 +151,9 @@ class Job:
                 print(printable(line))
             raise NeedsOperator('. '.join(risks))
         if recovery.must_be_emptied:
-            self._neoctl('truncate', '0x0', '--yes')
+            run_neoctl(options.file, 'truncate', '0x0', '--yes')
         if not recovery.table.policies.blobs.buckets:
-            self._take_over(blobs)
+            blob_prefix.take_over(options.file, blobs)
         if neobackup.main(command):
             raise UsageError('the restore of %s has not finished. Keep the applications stopped,'
                              ' and repeat this command instead of running neobackup: it takes --at,'
@@ -176,41 +171,6 @@ class Job:
             chosen['--from'] = self._options.source
         arguments = with_options(self._arguments, chosen)
         return 'To restore this branch, run `neoctl restore %s`' % arguments
-
-    def _source(self) -> Generation:
-        """Return the generation of --from, or else the last one whose first backup has finished."""
-        written, named = self._generations.written, self._options.source
-        for generation in reversed(written):
-            if named is not None:
-                if generation.url == named.rstrip('/'):
-                    return generation
-            elif self._was_completed(generation):
-                check_is_latest(generation, written)
-                return generation
-            else:
-                print('skipping %s: its first backup has not finished' % (generation,))
-        raise UsageError('there is no complete backup in %s' % (named or self._options.url))
-
-    def _was_completed(self, generation: Generation) -> bool:
-        """Damage must be reported, and not lead to an older backup."""
-        with generation.reading(self._key) as directory:
-            return any(branch.complete or branch.problem for branch in directory.branches)
-
-    def _take_over(self, blobs: BlobSettings) -> None:
-        """Give the new cluster the prefix in which the lost one kept its blobs."""
-        bucket = bucket_of(blobs, blobs.current)
-        if bucket is None:
-            return
-        endpoint = ['--endpoint', bucket.endpoint] if bucket.endpoint else []
-        if blobs.grace != NO_POLICIES.blobs.grace:
-            self._neoctl('set', 'blob-grace', '%ds' % blobs.grace, '--yes')
-        try:
-            self._neoctl('set', 'blob-store', url_of(bucket), *endpoint, '--take-over',
-                         '--above', str(blobs.above))
-        except NO_CLUSTER as error:
-            raise UsageError('the blobs belong in %s: %s. If that store is lost, choose another'
-                             ' with `neoctl set blob-store URL`. Then repeat this command'
-                             % (location_of(bucket), error))
 
 
 def _probe_blob_store(blobs: BlobSettings) -> None:
@@ -233,12 +193,14 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument('-f', dest='file', required=True)
     parser.add_argument('--from', dest='source')
     parser.add_argument('--accepted')
-    for flag in '--probe', '--restore', '--dry-run':
+    for flag in '--probe', '--restore', '--in-place', '--dry-run':
         parser.add_argument(flag, action='store_true')
     options, others = parser.parse_known_args(arguments)
     if options.dry_run:
         declare_result()
     try:
+        if options.in_place:
+            return InPlaceRestore(options, others).run()
         job = Job(options, others)
         if options.probe:
             return job.probe()

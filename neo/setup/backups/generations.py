@@ -37,17 +37,17 @@ class Generation(NamedTuple):
 
     @contextmanager
     def reading(self, key_file: str) -> Iterator[Directory]:
-        with closing(BucketMedium(_bucket(self.url))) as medium:
+        with closing(BucketMedium(bucket_at(self.url))) as medium:
             with Directory(medium, key_for(medium, key_file)).reading() as directory:
                 yield directory
 
     def check_key(self, key_file: str) -> None:
         """Raise BackupError if the generation has another key.  This writes nothing."""
-        with closing(BucketMedium(_bucket(self.url))) as medium:
+        with closing(BucketMedium(bucket_at(self.url))) as medium:
             Directory(medium, key_for(medium, key_file)).inspect()
 
 
-def _bucket(url: str) -> Bucket:
+def bucket_at(url: str) -> Bucket:
     return Bucket(bytes(8), *parse_url(url), '')        # the endpoint is in the profile
 
 
@@ -55,8 +55,8 @@ class Generations:
     """The generations below a URL.  `written` are those with transactions, oldest first."""
 
     def __init__(self, url: str) -> None:
-        self._url = url
-        with closing(BucketMedium(_bucket(url))) as medium:
+        self.url = url
+        with closing(BucketMedium(bucket_at(url))) as medium:
             client = medium.client
             self._all = sorted(
                 Generation(int(found[1]), found[2], client.url(name), _last_tid(client, name))
@@ -67,7 +67,7 @@ class Generations:
         """Return the generation that a cluster has, or would begin."""
         cluster = cluster_id[:4].hex()
         number = 1 + max([generation.number for generation in self._all], default=0)
-        new = Generation(number, cluster, '%s/%d-%s' % (self._url, number, cluster))
+        new = Generation(number, cluster, '%s/%d-%s' % (self.url, number, cluster))
         return next((found for found in self._all if found.cluster == cluster), new)
 
 
@@ -81,7 +81,7 @@ def _last_tid(client: BucketClient, directory: str) -> int:
 def probe(url: str) -> list[str]:
     """Make the requests of a backup, beside the generations.  Return notes on the refused ones
     that a backup can do without."""
-    with closing(BucketMedium(_bucket('%s/.probe-%s' % (url, os.urandom(8).hex())))) as medium:
+    with closing(BucketMedium(bucket_at('%s/.probe-%s' % (url, os.urandom(8).hex())))) as medium:
         refuse_any_blobs(medium)
         notes = []
         with medium.coordination.alone():       # under a lease, changes are signed differently

@@ -76,8 +76,8 @@ class Recovery:
             raise UsageError('this cluster is a standby, and gets its data from the other site')
         if self._continues_site and not self.table.restoring:
             raise UsageError("the cluster has the site's data, up to %s, and no restore is"
-                             ' unfinished. To replace that data, see "Restore a backup" in'
-                             ' docs/backups.md' % tid_text(found.last_tid))
+                             ' unfinished. To replace that data, run `neoctl restore --in-place`'
+                             % tid_text(found.last_tid))
         if self.must_be_emptied and self._is_in_use:
             raise UsageError(
                 'the new cluster has %d or more transactions, from %s to %s, which are not in this'
@@ -100,6 +100,26 @@ class Recovery:
                          ' restore removes these transactions'
                          % (tid_text(self._first), tid_text(found.last_tid)))
         return risks
+
+
+def to_restore(generations: Generations, named: str | None, key_file: str) -> Generation:
+    """Return the generation at that URL, or else the last one whose first backup has finished."""
+    for generation in reversed(generations.written):
+        if named is not None:
+            if generation.url == named.rstrip('/'):
+                return generation
+        elif _was_completed(generation, key_file):
+            check_is_latest(generation, generations.written)
+            return generation
+        else:
+            print('skipping %s: its first backup has not finished' % (generation,))
+    raise UsageError('there is no complete backup in %s' % (named or generations.url))
+
+
+def _was_completed(generation: Generation, key_file: str) -> bool:
+    """Damage must be reported, and not lead to an older backup."""
+    with generation.reading(key_file) as directory:
+        return any(branch.complete or branch.problem for branch in directory.branches)
 
 
 def check_is_latest(chosen: Generation, written: list[Generation]) -> None:

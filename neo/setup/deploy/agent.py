@@ -30,6 +30,7 @@ from ..bundles.layout import MONITOR
 from ..changes import Changes, changing_machine, os_error_text, read_json
 from ..install import bucket_backup, checks, release_switch, restarts, revocations
 from ..install.environments import Environment
+from ..install.in_place import InPlace, Question
 from ..install.machine import RECORD, Machine, Mode
 from ..install.peers import Peers
 
@@ -173,6 +174,13 @@ class Agent:
 
     def restore(self, arguments: list[str]) -> str | None:
         return bucket_backup.restore(read_json(RECORD), arguments)
+
+    def begin_in_place(self, arguments: list[str]) -> Question | None:
+        self._in_place = InPlace(arguments)
+        return self._in_place.begin()
+
+    def accept_in_place(self) -> None:
+        self._in_place.accept()
 
 
 def _serve(agent: Agent) -> None:

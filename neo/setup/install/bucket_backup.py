@@ -1,7 +1,5 @@
 """A backup in a bucket, as the installer sees it.  The installer has no S3 library, so it runs the
 machine's backup job, with the user and the settings of the nightly run."""
-import os
-import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -9,16 +7,14 @@ from typing import Any
 from ...configuration.conf_syntax import UsageError
 from ...saved_files import normalized
 from ..bundles.backup_secrets import CREDENTIALS, KEY, empty_values, is_key
-from ..bundles.config_files import BACKUP_JOB, ETC, NEO_CONF
+from ..bundles.config_files import ETC
 from ..bundles.settings import AWS
-from . import checks
+from .job_process import JobProcess
 from .services import BACKUP, service_manager
 
 COMMAND = 'backup job'          # in the machine's record: the interpreter and the URL
-NEEDS_OPERATOR = 3              # an exit status of the job
-RESULT = 'backup job: '         # begins the last line of a job that has not succeeded
-NO_BUCKET = ('%s has no backup in a bucket. To restore from a directory, see'
-             ' "Restore from a directory" in docs/backups.md')
+NO_BUCKET = ('%s has no backup in a bucket. To restore from its backup directory, run'
+             ' `neoctl restore --in-place`')
 
 
 def check_secrets(files: Mapping[str, bytes], key_path: Path = Path(ETC, KEY)) -> None:
@@ -56,30 +52,17 @@ def restore(record: dict[str, Any], arguments: list[str]) -> str | None:
         raise UsageError(NO_BUCKET % 'this machine')
     risk = _run(record, '--restore', *arguments)
     if risk is None and '--dry-run' not in arguments:
-        manager = service_manager()
-        manager.stop([BACKUP])
-        manager.start([BACKUP])
+        restart_backup()
     return risk
+
+
+def restart_backup() -> None:
+    manager = service_manager()
+    manager.stop([BACKUP])
+    manager.start([BACKUP])
 
 
 def _run(record: dict[str, Any], *arguments: str) -> str | None:
     """Print the job's output.  Return its last line if it needs the operator; raise UsageError."""
     python, url = record[COMMAND]
-    user = checks.as_user()
-    user['env'].update(AWS_CONFIG_FILE='%s/%s' % (ETC, AWS), PYTHONUTF8='1')
-    if disabled := os.environ.get('AWS_EC2_METADATA_DISABLED'):
-        user['env']['AWS_EC2_METADATA_DISABLED'] = disabled
-    last = ''
-    with subprocess.Popen(
-            [python, '-u', '-m', BACKUP_JOB, url, '-f', NEO_CONF, *arguments], cwd='/',
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            encoding='utf-8', errors='replace', **user) as job:
-        assert job.stdout is not None
-        for line in job.stdout:
-            if line.startswith(RESULT):
-                last = line.removeprefix(RESULT).rstrip()
-            else:
-                print(line, end='', flush=True)
-    if job.returncode not in (0, NEEDS_OPERATOR):
-        raise UsageError(last or 'the backup job has exited with status %d' % job.returncode)
-    return last if job.returncode else None
+    return JobProcess(python, url, arguments).follow()

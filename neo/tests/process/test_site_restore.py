@@ -19,7 +19,7 @@ from ...protocol.types import NodeKind
 from ...scripts import neoctl
 from ...scripts.setup import backup_job
 from ...setup.backups.generations import Generations
-from ...setup.install.bucket_backup import NEEDS_OPERATOR, RESULT
+from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
 from ..advice import advised
 from ..backup.sites import Contents, Site, contents, run
 from ..bucket_faults import FaultyStore, Hold, denied

@@ -58,6 +58,11 @@ def _check_users(registry: Registry, members: Members, sender: Peer) -> None:
     for entry in registry.dependents():
         raise refused('%s depends on it. If this cluster needs that no more, run `neoctl retire %s`'
                       ' there', entry.title, registry.argument(entry))
+    check_clients(members, sender)
+
+
+def check_clients(members: Members, sender: Peer) -> None:
+    """Refuse to erase the data that another client is changing or copying."""
     for client in members.clients.values():
         if client is sender or client.data.name in (WORKER, SWEEPER):
             continue

@@ -146,6 +146,7 @@ def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, reques
         return
     if not table.restoring:
         master.notes.put(CHECKPOINT)
+        master.serving.in_place.remove()            # that restore has ended, and this is another
     if not restoring:
         master.imports.end_migration()
     ordered(master, peer, 'a restore begins' if restoring else 'the restore has finished')

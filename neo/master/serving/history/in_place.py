@@ -1,0 +1,76 @@
+"""Erasing the cluster, or rolling it back, for `neoctl restore --in-place`."""
+from collections import Counter
+
+from ....cluster.formatting import printable
+from ....cluster.ids import tid_text
+from ....cluster.nodes.node import Peer, handles, refused
+from ....cluster.nodes.roles import may_send_commands
+from ....cluster.table.partition_table import PartitionTable
+from ....protocol.packets import BeginRestore, PlanRestore
+from ....protocol.types import ClusterState, NodeKind, Room
+from ...announcements import ordered
+from ...handlers import answer_when_durable
+from ...members import Members
+from ..parts import MasterWithServing
+from .staging import check_clients
+
+
+@handles(PlanRestore, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def plan_restore(master: MasterWithServing, peer: Peer, packet: PlanRestore,
+                 request_id: int) -> None:
+    note = master.serving.in_place
+    if packet.plan is not None:
+        _check_sender(master, peer)
+        if note.is_unfinished():
+            raise refused('another restore has begun meanwhile')
+        note.put(packet.plan)
+    rooms = _rooms(master.tables.newest, master.members)
+    answer = PlanRestore.Answer(note.read(), note.is_unfinished(), rooms)
+    answer_when_durable(master, peer, request_id, answer)
+
+
+@handles(BeginRestore, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def begin_restore(master: MasterWithServing, peer: Peer, packet: BeginRestore,
+                  request_id: int) -> None:
+    serving = master.serving
+    _check_sender(master, peer)
+    if (packet.history, packet.last_tid) != (master.tables.history, serving.transactions.last):
+        master.answer(peer, request_id, BeginRestore.Answer())
+        return
+    check_clients(master.members, peer)
+    serving.truncation.check(packet.kept)
+    point = packet.plan.point
+    ordered(master, peer, 'removing all transactions%s, to restore %s from %s',
+            ' after ' + tid_text(packet.kept) if packet.kept else '', tid_text(point.tid),
+            printable(point.location))
+    timeline = master.rnd.randbytes(16)
+    erases = not packet.kept
+    serving.in_place.put_next(timeline, packet.plan, erases)
+    table = master.tables.newest.suspending_deletion('a restore')
+    if erases:
+        table = table.amended(restoring=True)
+    # The term ends with this table.  The client reconnects, and repeats its request.
+    serving.truncation.cut(table, packet.kept, timeline)
+
+
+def _check_sender(master: MasterWithServing, peer: Peer) -> None:
+    if not may_send_commands(peer.role):
+        raise refused('a restore in place requires an operator certificate')
+    master.check_no_change()
+    master.check_writable()
+
+
+def _rooms(table: PartitionTable, members: Members) -> tuple[Room, ...]:
+    """Storages of one machine whose disks have the same size are assumed to share one."""
+    storages = {id: peer for id, peer in members.storages.items() if table.rows_of(id)}
+    disks = {id: (peer.data.topology, peer.data.space.size) for id, peer in storages.items()}
+    sharing = Counter(disks.values())
+    rooms = []
+    for id, peer in sorted(storages.items()):
+        _, free, used = peer.data.space
+        size = None
+        if free is not None and used is not None:
+            available = free // sharing[disks[id]] + used
+            size = min(available * table.partitions // len(table.rows_of(id)), 2**63 - 1)
+        rooms.append(Room(id, size))
+    return tuple(rooms)

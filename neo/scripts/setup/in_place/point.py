@@ -1,0 +1,82 @@
+"""Which point in time is restored.  The command's own backup never changes the default."""
+from collections.abc import Callable
+from contextlib import suppress
+
+from ....backup.store.branches import Span
+from ....backup.store.directory import Directory
+from ....backup.store.errors import AfterLastCommit, BackupError
+from ....cluster.ids import tid_text
+from ....configuration.conf_syntax import UsageError
+from ....copying.backup.choice import Choice, Undecided, choose_point
+from ....copying.cluster.in_place import ReplacedCluster
+from ....protocol.types import BackupPoint, RestorePlan
+
+
+class Chooser:
+    """`at` and `branch` are the operator's.  `show_fork()` lists the branches to choose from."""
+
+    def __init__(self, location: str, directory: Directory, cluster: ReplacedCluster,
+                 at: Span | None, branch: int | None, show_fork: Callable[[], None]) -> None:
+        self._location = location
+        self._directory = directory
+        self._cluster = cluster
+        self._at = at
+        self._branch = branch
+        self._show_fork = show_fork
+
+    def choose(self) -> Choice:
+        """Raises UsageError, or AfterLastCommit if a later backup may have the point."""
+        if self._at is None and (fixed := self._fixed_earlier()):
+            return fixed
+        try:
+            return choose_point(self._directory, self._at, self._branch)
+        except AfterLastCommit:
+            raise
+        except BackupError as error:
+            if isinstance(error, Undecided):
+                self._show_fork()
+            raise UsageError('%s: %s' % (self._location, str(error).replace('--list', '--dry-run')))
+
+    def again(self, choice: Choice) -> Choice:
+        """Return the same point, after the backup has changed."""
+        branch, point = choice
+        return choose_point(self._directory, (point, point), branch.number)
+
+    def remember_default(self, choice: Choice | None) -> None:
+        """Leave the default for the next run, also if this one goes to another point."""
+        if self._at is not None:
+            choice = self._fixed_earlier()
+            with suppress(BackupError):
+                choice = choice or choose_point(self._directory, None, None)
+        if choice is not None:
+            self._cluster.remember(self.plan_for(choice))
+
+    def plan_for(self, choice: Choice) -> RestorePlan:
+        """An interrupted restore keeps the point that undoes it."""
+        branch, tid = choice
+        point = BackupPoint(self._location, branch.number, tid)
+        earlier = self._cluster.plan
+        undo = None
+        if earlier and (self._cluster.is_unfinished or earlier.point == point):
+            undo = earlier.undo
+        return RestorePlan(point, undo, max(self._newest_tid(), self._cluster.state.last))
+
+    def _fixed_earlier(self) -> Choice | None:
+        """Return the point of an earlier run, unless another backup has saved later commits."""
+        plan = self._cluster.plan
+        if plan is None or plan.point.location != self._location:
+            return None
+        _, branch, tid = plan.point
+        if self._branch not in (None, branch):
+            return None
+        if self._newest_tid() > plan.newest and not self._cluster.is_unfinished:
+            return None
+        with suppress(BackupError):
+            return choose_point(self._directory, (tid, tid), branch)
+        if self._cluster.is_unfinished:
+            raise UsageError('%s no longer has the state at %s, which was being restored: choose'
+                             ' another with --at' % (self._location, tid_text(tid)))
+        return None
+
+    def _newest_tid(self) -> int:
+        return max(branch.last for branch in self._directory.branches)
