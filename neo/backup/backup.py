@@ -11,20 +11,24 @@ from ..client.exception import BucketUnavailable, ClusterRefused, NEOStorageErro
 from ..cluster.table.incomplete import incomplete_text, is_partial
 from ..history.errors import Interrupted, reason
 from ..history.facts import report_backup
+from ..protocol.packets import DescribeIdle
 from .chores import ChoreFailed, Chores
 from .medium.coordination import LeaseLost
 from .medium.interface import FULL_DISK
 from .saving.appending import FILE_SECONDS, Copying
+from .saving.machines import hosts_of, is_same_place
 from .saving.repair import Repair, read_marked
 from .source.source import BackupClient, State
 from .store.directory import Directory
 from .store.errors import BackupError
+from .store.idle_periods import IdlePeriod
 from .verifying.report import divergence, doubt, rejection
 
 # Intervals of --follow, in seconds:
 ROUND = .5                      # between two polls of the cluster
 REPORT = 10.0                   # … two reports to it
 BUCKET_INTERVAL = 60            # … two files in a bucket, by default
+IDLE = 300.0                    # … two records of how long nothing was committed
 CHORES = 60.0                   # … the end of all chores, and their next beginning
 REPAIRS = 3600.0                # … two searches for missing blobs, unless a check finds damage
 AFTER_REFUSAL = 2.0             # … a refused connection, and the next attempt
@@ -84,8 +88,10 @@ class Backup:
                 self._report_known_fork()
                 if self.copying.makes_default:
                     self._decide()
+                idle = self.copying.source.read_idle()
                 state = self._catch_up_and_repair()
                 self._coordination.confirm()
+                self._record_idle(idle, state)
                 self._report(state)
                 self._run_chores(state)
                 if self._blob_problem:
@@ -176,12 +182,13 @@ class Backup:
         self._stop_at = time.monotonic() + LAST_FILE
         try:
             self._reconnect()           # the client is closed if the stop has taken long
-            self._report(self._catch_up())
+            self._report(self._catch_up_and_record_idle())
         except (TransientError, POSError, Interrupted, LeaseLost) as error:
             raise BackupError('stopped, but the last commits may not be saved: %s' % reason(error))
 
     def _follow(self, interval: float) -> None:
         report_at, file_at, was_sound = 0.0, 0.0, False
+        idle_at = 0.0
         self._report_known_fork()
         with closing(self._chores_forever()) as chores:
             while True:
@@ -192,7 +199,11 @@ class Backup:
                     self._directory.refresh()  # report only files that still exist
                 current = self._directory.current
                 if began >= file_at or current is None or current.problem:
-                    state = self._catch_up()
+                    if began >= idle_at:
+                        state = self._catch_up_and_record_idle()
+                        idle_at = began + IDLE
+                    else:
+                        state = self._catch_up()
                 self._shows_progress = False
                 self._progress.clear()
                 if self.copying.written != written:
@@ -246,6 +257,30 @@ class Backup:
             self.chores.make_room()     # otherwise a full disk would stay full
             state = self.copying.catch_up()
         return state
+
+    def _catch_up_and_record_idle(self) -> State:
+        idle = self.copying.source.read_idle()
+        state = self._catch_up()
+        self._record_idle(idle, state)
+        return state
+
+    def _record_idle(self, idle: DescribeIdle.Answer | None, state: State) -> None:
+        """Record that nothing was committed after the end of the backup.  Read `idle` before the
+        `state` that was saved: a commit in between is then in the backup, and covers that time."""
+        if idle is None or idle.until <= idle.last or state.incomplete:
+            return
+        if (idle.history, idle.last) != (state.history, state.last):
+            return
+        since = state.last
+        if any(max(cut.tid, cut.last) >= state.last for cut in state.cuts):
+            since = idle.until          # nothing says when the cluster has left its former timeline
+        period = IdlePeriod(state.history, state.last, since, idle.until)
+        branches = self._directory.branches
+        hosts = hosts_of(self.copying.source)
+        # An idle clone continues the branch too, but knows nothing of production's commits.
+        if any(period.follows(branch) and is_same_place(branch, hosts) for branch in branches):
+            with suppress(OSError, NEOStorageError):    # the backup is complete without it
+                self._directory.idle_periods.add(period, branches)
 
     def _is_sound(self) -> bool:
         return self._has_blobs and (self._repair is None or self._repair.is_complete)

@@ -1309,6 +1309,17 @@ class ReportDivergence:
         pass
 
 
+@request(code=637, route='client -> master', since=NEO_2_7)
+class DescribeIdle:
+    """Return the `last` transaction of the timeline `history`, and a tid `until` which no other one
+    can follow, by the cluster's clock.  That is 0 unless the cluster is the active site.  Read-only
+    clients may send this."""
+    class Answer:
+        history: Uuid
+        last: Tid
+        until: Tid
+
+
 @request(code=377, route='client -> master', since=4, writes=True)
 class ReportMigration:
     """Report that a migration into the cluster begins, or has `finished`.  Answered once storages

@@ -763,6 +763,12 @@ class ReportDivergence(_Packet):
     is_undecided: bool
     class Answer(_Packet): ...
 
+class DescribeIdle(_Packet):
+    class Answer(_Packet):
+        history: bytes
+        last: int
+        until: int
+
 class ReportMigration(_Packet):
     finished: bool
     class Answer(_Packet): ...

@@ -6,13 +6,14 @@ from argparse import Namespace
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from ..backup.store.branches import Branch, choose
+from ..backup.store.branches import Branch
 from ..backup.store.directory import Directory
-from ..backup.store.errors import BackupError
+from ..backup.store.errors import AfterLastCommit, BackupError
 from ..backup.store.sides import head_of
 from ..backup.verifying import report
 from ..cluster.formatting import printable
 from ..cluster.monitoring.health import NEEDS_RESTORE
+from ..copying.backup.choice import choose_point
 from ..copying.errors import writing
 from ..history.errors import reason
 
@@ -27,7 +28,10 @@ def question(directory: Directory, options: Namespace,
         yield report.title(directory, branch, time.time())
         yield from report.provenance(directory, branch)
         try:
-            choose(directory.branches, options.at, branch.number)
+            choose_point(directory, options.at, branch.number)
+        except AfterLastCommit as offer:
+            yield ('  This branch lacks the requested point in time. For its last commit, use'
+                   ' --at %#018x --branch %d' % (offer.point, branch.number))
         except BackupError:
             yield '  This branch lacks the requested point in time: see --list'
         else:

@@ -10,7 +10,7 @@ from ..backup.retention.merging import read_merged
 from ..backup.source.source import BackupClient
 from ..backup.store.branches import Branch, candidates
 from ..backup.store.directory import Directory
-from ..backup.store.errors import BackupError, Damaged, DamagedContent
+from ..backup.store.errors import AfterLastCommit, BackupError, Damaged, DamagedContent
 from ..backup.store.file_format import LOST_RECORD
 from ..backup.verifying import report
 from ..backup.verifying.referenced import ReferencedBlobs
@@ -77,7 +77,15 @@ class RestoreJob:
         options = self.options
         read_merged(directory)
         try:
-            return choose_point(directory, options.at, options.branch)
+            branch, point = choose_point(directory, options.at, options.branch)
+        except AfterLastCommit as offer:
+            if options.dry_run:
+                self.notify('%s. This preview is of that transaction' % offer)
+            else:
+                guard(options, offer.branch.files[-1].cluster, str(offer),
+                      'Restore that transaction instead?', unasked='refuse')
+                self.notify('restoring the last transaction of the backup instead')
+            return offer.branch, offer.point
         except Undecided:
             for line in question(directory, options, self.advice_for):
                 print(printable(line), file=sys.stderr)
@@ -86,6 +94,10 @@ class RestoreJob:
             if not any(it.problem for it in candidates(directory.branches, options.branch)):
                 raise
             raise BackupError('%s. %s' % (error, self.latest_intact(directory)))
+        if options.at and point < options.at[0]:
+            self.inform('the backup has no commit between %s and the requested time'
+                        % tid_text(point))
+        return branch, point
 
     def advice_for(self, branch: int) -> str:
         arguments = with_options(self.options.words, {'--branch': str(branch)})

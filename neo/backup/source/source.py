@@ -11,7 +11,7 @@ from ZODB.utils import p64
 from ...client.blobs import record as blob_record
 from ...client.core.client import Client
 from ...client.encoding.records import verify
-from ...client.exception import BrokenData, NoObject, NoRevision
+from ...client.exception import BrokenData, NoObject, NoRevision, RequestRefused
 from ...client.history.iteration import Pages, Revisions
 from ...client.history.scans import RowsRead, TransactionsChunk
 from ...client.packing.deletions import is_of_pack
@@ -29,8 +29,8 @@ from ...history.facts import ClusterFacts
 from ...history.pages import RecordsWithChunks
 from ...protocol.checksum import matches
 from ...protocol.limits import MAX_NAME, MiB
-from ...protocol.packets import (DescribeSite, IsPacking, ListTransactions, Load, ObjectHistory,
-                                 ReportBackupCheck, ReportDivergence)
+from ...protocol.packets import (DescribeIdle, DescribeSite, IsPacking, ListTransactions, Load,
+                                 ObjectHistory, ReportBackupCheck, ReportDivergence)
 from ...protocol.types import (CHUNKS, Bucket, Cut, Encoding, HoldKind, Incomplete, RestoredFrom,
                                StoredMetadata, StoredRecord)
 from ...protocol.versions import FINALIZED
@@ -113,6 +113,13 @@ class BackupClient:
             state: State = self._cluster.access.call(_state, now, last, packs)
             if state.past == past:
                 return state._replace(incomplete=incomplete)
+
+    def read_idle(self) -> DescribeIdle.Answer | None:
+        """Return for how long nothing was committed, or None if the primary is too old to tell."""
+        with suppress(RequestRefused):
+            idle: DescribeIdle.Answer = self._cluster.ask(DescribeIdle())
+            return idle
+        return None
 
     def drill_upstream(self) -> str:
         """Return the name of the upstream if the cluster is in a drill, or ''."""

@@ -21,6 +21,7 @@ from .errors import BackupError, Damaged
 from .file_format import (DISCARDED, FORMAT, FORMAT_OF_2_2, Extent, IndexedBlob, Name, Summary,
                           Writer, blobs_in, entries_in, read_entries, read_frames, read_index,
                           read_summary)
+from .idle_periods import IdlePeriods
 from .sides import Side, assign_sides, decision_for, head_of, sides_of
 
 T = TypeVar('T')
@@ -43,6 +44,7 @@ class Directory:
         self.path, self.location = self.medium.path, self.medium.location
         self.contents = Contents(self.medium, key)
         self.decisions = Decisions(self.medium)
+        self.idle_periods = IdlePeriods(self.medium, key)
         self.intact: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
         self.damaged_indexes: set[Name] = set()         # a reader has done without them

@@ -3,7 +3,7 @@ from collections.abc import Iterator
 
 from ...cli.progress import MB
 from ...cluster.formatting import duration
-from ...cluster.ids import tid_text, utc
+from ...cluster.ids import tid_text, time_of, utc
 from ...cluster.monitoring.health import DECIDE, WHY_DIVERGED
 from ...cluster.table.facts import Facts
 from ...cluster.table.policies import POLICIES
@@ -13,6 +13,7 @@ from ..store.commits import last_commit
 from ..store.directory import Directory
 from ..store.errors import Damaged
 from ..store.file_format import Name
+from ..store.idle_periods import IdlePeriod
 from .checking import contents_size
 from .losses import NAMED
 
@@ -24,6 +25,7 @@ def lines(directory: Directory, now: float) -> Iterator[str]:
     if directory.any_file is not None:
         yield 'backup of cluster %s%s' % (
             directory.any_file.cluster, '' if directory.key is None else ', encrypted')
+    idle_periods = directory.idle_periods.by_branch(directory.branches)
     for branch in directory.branches:
         if has_expired(branch):
             continue
@@ -32,6 +34,8 @@ def lines(directory: Directory, now: float) -> Iterator[str]:
             yield from provenance(directory, branch)
         for first, last in branch.spans():
             yield '  from %s to %s' % (tid_text(first), tid_text(last))
+        if period := idle_periods.get(branch.number):
+            yield '  ' + _idle_text(period)
         if not branch.spans():
             yield '  nothing can be restored'
         for loss in branch.losses(branch.last):
@@ -39,6 +43,14 @@ def lines(directory: Directory, now: float) -> Iterator[str]:
     if len(directory.branches) > 1 and (blobs := contents_size(directory, directory.intact)):
         yield '%.1f MB in total, with each blob counted once' % (
             (directory.size([*directory.intact, *directory.damaged]) + blobs) / MB)
+
+
+def _idle_text(period: IdlePeriod) -> str:
+    until = utc(time_of(period.until))
+    if period.since == period.last:
+        return 'current until %s: nothing was committed in between' % until
+    return 'current until %s, since %s: nothing was committed in between' % (
+        until, utc(time_of(period.since)))
 
 
 def has_expired(branch: Branch) -> bool:

@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -62,6 +63,13 @@ def night(*sites: Site) -> None:
     for site in sites:
         site.commit({0: b'edited'}, {1: site.cluster.masters.encode()})
         site.back_up_with(lambda: False, keep=0)
+
+
+def test_an_idle_clone_does_not_prove_that_production_was_idle(single: Site, clone: Site) -> None:
+    single.commit({0: b'not backed up'})
+    now = time.time()
+    clone.back_up()
+    assert 'cannot tell' in single.refused('--at', now)
 
 
 def branches(site: Site) -> list[int]:

@@ -72,6 +72,7 @@ def test_a_seeded_standby_follows_from_the_end_of_the_backup(site: Site, lyon: C
     said = fails('--restore', site.folder, *address(lyon), '--standby')
     own_backup = site.directory / 'lyon', *address(lyon)
     assert 'drill' not in succeeds(*own_backup)
+    assert 'current until' not in succeeds('--list', site.directory / 'lyon')   # it may lag
     assert lyon.ctl(*advised(said, 'To seed it again, run `neoctl drill`'))[1] == 0
     assert succeeds(*own_backup).count('cluster lyon is in a drill') == 1
     assert lyon.ctl(*advised(said, 'run `neoctl drill` and `neoctl truncate 0x0`'))[1] == 0

@@ -67,7 +67,7 @@ def test_only_a_result_that_depends_on_the_choice_is_refused(folder: Directory) 
         with pytest.raises(Undecided):
             chosen(folder, at)
         assert chosen(folder, at, 2) == 2
-    with pytest.raises(BackupError, match='does not have the state'):
+    with pytest.raises(Undecided):      # an offer of the last commit would choose a side
         chosen(folder, 46)
     corrupt(folder, second)
     with pytest.raises(Undecided):

@@ -3,13 +3,14 @@ from typing import Any
 
 from pytest import approx
 
+from neo.cluster.ids import time_of
 from neo.protocol.limits import HoldLimits
-from neo.protocol.packets import (BackupKept, DescribeIds, Error, HoldHistory, KeepBackup,
-                                  ReportBackup)
+from neo.protocol.packets import (BackupKept, DescribeIdle, DescribeIds, Error, Finish,
+                                  HoldHistory, KeepBackup, ReportBackup)
 from neo.protocol.types import MAX_ID, Backup, ErrorCode, HoldKind
 from neo.protocol.versions import NEO_2_2, NEO_2_3
 
-from .conversation import running
+from .conversation import begin, finish, lock, running
 
 
 def known(admin: Any) -> Any:
@@ -91,3 +92,27 @@ def test_an_export_counts_only_without_a_backup_directory() -> None:
     registry = talk.node.serving.registry
     registry.retire(registry.get(HoldKind.BACKUP, 1))
     assert counts(export, 20)
+
+
+def idle(client: Any) -> Any:
+    client.say(DescribeIdle())
+    found, _ = client.take(DescribeIdle.Answer)
+    return found
+
+
+def test_an_idle_period_ends_before_a_commit_in_flight() -> None:
+    talk, (storage,) = running()
+    client, backup = talk.client(), talk.client()
+    finish(client, begin(client), [storage])
+    talk.wait(1)
+    during = idle(backup)
+    lock(storage)
+    tid = client.take(Finish.Answer)[0].tid
+    assert (during.last, during.until) == (0, tid - 1)
+    after = idle(backup)
+    assert after.last == tid and time_of(after.until) == approx(talk.now, abs=.1)
+
+
+def test_an_idle_period_does_not_trust_a_master_whose_clock_is_ahead() -> None:
+    talk, _ = running(clock=-3600.0)
+    assert time_of(idle(talk.client()).until) == approx(talk.now - 3600, abs=1)

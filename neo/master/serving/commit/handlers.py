@@ -5,11 +5,10 @@ from ....cluster.ids import highest_oid, term_of
 from ....cluster.nodes.node import Peer, Refused, handles
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.cluster_version import TOO_OLD
-from ....cluster.table.sites import RESCUER
-from ....cluster.table.sites import is_paused
+from ....cluster.table.sites import RESCUER, SiteRole, is_paused, role_of
 from ....protocol.limits import MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
-from ....protocol.packets import (ClientIsSilent, Finish, Lock, MayBeAhead, Sync, TakeOids,
-                                  TakeTtids, WhatBecameOf)
+from ....protocol.packets import (ClientIsSilent, DescribeIdle, Finish, Lock, MayBeAhead, Sync,
+                                  TakeOids, TakeTtids, WhatBecameOf)
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
 from ... import outdating
 from ...status import SERVING
@@ -52,6 +51,24 @@ def sync(master: MasterWithServing, peer: Peer, packet: Sync, request_id: int) -
             last = (serving.transactions.last_told if peer.data.name == RESCUER
                     else serving.standby.last_shown)
             master.answer(peer, request_id, Sync.Answer(last))
+    serving.confirmation.ask(confirmed)
+
+
+@handles(DescribeIdle, sender=CLIENT, phase=RUNNING)
+def describe_idle(master: MasterWithServing, peer: Peer, packet: DescribeIdle,
+                  request_id: int) -> None:
+    serving = master.serving
+    table = master.tables.in_force
+    until = 0
+    if role_of(table) is SiteRole.ACTIVE:       # otherwise the other site may be committing
+        until = serving.transactions.idle_until(serving.clock.cautious_time())
+    # The confirmation only shows that no other primary has committed before the request arrived.
+    answer = DescribeIdle.Answer(master.tables.history_of(table), serving.transactions.last_told,
+                                 until)
+
+    def confirmed() -> None:
+        if peer.connection in master.peers:
+            master.answer(peer, request_id, answer)
     serving.confirmation.ask(confirmed)
 
 

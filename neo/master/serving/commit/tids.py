@@ -4,7 +4,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Collection
 from typing import Any
 
-from ....cluster.ids import first_ttid, tid_after, time_of
+from ....cluster.ids import first_ttid, tid_after, tid_at, time_of
 from ....cluster.nodes.context import Context
 from ....cluster.nodes.node import Node, Peer, Refused
 from ....cluster.placement import Placement
@@ -126,6 +126,15 @@ class Transactions:
     def are_over(self, tid: int) -> bool:
         """Return whether all transactions up to this tid were acknowledged or dropped."""
         return not self.finishing or self.finishing[0].tid > tid
+
+    def idle_until(self, now: float) -> int:
+        """Return a tid up to which no transaction can follow the last acknowledged one.  Later tids
+        must be chosen by a clock that has reached `now`."""
+        until = tid_at(now) - 1
+        if self.finishing:
+            first_tid, _ = self.finishing[0].changes[0]
+            until = min(until, first_tid - 1)
+        return until
 
     @property
     def last(self) -> int:

@@ -1,0 +1,122 @@
+"""A restore of a time after the last commit (docs/design/backups.md, "After the last commit")."""
+import time
+from pathlib import Path
+
+import pytest
+
+from neo.backup.store.directory import Directory
+from neo.backup.store.errors import AfterLastCommit, BackupError
+from neo.backup.store.idle_periods import NAME, IdlePeriod
+from neo.backup.store.sides import NEW_SIDE
+from neo.cluster.ids import tid_at, tid_text
+from neo.copying.backup.choice import Undecided, choose_point
+
+from .handmade import add, begun, corrupt, path_of, summary
+from .media import on_both_media
+from .sites import Site, succeeds
+
+
+def record(folder: Directory, last: int, until: int, since: int = 0,
+           history: bytes = b'history') -> None:
+    folder.idle_periods.add(IdlePeriod(history, last, since or last, until), folder.branches)
+
+
+def chosen(folder: Directory, at: int, number: int | None = None) -> tuple[int, int]:
+    branch, point = choose_point(folder, (at, at), number)
+    return branch.number, point
+
+
+def offered(folder: Directory, at: int) -> tuple[int, int]:
+    with pytest.raises(AfterLastCommit) as raised:
+        chosen(folder, at)
+    return raised.value.branch.number, raised.value.point
+
+
+def test_a_period_counts_only_for_the_end_that_it_follows(folder: Directory) -> None:
+    add(folder, summary(0, 10))
+    assert offered(folder, 11) == (1, 10)
+    record(folder, 10, until=50)
+    assert chosen(folder, 50) == (1, 10)
+    assert offered(folder, 51) == (1, 10)
+    record(folder, 10, until=40)        # the clock was corrected
+    assert offered(folder, 41) == (1, 10)
+
+    add(folder, summary(0, 20, 2, 2))   # a new full backup shows that it was still ahead
+    assert offered(folder, 30) == (2, 20)
+    for last in range(21, 25):
+        add(folder, summary(last - 1, last, 2, 2))
+        record(folder, last, until=60)
+    assert [period.last for period in folder.idle_periods.read()] == [10, 24]
+
+
+def test_damage_is_never_taken_for_idleness(folder: Directory) -> None:
+    add(folder, summary(0, 10))
+    last = add(folder, summary(10, 20))
+    record(folder, 20, until=50)
+    sealed = path_of(folder, NAME).read_bytes()
+    for size in range(len(sealed)):
+        path_of(folder, NAME).write_bytes(sealed[:size])
+        assert offered(folder, 30) == (1, 20)
+
+    record(folder, 20, until=50)
+    corrupt(folder, last)
+    folder.set_damaged(last, 'damaged')
+    with pytest.raises(BackupError) as raised:
+        chosen(folder, 30)
+    assert not isinstance(raised.value, AfterLastCommit)
+
+
+def test_a_time_before_a_rollback_selects_the_former_timeline(folder: Directory) -> None:
+    add(folder, summary(0, 20), map(begun, [10, 20]))
+    record(folder, 20, until=30)
+    rolled_back = {'history': b'second', 'parent': 1, 'fork': 10, 'began': time.time()}
+    add(folder, summary(10, 10, 2, **rolled_back))
+    record(folder, 10, since=40, until=50, history=b'second')
+    assert chosen(folder, 25) == (1, 20)
+    assert offered(folder, 35) == (1, 20)
+    assert chosen(folder, 45) == (2, 10)
+    assert offered(folder, tid_at(time.time() + 1)) == (2, 10)
+    add(folder, summary(10, 60, 2, **rolled_back), [begun(60)])
+    assert chosen(folder, 25) == (1, 20)
+
+
+def test_a_period_does_not_decide_a_fork(folder: Directory) -> None:
+    add(folder, summary(0, 10))
+    add(folder, summary(0, 20, 2, 2, diverged=True, follows=NEW_SIDE))
+    record(folder, 10, until=50)
+    record(folder, 20, until=50)
+    for at in 15, 30, 60:
+        with pytest.raises(Undecided):
+            chosen(folder, at)
+    assert chosen(folder, 15, number=1) == (1, 10)
+
+
+@on_both_media
+def test_a_run_that_finds_nothing_new_proves_the_night(single: Site, tmp_path: Path) -> None:
+    key = tmp_path / 'key'
+    key.write_text('k' * 32)
+    encrypted = '--encryption-key', key
+    last = single.commit({0: b'in the evening'})
+    single.back_up(*encrypted)
+    night = '--at', time.time(), *encrypted
+
+    assert 'use --at %#018x' % last in single.refused(*night)
+    said = succeeds('--restore', single.folder, '--to-filestorage', tmp_path / 'a.fs', *night, '-y')
+    assert tid_text(last) in said and 'instead' in said
+
+    assert '0 transactions added' in single.back_up(*encrypted)
+    assert single.restored(*night) == single.contents()
+    assert 'current until' in succeeds('--list', single.folder, *encrypted)
+
+
+def test_a_period_begins_again_after_a_truncation(single: Site) -> None:
+    kept = single.commit({0: b'kept'})
+    removed = single.commit({0: b'removed'})
+    single.back_up()
+    before = time.time()
+    single.truncate(kept)
+    single.back_up()
+    after = time.time()
+    single.back_up()
+    assert 'use --at %#018x --branch 1' % removed in single.refused('--at', before)
+    assert single.restored('--at', after) == single.contents()
