@@ -17,7 +17,7 @@ from ZODB.POSException import POSError
 
 from ...backup.medium.bucket import BucketMedium
 from ...backup.store.directory import Directory
-from ...backup.store.errors import BackupError
+from ...backup.store.errors import AfterLastCommit, BackupError
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import ClusterUnavailable, NEOStorageError
 from ...cluster.formatting import printable
@@ -133,9 +133,14 @@ class Job:
         source = self._source()
         command = ['--restore', source.url, *self._common, *self._arguments]
         _, wanted = neobackup.parse(command)
+        offers = []
         with source.reading(self._key) as directory:
             try:
                 branch, point = choose_point(directory, wanted.at, wanted.branch)
+            except AfterLastCommit as offer:
+                branch, point = offer.branch, offer.point
+                offers.append('This restores the last commit instead, because %s' % offer)
+                command += ['--at=%#x' % point, '--branch=%d' % branch.number]
             except Undecided as error:
                 for line in question(directory, wanted, self._advice_for):
                     print(printable(line))
@@ -147,7 +152,7 @@ class Job:
             blobs = (facts_at(directory, branch, 0).policies or NO_POLICIES).blobs
         admin = node_options.read('neoadmin', '', ['-f', options.file, '-s', 'admin'])
         recovery = self._recovery()
-        risks = recovery.risks(has_other_site=bool(admin.upstream_cluster))
+        risks = offers + recovery.risks(has_other_site=bool(admin.upstream_cluster))
         if options.dry_run:
             print(*risks, 'would restore %s from %s' % (tid_text(point), source.url), sep='\n')
             return 0

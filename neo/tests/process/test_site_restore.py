@@ -333,6 +333,18 @@ def test_a_damaged_file_of_transactions(machines: Machines, deletes: bool) -> No
     machines.job()
 
 
+@pytest.mark.release
+def test_a_time_after_the_last_backup_needs_consent(machines: Machines) -> None:
+    last = machines.application().commit({0: b'last'})
+    machines.job()
+    machines.replace()
+    later = '--at', '2100-01-01'
+    assert 'use --at %#018x' % last in machines.job('--restore', *later, status=NEEDS_OPERATOR)
+    assert not machines.cluster.describe().last_tid
+    machines.restore(*later, '-y')
+    assert machines.contents()[0][1] == b'last'
+
+
 def test_the_job_fails_if_neobackup_refuses_to_restore(machines: Machines) -> None:
     machines.application().commit({0: b'root 1'}, {1: b'a blob'})
     machines.job()
