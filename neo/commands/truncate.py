@@ -21,7 +21,7 @@ from .base.arguments import argument
 from .base.command import ClusterCommand, Misused, Output, Result, Risk
 from .base.connection import Connection, master_addresses
 from .base.consent import confirm
-from .base.losses import COUNTED, bypassed_copy, kept_history
+from .base.losses import COUNTED, bypassed_copy, kept_history, knows_last_tid, unsaved_commits
 
 AGAIN = .5                      # seconds between two attempts during an automatic pack
 
@@ -32,7 +32,7 @@ class Truncate(ClusterCommand):
     details = """Refused while a pack runs. Except for 0x0, TID must be between the first and the
         last transaction, and not in packed history."""
     destroys = 'all later transactions'
-    dry_run_help = 'only show how many transactions would be removed'
+    dry_run_help = 'only show how many transactions would be removed, and which no backup has'
 
     words: list[str] = argument(
         nargs='+', metavar='TID', help='0x…, tid:N, a UNIX timestamp or a date: "2026-12-31 14:30"'
@@ -57,8 +57,14 @@ class Truncate(ClusterCommand):
                     'Remove them?')
 
     def preview(self) -> Output:
-        removal = survey(self.cluster, self.cluster.describe(), self.tid)
-        return Result(removal.data(), [removal.text()], indent=None)
+        description = self.cluster.describe()
+        removal = survey(self.cluster, description, self.tid)
+        lines = [removal.text()]
+        warning = None
+        if removal.number and (unsaved := unsaved_commits(description, self.tid)):
+            warning = unsaved
+            lines.append(warning)
+        return Result({**removal.data(), 'warning': warning}, lines, indent=None)
 
     def run(self) -> Output:
         is_waiting = False
@@ -135,8 +141,7 @@ def survey(cluster: Connection, description: DescribeCluster.Answer, tid: int,
 
 def loss_of(cluster: Connection, description: DescribeCluster.Answer, tid: int) -> str:
     """Describe what a truncation removes.  Return '' if the primary will remove nothing."""
-    # Unless the primary has answered, `protocols` is empty, and `last_tid` is 0.
-    if description.state == ClusterState.RUNNING and description.protocols and description.table:
+    if knows_last_tid(description) and description.table:
         if 0 < tid < description.table.packed or tid >= description.last_tid:
             return ''
     removed = 'transactions after ' + tid_text(tid) if tid else 'data'
@@ -145,6 +150,8 @@ def loss_of(cluster: Connection, description: DescribeCluster.Answer, tid: int) 
         text += ' The last transaction is %s.' % tid_text(description.last_tid)
     if bypassed := bypassed_copy(description):
         text += ' Also, %s.' % bypassed
+    if unsaved := unsaved_commits(description, tid):
+        text += '\nWarning: %s.' % unsaved
     if not is_terminal():               # a script may be unable to reach the storages
         return text
     try:

@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 
 from neo.cluster.ids import moment, tid_at, tid_text
+from neo.cluster.monitoring.health import BACKUP_CHECK
 from neo.cluster.monitoring.summary import Nothing
 from neo.commands import truncate
 from neo.commands.base.connection import Connection, master_addresses
 from neo.commands.truncate import Removal, as_options, loss_of
-from neo.protocol.types import ClusterState
+from neo.protocol.types import Backup, BackupAge, ClusterState, JobProblem
 
 from ..daemons import DEADLINE, Cluster, wait_for
 
@@ -118,7 +119,7 @@ def test_consent_is_needed_unless_the_primary_will_remove_nothing(description: A
     description = packed(description, SECOND)
     assert loss(description, 0).startswith('all data will be permanently removed.')
     assert loss(description, FIRST) == ''
-    assert loss(description, SECOND) == (
+    assert loss(description, SECOND).splitlines()[0] == (
         'all transactions after %s will be permanently removed. The last transaction is %s.'
         % (tid_text(SECOND), tid_text(LAST)))
     assert loss(description, LAST) == ''
@@ -129,7 +130,24 @@ def test_consent_is_needed_unless_the_primary_will_remove_nothing(description: A
 def test_consent_is_needed_if_the_last_transaction_is_unknown(
         description: Any, state: dict[str, Any]) -> None:
     unknown = changed(description, last_tid=0, **state)
-    assert loss(unknown, 0) == 'all data will be permanently removed.'
+    assert loss(unknown, 0) == ('all data will be permanently removed.\n'
+                                'Warning: it is unknown which commits a backup has.')
+
+
+def test_the_commits_that_no_backup_has_are_named(cluster: Cluster, description: Any) -> None:
+    def backed_up(tid: int, **changes: Any) -> Any:
+        return changed(description, backup=BackupAge(Backup(tid, 0.0), 0, 0), **changes)
+
+    after_second = 'the commits after %s, up to %s' % (tid_text(SECOND), tid_text(LAST))
+    assert after_second in loss(backed_up(SECOND), 0)
+    assert after_second in loss(backed_up(FIRST), SECOND)
+    assert 'backup' not in loss(backed_up(LAST), 0)
+    failed = JobProblem(BACKUP_CHECK, 'the check has failed')
+    assert failed.text in loss(backed_up(LAST, jobs=[failed]), 0)
+    rolled_back = BackupAge(None, 0, 0, 'it was rolled back')
+    assert rolled_back.obsolete in loss(changed(description, backup=rolled_back), 0)
+    said, _ = cluster.ctl('truncate', '-n', hex(SECOND))
+    assert 'no backup is known to have ' + after_second in said
 
 
 def test_a_terminal_shows_the_count_and_how_to_make_a_copy(description: Any) -> None:
