@@ -97,7 +97,7 @@ class Chores:
         try:
             yield from self._copying.completion.run(self._copying.source, state)
         except (Damaged, NEOStorageError, OSError) as error:
-            raise ChoreFailed('the backup is up to date, but still lacks blobs of a prefix that was'
+            raise ChoreFailed('the backup continues, but still lacks blobs of a prefix that was'
                               ' forgotten: %s' % reason(error))
 
     def _maintain_pins(self) -> Iterator[None]:

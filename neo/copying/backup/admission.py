@@ -9,6 +9,7 @@ from ...backup.store.directory import Directory
 from ...backup.store.errors import BackupError
 from ...backup.store.overlap import refuse_blobs_of_cluster
 from ...client.exception import BucketRefused
+from ...cluster.ids import tid_text
 from ..cluster.restored import RestoredCluster
 from ..plan import Plan
 
@@ -23,17 +24,25 @@ def admitting(cluster: RestoredCluster, directory: Directory, branch: Branch,
     with ExitStack() as locks:
         if state.cluster_id == file.cluster_id and not plan.refresh:
             if state.history == file.history:
-                raise _own_data(cluster.name, branch, plan)
+                raise _own_data(cluster.name, state.last, branch, plan)
             _exclude_backups(directory, locks)
         yield
 
 
-def _own_data(name: str, branch: Branch, plan: Plan) -> BackupError:
-    text = ('%s is not empty: branch %d is the backup of its current data. For a copy, name'
-            ' another cluster' % (name, branch.number))
+def _own_data(name: str, last: int, branch: Branch, plan: Plan) -> BackupError:
+    """`last` is the last transaction of the cluster."""
+    text = '%s is not empty, and branch %d is its own backup' % (name, branch.number)
+    lacks_commits = branch.last < last
+    if lacks_commits:
+        text += ', which lacks the commits after %s, up to %s' % (
+            tid_text(branch.last), tid_text(last))
+    text += '. For a copy, name another cluster'
     if plan.blobs and not plan.standby:
-        text += ('. To resume a restore, give its --branch. To erase all data of %s, run'
-                 ' `neoctl truncate 0x0` there' % name)
+        text += ('. To resume a restore, give its --branch. To replace the data of an installation'
+                 ' with bundles, run `neoctl restore --in-place`. Without bundles, permanently'
+                 ' erase all data of %s: run `neoctl truncate 0x0` there' % name)
+        if lacks_commits:
+            text += '. That loses those commits, unless you back up first, and restore with --at'
     return BackupError(text)
 
 

@@ -77,7 +77,8 @@ class ClusterRestore(Restore):
                 return
         if rules.for_standby:
             raise Differ('%s is not empty, and not an exact copy of the backup. Use a cluster'
-                         ' that is new or was emptied by `neoctl truncate 0x0`' % self.target.name)
+                         ' that is new or was emptied by `neoctl truncate 0x0`, which permanently'
+                         ' erases all of its data' % self.target.name)
         super().run()
 
     def _checkpoint(self, facts: Facts) -> tuple[int | None, Checkpoint]:

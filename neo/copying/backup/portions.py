@@ -306,7 +306,7 @@ class Portions:
             raise BackupError(
                 '%s has blobs in a bucket that it does not know, so its restore was begun with'
                 ' --standby. Finish it in that way, or empty the cluster with `neoctl truncate 0x0`'
-                % self._target_name)
+                ', which permanently erases all of its data' % self._target_name)
         oids = list(blob_record.oids_of(blob))
         # Another kind of copy may have used oids that the chunks of later transactions have.
         lowest = CHUNKS + self._rules.keeps_chunks * self._source.facts().next_oid

@@ -50,7 +50,8 @@ class Standby(RestoredCluster):
         if table.follows:
             raise BackupError(
                 '%s is a standby of cluster %s already. To seed it again, run `neoctl drill`'
-                ' and `neoctl truncate 0x0` there' % (name, table.upstream.cluster))
+                ' and `neoctl truncate 0x0` there, which permanently erases all of its data'
+                % (name, table.upstream.cluster))
         if self._watches_another():
             raise BackupError(
                 'this is the backup of cluster %s (%s), but the `upstream-*` options of %s name'

@@ -28,7 +28,8 @@ class ClusterTarget(StorageTarget):
     ids may be far ahead of the clock."""
 
     is_cluster = True
-    replacement = 'a cluster that is new or was emptied by `neoctl truncate 0x0`'
+    replacement = ('a cluster that is new or was emptied by `neoctl truncate 0x0`, which'
+                   ' permanently erases all of its data')
 
     def __init__(self, opened: OpenStorage, console: Console, masters: str = '',
                  future: bool = False) -> None:

@@ -71,7 +71,11 @@ def test_a_restore_into_the_cluster_itself(site: Site) -> None:
     expected, restoring = site.contents(), ('--restore', site.folder, *address(site.cluster))
     for options in ['--standby'], ['--no-history', '--no-blobs']:       # meant for another cluster
         assert 'truncate' not in fails(*restoring, *options)
-    ctl(site.cluster, *advised(fails(*restoring), 'of %s, run `neoctl truncate 0x0`'))
+    assert 'lacks' not in fails(*restoring)
+    unsaved = site.commit({1: b'after the backup'})
+    said = fails(*restoring)
+    assert 'up to %#018x' % unsaved in said and 'loses those commits' in said
+    ctl(site.cluster, *advised(said, 'of %s: run `neoctl truncate 0x0`'))
     succeeds(*restoring)
     assert data_in(site.cluster) == expected
 
