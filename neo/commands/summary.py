@@ -85,10 +85,16 @@ def _may_lose_text(may_lose: dict[str, int] | None) -> str | None:
     if may_lose is None:
         return None
     parts = []
+    fatal = []
     for plural, number in may_lose.items():
         noun = plural.removesuffix('s')
         parts.append('any ' + count(number, noun) if number else 'no ' + noun)
-    return ', '.join(parts)
+        if not number:
+            fatal.append(noun)
+    text = ', '.join(parts)
+    if fatal:                           # on its own, "no storage" reads as "nothing can be lost"
+        text += ' (losing one %s can stop the cluster)' % ' or '.join(fatal)
+    return text
 
 
 def _policies(found: Data) -> Rows:

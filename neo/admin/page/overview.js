@@ -10,14 +10,20 @@ function pack({state, storages}) {
     + left(times.includes(null) ? null : Math.max(...times))
 }
 
+function redundancy(mayLose) {
+  const kinds = Object.entries(mayLose).map(([plural, n]) => [plural.slice(0, -1), n])
+  const survived = kinds.filter(([, n]) => n).map(([what, n]) => 'any ' + count(n, what))
+  const fatal = kinds.filter(([, n]) => !n).map(([what]) => what)
+  const parts = [survived.length ? 'survives the loss of ' + survived.join(' or ') : 'none']
+  if (fatal.length) parts.push(`losing one ${fatal.join(' or ')} can stop the cluster`)
+  return parts.join('; ')
+}
+
 function overview(summary) {
-  const lose = summary.may_lose, plural = (n, what) =>
-    (n ? 'any ' + count(n, what) : 'no ' + what).replaceAll(' ', '\u00a0')
   const found = [
     ['State', summary.state], ['Primary master', summary.primary || '–'],
     ['Storages', `${summary.storages_running} of ${summary.storages} running`],
-    ['Can be lost', lose ? Object.entries(lose).map(([what, n]) => plural(n, what.slice(0, -1))).join(', ')
-      : '–'],
+    ['Redundancy', summary.may_lose ? redundancy(summary.may_lose) : '–'],
     ['Size of one copy', summary.size === null ? '–' : size(summary.size)],
     ['Clients', summary.clients], ['Last transaction', (summary.last_time || '–').replace(/\.\d+/, '')]]
   for (const it of summary.shared_servers)

@@ -224,7 +224,8 @@ def test_how_many_may_be_lost():
     table = table_of((
         1, 1, 1, ((('S1', U), ('S2', U)), (('S1', U), ('S2', F), ('S3', B))), (), (), 0, (0, 0)))
     found = description(table=table, nodes=STORAGES)
-    assert 'may_lose   any 1 storage, no machine' in summary_lines(found)
+    assert ('may_lose   any 1 storage, no machine (losing one machine can stop the cluster)'
+            in summary_lines(found))
     apart = [info._replace(topology=info.id) for info in STORAGES]
     assert summary.summary(description(table=table, nodes=apart))['may_lose'] == {
         'storages': 1, 'machines': 1}
