@@ -43,6 +43,7 @@ class Comparison:
         self._progress, self._pace = progress, Pace(share, source.count_commits)
         self._state = source.read_state()
         self._differences = self._transactions = 0
+        self._differing_transactions = 0
         # The objects whose latest revision so far is only on the other side.
         self._lacks = {side: Oids() for side in SIDES}
         self._consent = Consent(set(branch.losses(branch.last)))
@@ -65,7 +66,10 @@ class Comparison:
         for tid, found in groupby(merge(
                 self._digested(BACKUP, self._directory.stored_entries(branch.chain, shared)),
                 self._digested(CLUSTER, served)), lambda digested: digested.tid):
+            before = self._differences
             self._compare(tid, {digested.side: digested for digested in found})
+            if self._differences > before:
+                self._differing_transactions += 1
         later, oldest = self._read_later(shared)
         self._progress.clear()
         self._state = self._source.read_state()
@@ -185,9 +189,15 @@ class Comparison:
 
     def _describe(self, shared: int, later: int, oldest: int) -> str:
         branch = self._branch
-        text = 'branch %d %s cluster %s in %s, up to %s' % (
-            branch.number, 'differs from' if self.problems else 'equals', self._source.name,
-            count(self._transactions, 'transaction'), tid_text(shared))
+        verb = 'equals'
+        number = self._transactions
+        if self.problems:
+            verb = 'differs from'
+            number = self._differing_transactions
+        text = 'branch %d %s cluster %s' % (branch.number, verb, self._source.name)
+        if number or not self.problems:     # a lost object is no difference in one transaction
+            text += ' in ' + count(number, 'transaction')
+        text += ', up to ' + tid_text(shared)
         if self._consent.accepted:
             text += ', except for the accepted losses'
         if branch.origin and branch.origin.history != self._state.history:

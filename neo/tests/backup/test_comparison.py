@@ -58,3 +58,4 @@ def test_it_finds_what_differs_on_either_side(single: Site) -> None:
                  'the backup lacks transaction %#018x' % skipped):
         assert text in said
     assert '0x6' not in said
+    assert 'differs from cluster test in 2 transactions' in said
