@@ -45,8 +45,8 @@ def unsaved_commits(description: DescribeCluster.Answer, tid: int) -> str:
             reason = backup.obsolete
         return 'no backup is known to have %s: %s' % (_commits(tid, description.last_tid), reason)
     if backup.last.tid < description.last_tid:
-        return 'no backup is known to have %s: the last one ends at %s' % (
-            _commits(max(tid, backup.last.tid), description.last_tid), tid_text(backup.last.tid))
+        unsaved = _commits(max(tid, backup.last.tid), description.last_tid)
+        return 'no backup is known to have %s: the last one ends before them' % unsaved
     for problem in description.jobs:
         if problem.job == health.BACKUP_CHECK:
             return 'no intact backup is known to have %s: %s' % (
