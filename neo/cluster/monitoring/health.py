@@ -149,7 +149,7 @@ def _general_problems(description: DescribeCluster.Answer,
         wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (
             not _has_reserve_with(description, silenced)):
-        wrong.append(('reserve', 'no storage can be lost'))
+        wrong.append(('reserve', 'losing one more storage can stop the cluster'))
     wrong += [(name, '%s: %s' % (name, policy['problem']))
               for name, policy in found['policies'].items()
               if policy['problem']]
@@ -273,7 +273,8 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
         result.append('To continue the change to TLS: %s.' % step)
     if is_restoring(description):
         result.append('If `neoctl restore`, `neobackup --restore` or `neomigrate` is no longer'
-                      ' running, repeat it. To abandon the restore, run `neoctl truncate 0x0`.')
+                      ' running, repeat it. To abandon the restore, run `neoctl truncate 0x0`,'
+                      ' which deletes all data of the cluster.')
     is_migrating = any(problem.is_in_use is False for problem in description.jobs)
     if any(problem.is_in_use for problem in description.jobs):
         result.append('Keep the source of the migration, and check that the applications have its'

@@ -42,7 +42,10 @@ class SiteDirectory:
         self._path = Path(path)
         self._key_file = key_file
 
-    def owner(self) -> bytes | None:
+    def is_foreign(self, cluster_id: bytes) -> bool:
+        return self._owner() not in (None, cluster_id)
+
+    def _owner(self) -> bytes | None:
         """Return the id of the cluster whose backup it has, if any."""
         with opened(str(self._path), self._key_file) as directory:
             directory.inspect()
@@ -64,9 +67,8 @@ class SiteDirectory:
     def set_aside(self, cluster_id: bytes) -> str | None:
         """Move the backup of any other cluster into a subdirectory, and return that.  The directory
         itself may be a mount point, and its parent belongs to root."""
-        owner = self.owner()
-        is_foreign = owner not in (None, cluster_id)
-        if owner and is_foreign:
+        is_foreign = self.is_foreign(cluster_id)
+        if is_foreign and (owner := self._owner()):
             (self._path / (MOVING % owner[:4].hex())).mkdir(exist_ok=True)
         for moving in self._path.glob(MOVING % '*'):
             if is_foreign:

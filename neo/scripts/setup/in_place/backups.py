@@ -1,7 +1,8 @@
 """The backups that an in-place restore reads and writes.  None that it has opened expires."""
 import signal
 import time
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 
 from ....backup.retention.merging import read_merged
 from ....backup.store.directory import Directory
@@ -74,7 +75,8 @@ class Backups:
     def save(self, cluster_id: bytes) -> str | None:
         """Back up the cluster, without --keep.  Return where, or None after a failure."""
         location = self._place_for(cluster_id)
-        self._wait_for_nightly_backup(location)
+        with suppress(OSError, NEOStorageError), self._alone(location):
+            pass                        # the backup itself reports these errors
         has_succeeded = self._neobackup(location, '--background-share', '100')
         if directory := self._opened.get(location):
             directory.refresh()
@@ -84,7 +86,7 @@ class Backups:
     def _place_for(self, cluster_id: bytes) -> str:
         """What a new cluster has instead of the site must not become the site's latest backup."""
         if self._directory:
-            if self._directory.owner() in (None, cluster_id):
+            if not self._directory.is_foreign(cluster_id):
                 return self.site
         else:
             options = neoctl.parser().parse_args(['-f', self._file])
@@ -93,25 +95,30 @@ class Backups:
                 return recovery.own.url
         return places.for_replaced_data(self.site, cluster_id)
 
-    def _wait_for_nightly_backup(self, location: str) -> None:
-        """Raise BackupError if it keeps running.  Any other failure is for the backup to report."""
+    @contextmanager
+    def _alone(self, location: str) -> Iterator[None]:
+        """Wait for the nightly backup.  Raise BackupError if it keeps running."""
         until = time.monotonic() + BUSY
-        with places.opened(location, self._key_file) as directory:
+        with places.opened(location, self._key_file) as directory, ExitStack() as lock:
             while True:
                 try:
-                    with suppress(OSError, NEOStorageError), directory.alone():
-                        pass
-                    return
+                    lock.enter_context(directory.alone())
+                    break
                 except BackupError:
                     if time.monotonic() > until:
                         raise
                 time.sleep(POLL)
+            yield
 
     # -- the backup of a lost cluster -------------------------------------------------------------
     def set_aside(self, cluster_id: bytes) -> str | None:
         """Let this cluster be backed up into the site's directory.  Return the place to which the
         backup of another cluster has moved, if there was one."""
-        return self._directory.set_aside(cluster_id) if self._directory else None
+        directory = self._directory
+        if directory is None or not (directory.is_foreign(cluster_id) or directory.is_moving()):
+            return None
+        with self._alone(self.site):
+            return directory.set_aside(cluster_id)
 
     def is_being_set_aside(self) -> bool:
         return self._directory is not None and self._directory.is_moving()
