@@ -11,7 +11,7 @@ from ...backup.store.file_format import Name, Summary
 from ...cli.progress import Progress
 from .blob_search import BlobSearch
 
-OVERHEAD = 80                   # bytes with which a database stores and indexes a row
+OVERHEAD = 120                  # bytes with which a database stores and indexes a row
 
 
 class Size(NamedTuple):

@@ -4,6 +4,7 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from itertools import chain, count
 from pathlib import Path
 
 from ...backup.medium.bucket import BucketMedium
@@ -18,7 +19,7 @@ from .generations import bucket_at
 EARLIER = 'earlier-%s'          # the backup of a lost cluster
 MOVING = 'moving-%s'            # the same, until it is complete
 REPLACED = 'replaced-%s'        # what a new cluster had before it was restored
-OWN_NAME = re.compile('(earlier|moving|replaced)-[0-9a-f]{8}|lock|lost\\+found')
+OWN_NAME = re.compile('(earlier|moving|replaced)-[0-9a-f]{8}(\\.[0-9]+)?|lock|lost\\+found')
 
 
 @contextmanager
@@ -73,10 +74,15 @@ class SiteDirectory:
         for moving in self._path.glob(MOVING % '*'):
             if is_foreign:
                 self._move_into(moving)
-            final = moving.rename(self._path / (EARLIER % moving.name.partition('-')[2]))
+            final = moving.rename(self._unused(EARLIER % moving.name.partition('-')[2]))
             LocalMedium(str(self._path)).publish(folders=[''])
             return str(final)
         return None
+
+    def _unused(self, name: str) -> Path:
+        """A mirror may have brought back the files that an earlier restore has moved."""
+        names = chain([name], ('%s.%d' % (name, number) for number in count(2)))
+        return next(self._path / name for name in names if not (self._path / name).exists())
 
     def _move_into(self, moving: Path) -> None:
         """The files of transactions go last: while one is left, no other cluster writes here."""

@@ -15,13 +15,13 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...cluster.table.blob_settings import url_of
 from ...history.facts import ClusterFacts
 from ...protocol.packets import DescribeCluster
-from ...protocol.types import NodeKind
 from ...scripts import neoctl
 from ...scripts.setup import backup_job
 from ...setup.backups.generations import Generations
 from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
 from ..advice import advised
-from ..backup.sites import Contents, Site, contents, run
+from ..backup.installation import Installation, question_in, undoing
+from ..backup.sites import Site, run
 from ..bucket_faults import FaultyStore, Hold, denied
 from ..buckets import new_prefix, running, server
 from ..ctl.prepared import command_of
@@ -33,35 +33,13 @@ from ..servers.s3_server import ADMINISTRATOR
 from ..servers.seaweedfs import SeaweedFS
 
 
-class Machines:
-    """The successive clusters of one site."""
+class Machines(Installation):
+    """An installation that backs up into a bucket."""
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
-        self.directory, self._stack, self.prefix = directory, stack, new_prefix()
+        self.prefix = new_prefix()
         self.url = url_of(self.prefix)
-        self.conf = directory / 'neo.conf'
-        (directory / 'backup.key').write_text('0123456789abcdef' * 4)
-        self.replace()
-
-    def replace(self) -> None:
-        self._stack.close()
-        self.cluster = self._stack.enter_context(Cluster(admin=True))
-        self.cluster.wait_running()
-        self.conf.write_text('[DEFAULT]\ncluster = test\nmasters = %s\n[admin]\nbind = %s\n'
-                             % (self.cluster.masters, self.cluster.admin_port))
-
-    def application(self) -> Site:
-        return Site(self.cluster, self.directory)
-
-    def stop_applications(self) -> None:
-        self.cluster.close_clients()
-        wait_for(lambda: NodeKind.CLIENT not in [
-            node.kind for node in self.cluster.ask(DescribeCluster()).nodes], 'no client is left')
-
-    def job(self, *arguments: str, status: int = 0) -> str:
-        returned, said = run(self.url, '-f', self.conf, *arguments, main=backup_job.main)
-        assert returned == status, said
-        return said
+        super().__init__(directory, stack, self.url)
 
     def restore(self, *arguments: str, status: int = 0) -> str:
         """Run `neoctl restore`, without the way to the backup's machine."""
@@ -96,9 +74,6 @@ class Machines:
                 data = bytearray(client.get(key))
                 data[len(data) // 2] ^= 1
                 client.put(key, bytes(data))
-
-    def contents(self) -> Contents:
-        return contents(self.cluster.client(), Site.OIDS)
 
     def backups(self) -> list[int]:
         return [generation.last for generation in Generations(self.url).written]
@@ -424,3 +399,54 @@ def test_a_fork_is_met_before_the_cluster_is_emptied(machines: Machines) -> None
     machines.replace()
     machines.restore()
     assert machines.contents() == wanted
+
+
+def test_restoring_in_place(machines: Machines) -> None:
+    machines.commit(b'monday')
+    last_night = machines.contents()
+    machines.job()
+    machines.commit(b'mistake')
+    today = machines.contents()
+    said = machines.restore_in_place()
+    assert 'rolled back' in question_in(said) and machines.contents() == last_night
+    machines.restore_in_place(*undoing(said))
+    assert machines.contents() == today
+    machines.job()
+
+    machines.replace()
+    machines.commit(b'a new site')
+    new_site = machines.contents()
+    machines.restore_in_place(agrees=False)
+    assert len(machines.backups()) == 1
+    said = machines.restore_in_place()
+    assert machines.contents() == today
+    machines.job()
+    machines.restore_in_place(*undoing(said))
+    assert machines.contents() == new_site
+
+
+@pytest.mark.release
+def test_restoring_in_place_with_blobs_in_a_bucket(machines: Machines, proxy: FaultyStore) -> None:
+    aws = machines.directory / 'aws.conf'
+    aws.write_text(aws.read_text() + ADMINISTRATOR.profile('default'))
+    machines.keep_blobs_in(machines.url + '-blobs', proxy.endpoint)
+    machines.commit(b'monday')
+    last_night = machines.contents()
+    machines.job()
+    machines.commit(b'mistake')
+    assert 'rolled back' in question_in(machines.restore_in_place(agrees=False))
+
+    blobs = machines.prefix._replace(prefix=machines.prefix.prefix + '-blobs')
+    with closing(BucketClient(blobs)) as client:
+        client.delete([found.key for found in client.list() if found.size == len(b'monday') * 1000])
+    proxy.inject(denied, 'PUT', '-blobs')
+    assert 'cannot write blobs' in machines.restore_in_place(status=1)
+    proxy.heal()
+    assert 'erased' in question_in(machines.restore_in_place())
+    assert machines.contents() == last_night
+
+    machines.job()
+    machines.replace()
+    machines.restore_in_place()
+    assert machines.contents() == last_night
+    assert '-blobs' in machines.cluster.ctl('print', 'summary')[0]

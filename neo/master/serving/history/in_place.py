@@ -7,7 +7,7 @@ from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.packets import BeginRestore, PlanRestore
-from ....protocol.types import ClusterState, NodeKind, Room
+from ....protocol.types import ClientKind, ClusterState, NodeKind, Room
 from ...announcements import ordered
 from ...handlers import answer_when_durable
 from ...members import Members
@@ -26,7 +26,10 @@ def plan_restore(master: MasterWithServing, peer: Peer, packet: PlanRestore,
         note.put(packet.plan)
     rooms = _rooms(master.tables.newest, master.members)
     answer = PlanRestore.Answer(note.read(), note.is_unfinished(), rooms)
-    answer_when_durable(master, peer, request_id, answer)
+    if packet.plan is None:
+        master.answer(peer, request_id, answer)
+    else:
+        answer_when_durable(master, peer, request_id, answer)
 
 
 @handles(BeginRestore, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
@@ -37,7 +40,7 @@ def begin_restore(master: MasterWithServing, peer: Peer, packet: BeginRestore,
     if (packet.history, packet.last_tid) != (master.tables.history, serving.transactions.last):
         master.answer(peer, request_id, BeginRestore.Answer())
         return
-    check_clients(master.members, peer)
+    check_clients(master.members, peer, [ClientKind.BACKUP])    # a standby follows
     serving.truncation.check(packet.kept)
     point = packet.plan.point
     ordered(master, peer, 'removing all transactions%s, to restore %s from %s',

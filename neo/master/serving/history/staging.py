@@ -1,4 +1,6 @@
 """Erasing a staging copy for a refresh, and removing its mark (docs/design/backups.md)."""
+from collections.abc import Collection
+
 from ....cluster.formatting import printable
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
@@ -58,16 +60,16 @@ def _check_users(registry: Registry, members: Members, sender: Peer) -> None:
     for entry in registry.dependents():
         raise refused('%s depends on it. If this cluster needs that no more, run `neoctl retire %s`'
                       ' there', entry.title, registry.argument(entry))
-    check_clients(members, sender)
+    check_clients(members, sender, (ClientKind.BACKUP, ClientKind.STANDBY))
 
 
-def check_clients(members: Members, sender: Peer) -> None:
-    """Refuse to erase the data that another client is changing or copying."""
+def check_clients(members: Members, sender: Peer, copying: Collection[ClientKind]) -> None:
+    """Refuse to erase the data while another client may write, or is of a `copying` kind."""
     for client in members.clients.values():
         if client is sender or client.data.name in (WORKER, SWEEPER):
             continue
         name = members.describe(client.id)
-        if client.data.client_kind in (ClientKind.BACKUP, ClientKind.STANDBY):
+        if client.data.client_kind in copying:
             raise refused('%s is copying its data, for a backup, an export or a standby', name)
         if not client.data.read_only:
             raise refused('%s is connected, and may write: stop it first', name)

@@ -1,0 +1,226 @@
+"""`neoctl restore --in-place`, from the backup job on."""
+import os
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+
+from ...client.exception import ClusterUnavailable
+from ...cluster.ids import tid_text
+from ...protocol.limits import FREE_SPACE_RESERVE, MiB
+from ...protocol.packets import DescribeCluster
+from ...scripts.setup.in_place import backups
+from ...setup.install.job_process import QUESTION
+from ..daemons import wait_for
+from ..full_disk import SmallDisk
+from .installation import Installation, question_in, undoing
+from .sites import Contents, Site, contents, succeeds
+from .test_losses import standby_of
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Installation]:
+    with ExitStack() as stack:
+        yield Installation(tmp_path, stack)
+
+
+def have_a_bad_day(site: Installation, packs: bool = False) -> tuple[Contents, Contents]:
+    """Return the state of last night's backup, and the present one."""
+    site.commit(b'monday')
+    site.commit(b'tuesday')
+    last_night = site.contents()
+    site.back_up()
+    site.commit(b'mistake')
+    if packs:
+        site.back_up()
+        site.application().pack()
+    return last_night, site.contents()
+
+
+def at(state: Contents) -> str:
+    tid, _, _ = state[0]
+    return '--at=%#018x' % tid
+
+
+def damage(path: Path) -> bytes:
+    """Flip a bit, and return the intact bytes."""
+    intact = path.read_bytes()
+    data = bytearray(intact)
+    data[len(data) // 2] ^= 1
+    path.write_bytes(data)
+    return intact
+
+
+def file_of(site: Installation, text: bytes) -> Path:
+    """Return the backup's file of the blob that was committed with this text."""
+    path, = [path for path in site.folder.glob('blobs/*/*') if path.read_bytes() == text * 1000]
+    return path
+
+
+def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
+    last_night, today = have_a_bad_day(site)
+    assert '1 transaction would be removed' in site.restore_in_place('--dry-run')
+    assert 'rolled back to' in question_in(site.restore_in_place(agrees=False))
+    assert site.contents() == today
+
+    # The backup of the declined run must not have become "last night".
+    said = site.restore_in_place()
+    assert '1 transaction would be removed' in question_in(said) and 'can be undone' in said
+    assert site.contents() == last_night
+    again = site.restore_in_place()
+    assert 'already has that state' in again and undoing(again) == undoing(said)
+
+    site.back_up()
+    assert 'erased, and restored' in question_in(site.restore_in_place(*undoing(said)))
+    assert site.contents() == today
+    assert 'diverged' not in site.back_up()
+    assert site.cluster.ask(DescribeCluster()).staging is None
+
+
+def test_a_later_backup_moves_the_default(site: Installation) -> None:
+    last_night, _ = have_a_bad_day(site)
+    tid, _, _ = last_night[0]
+    site.restore_in_place('--at=%#018x' % (tid - 1), agrees=False)
+    assert 'would restore ' + tid_text(tid) in site.restore_in_place('--dry-run')
+    site.commit(b'wednesday')
+    wednesday = site.contents()
+    site.back_up()
+    site.commit(b'thursday')
+    site.restore_in_place()
+    assert site.contents() == wednesday
+
+
+def test_a_time_after_the_last_backup_is_found_in_the_new_one(site: Installation) -> None:
+    _, today = have_a_bad_day(site)
+    site.commit(b'worse')
+    assert 'first back up' in site.restore_in_place(at(today), '--dry-run')
+    future = '--at=%d' % (time.time() + 3600)
+    site.restore_in_place(at(today))
+    assert site.contents() == today
+    assert 'nothing was changed' in site.restore_in_place(future)
+
+
+def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installation) -> None:
+    last_night, today = have_a_bad_day(site, packs=True)
+    blob = file_of(site, b'tuesday')
+    intact = damage(blob)
+    assert 'nothing was changed' in site.restore_in_place(at(last_night), status=1)
+    assert site.contents() == today
+
+    blob.write_bytes(intact)
+    said = site.restore_in_place(at(last_night), status=1, meanwhile=lambda: damage(blob))
+    assert 'has not finished' in said
+    with pytest.raises(ClusterUnavailable, match='a restore has not finished'):
+        site.cluster.client(wait_timeout=.3)
+
+    blob.write_bytes(intact)
+    said = site.restore_in_place()
+    assert 'would continue' in question_in(said) and 'is restored and compared' in said
+    assert site.contents() == last_night
+    site.restore_in_place(*undoing(said))
+    assert site.contents() == today
+
+
+def test_a_commit_during_the_question_is_kept(site: Installation) -> None:
+    have_a_bad_day(site)
+
+    def commit() -> None:
+        site.commit(b'late')
+        site.cluster.close_clients()
+    assert 'has changed meanwhile' in site.restore_in_place(status=1, meanwhile=commit)
+    assert site.contents()[0][1] == b'late'
+    assert 'applications are connected' in site.job('--in-place', status=1)
+
+
+def test_the_loss_is_named_if_the_present_data_cannot_be_saved(
+        site: Installation, monkeypatch: pytest.MonkeyPatch) -> None:
+    last_night, _ = have_a_bad_day(site)
+    monkeypatch.setattr(backups, 'BUSY', 0)
+    with site.application().open().alone():
+        assert 'another neobackup is using' in site.restore_in_place(status=1)
+
+    site.back_up()
+    damage(file_of(site, b'mistake'))
+    loss = question_in(site.restore_in_place(at(last_night), agrees=False))
+    assert 'CANNOT BE UNDONE' in loss and 'so this can be undone' not in loss
+
+    (site.folder / 'lock').unlink()
+    (site.folder / 'lock').mkdir()
+    said = site.restore_in_place(at(last_night))
+    assert 'the backup has failed' in question_in(said) and 'To undo' not in said
+    assert site.contents() == last_night
+
+
+def test_a_lost_disk(site: Installation) -> None:
+    last_night, _ = have_a_bad_day(site)
+    site.replace()
+    site.commit(b'a new site')
+    new_site = site.contents()
+    said = site.restore_in_place()
+    assert 'any of its transactions' in question_in(said)
+    assert site.contents() == last_night
+    earlier, = site.folder.glob('earlier-*')
+    assert str(earlier) in said and 'nothing is damaged' in succeeds('--check', earlier)
+
+    site.replace()                      # before the first backup of that cluster
+    assert 'this empty cluster' in question_in(site.restore_in_place())
+    assert site.contents() == last_night
+    site.back_up()
+    site.restore_in_place(*undoing(said))
+    assert site.contents() == new_site
+
+
+def test_an_interrupted_move_of_the_old_backup_is_completed(site: Installation) -> None:
+    last_night, _ = have_a_bad_day(site)
+    site.replace()
+    site.restore_in_place()
+    earlier, = site.folder.glob('earlier-*')
+    names = sorted(os.listdir(earlier))
+    moving = earlier.rename(str(earlier).replace('earlier-', 'moving-'))
+    for path in moving.glob('*.neobackup'):
+        path.rename(site.folder / path.name)
+    assert not undoing(site.restore_in_place())
+    assert sorted(os.listdir(earlier)) == names and site.contents() == last_night
+    site.back_up()
+
+
+def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:
+    def attempt() -> str:
+        return site.restore_in_place(agrees=False, status=None)
+
+    with closing(SmallDisk(tmp_path / 'disk', FREE_SPACE_RESERVE + 20 * MiB)) as disk, \
+            ExitStack() as stack:
+        site = Installation(tmp_path, stack)
+        for _ in range(3):
+            site.application().commit({0: b'root'}, {1: os.urandom(10 * MiB)})
+        site.back_up()
+        site.replace(databases=[disk.folder + '/storage.sqlite'])
+        site.commit(b'a new site')
+        present = site.contents()
+        assert 'has room only for' in site.restore_in_place(status=1)
+        assert site.contents() == present
+
+        disk.resize(FREE_SPACE_RESERVE + 60 * MiB)
+        wait_for(lambda: QUESTION in attempt(), 'the storage has measured its disk')
+        assert 'is restored and compared' in site.restore_in_place()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('packs', [False, True])
+def test_a_second_site_follows(site: Installation, packs: bool) -> None:
+    def has_followed() -> bool:
+        return bool(standby.describe().last_tid == site.cluster.describe().last_tid)
+
+    last_night, _ = have_a_bad_day(site, packs)
+    with standby_of(site.application()) as standby:
+        wait_for(has_followed, 'the standby has everything')
+        conf = site.directory / 'standby.conf'
+        conf.write_text('[DEFAULT]\ncluster = standby\nmasters = %s\n[admin]\nbind = %s\n'
+                        % (standby.masters, standby.admin_port))
+        assert 'is a standby' in site.job('--in-place', '-f', str(conf), status=1)
+        said = site.restore_in_place(at(last_night))
+        assert question_in(said).startswith('the second site follows')
+        wait_for(has_followed, 'the standby has followed')
+        assert contents(standby.client(read_only=True), Site.OIDS) == last_night

@@ -1,0 +1,140 @@
+"""When the primary erases a cluster for a restore in place, and whom it then keeps out."""
+from typing import Any
+
+import pytest
+
+from neo.protocol.packets import (AdoptFacts, BeginRestore, DiskUseChanged, Error, PlanRestore,
+                                  ReserveOids, Truncate, WriteTable)
+from neo.protocol.types import NO_SITE, BackupPoint, Cut, DiskUse, RestorePlan
+
+from .conversation import Desk, write_all
+from .test_staging import Stage
+
+PLAN = RestorePlan(BackupPoint('/backup', 1, 5), BackupPoint('/other', 2, 9), 9)
+OTHER = PLAN._replace(undo=None)
+
+
+class Production(Stage):
+
+    def request(self, **changes: Any) -> Any:
+        fields = dict(plan=PLAN, history=self.node.tables.history,
+                      last_tid=self.node.serving.transactions.last, kept=0)
+        return BeginRestore(**fields | changes)
+
+    def plan(self, plan: RestorePlan | None = None) -> tuple[RestorePlan | None, bool]:
+        self.tool.say(PlanRestore(plan))
+        if plan:
+            assert not self.tool.hears(PlanRestore.Answer)      # it is not durable yet
+            self.storages[0].reply(ReserveOids)
+        answer, _ = self.tool.take(PlanRestore.Answer)
+        return answer.plan, answer.is_unfinished
+
+    def admits(self, label: str) -> bool:
+        client = self.talk.client(database=label)
+        assert client.open or 'has not finished' in client.take(Error)[0].message
+        return bool(client.open)
+
+    def mark_restore(self, is_restoring: bool) -> None:
+        self.tool.say(AdoptFacts(0, 0, 0, is_restoring))
+        write_all(*self.storages)
+
+
+@pytest.fixture
+def cluster() -> Production:
+    cluster = Production()
+    cluster.commit()
+    return cluster
+
+
+def test_applications_and_backups_wait_for_the_end(cluster: Production) -> None:
+    assert cluster.plan() == (None, False)
+    assert cluster.talk.client(database='read-only standby').open
+    cluster.erase()
+    assert cluster.plan() == (PLAN, True) and cluster.mark() is None
+    assert not cluster.table.cuts[-1].history.endswith(b'refresh')
+    cluster.mark_restore(True)
+    for label in '', 'read-only application', 'read-only backup':
+        assert not cluster.admits(label)
+    assert cluster.admits('read-only standby')
+    cluster.tool.say(PlanRestore(OTHER))
+    assert 'has begun meanwhile' in cluster.tool.take(Error)[0].message
+
+    cluster.mark_restore(False)
+    assert cluster.plan() == (PLAN, False) and cluster.admits('')
+    cluster.mark_restore(True)          # a restore by hand
+    assert cluster.plan() == (None, False)
+
+
+@pytest.mark.parametrize('tid, kept, is_partial', [(1, (), True), (0, (b'x' * 16,), True),
+                                                   (0, (), False)])
+def test_a_later_timeline(cluster: Production, tid: int, kept: tuple[bytes, ...],
+                          is_partial: bool) -> None:
+    cluster.erase()
+    table = cluster.table
+    cut = Cut(table.cuts[-1].history, b'n' * 16, tid, 1, kept, table.term, 0)
+    cluster.node.tables.in_force = table.cut(cut)
+    assert cluster.node.serving.in_place.is_unfinished() == is_partial
+
+
+def test_a_plan_alone_keeps_nobody_out_and_ends_with_its_timeline(cluster: Production) -> None:
+    cluster.admin.say(Truncate(0))
+    cluster.recover()
+    cluster.mark_restore(True)
+    assert cluster.plan(PLAN) == (PLAN, False)
+    cluster.admin.say(Truncate(0))
+    cluster.recover()
+    assert cluster.plan() == (None, False)
+
+
+def test_a_rollback_keeps_nobody_out(cluster: Production) -> None:
+    kept = cluster.node.serving.transactions.last
+    cluster.commit()
+    cluster.plan(OTHER)
+    cluster.tool.say(cluster.request(kept=kept))
+    assert cluster.node.serving.in_place.read() == OTHER        # until the table is committed
+    table = cluster.node.tables.newest
+    assert table.cuts[-1].tid == kept and not table.restoring
+
+
+@pytest.mark.parametrize('seen', [{'history': b'x' * 16}, {'last_tid': 0}])
+def test_only_the_state_that_was_seen_is_erased(cluster: Production, seen: dict[str, Any]) -> None:
+    cluster.tool.say(cluster.request(**seen))
+    assert cluster.tool.take(BeginRestore.Answer)
+    assert not cluster.storages[0].hears(WriteTable)
+
+
+@pytest.mark.parametrize('label, text', [('', 'may write'), ('read-only backup', 'is copying')])
+def test_other_clients(cluster: Production, label: str, text: str) -> None:
+    cluster.talk.client(database=label)
+    assert text in cluster.refused()
+
+
+def test_refusals(cluster: Production) -> None:
+    def refusal_of_plan() -> str:
+        cluster.tool.say(PlanRestore(PLAN))
+        return str(cluster.tool.take(Error)[0].message)
+
+    assert 'above the last' in cluster.refused(kept=cluster.node.serving.transactions.last + 1)
+    cluster.node.tables.write(cluster.table.next().amended(site=NO_SITE._replace(fenced=True)))
+    assert 'another change' in cluster.refused()
+    cluster.talk.act()
+    write_all(*cluster.storages)
+    assert 'read-only' in cluster.refused() and 'read-only' in refusal_of_plan()
+    cluster.tool = cluster.talk.client(role='client')
+    assert 'operator certificate' in cluster.refused()
+    assert 'operator certificate' in refusal_of_plan()
+
+
+def test_the_room_of_storages_that_share_a_disk() -> None:
+    desk = Desk(2, partitions=2)
+    tool = desk.talk.client(database='worker')
+
+    def rooms(*disks: DiskUse) -> list[int | None]:
+        for storage, disk in zip(desk.storages, disks):
+            storage.say(DiskUseChanged(disk))
+        tool.say(PlanRestore(None))
+        return [room.size for room in tool.take(PlanRestore.Answer)[0].rooms]
+
+    assert rooms(DiskUse(1000, 100, 10), DiskUse(1000, 100, 20)) == [120, 140]
+    assert rooms(DiskUse(900, 100, 10), DiskUse(None, None, 20)) == [220, None]
+    assert rooms(DiskUse(900, 100, None), DiskUse(1000, 100, 20)) == [None, 240]
