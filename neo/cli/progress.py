@@ -150,6 +150,11 @@ class Progress(Line):
         self._since = self._clock()
         self._begin(self._since)
 
+    def shorten(self, size: int | None) -> None:
+        """Correct a size that has turned out to be too high."""
+        if size is not None and self._size is not None:
+            self._size = min(self._size, size)
+
     def add_blobs(self, size: int) -> None:
         """Count these bytes as done in the next update."""
         self._blob_bytes += size

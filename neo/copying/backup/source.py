@@ -125,6 +125,7 @@ class BackupSource(Source):
             self.cursor.position += 1
             yield past._replace(revisions=revisions, blobs=blobs, status=status)
         self.oid_was_used(removals.highest)
+        self.cursor.size = self.cursor.position     # the last file may go beyond the point
 
     def _revisions_to_restore(self, past: Past, removed: list[int],
                               removals: Removals) -> list[Revision]:

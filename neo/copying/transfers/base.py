@@ -256,4 +256,5 @@ class Transfer(ABC):
             raise Interrupted
 
     def _end(self, transactions: int) -> None:
+        self.progress.shorten(self._cursor.size)
         self.progress.end(self._cursor.position, transactions)

@@ -285,3 +285,12 @@ def test_blobs_go_where_the_destination_wants_them(site: Site, other: Cluster) -
             path.write_bytes(bytes(MiB))
     restore(site, other)
     assert_same(site, other)
+
+
+def test_the_progress_of_an_earlier_point_ends_complete(single: Site) -> None:
+    first = single.commit({0: b'restored'})
+    single.commit({0: b'in the same file'})
+    single.back_up()
+    said = succeeds('--restore', single.folder, '--at', hex(first), '--to-filestorage',
+                    single.directory / 'Data.fs')
+    assert 'copying  100.0%  1 of 1 ' in said
