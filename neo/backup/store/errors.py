@@ -1,13 +1,12 @@
 """Errors of backups and restores."""
 import time
 from math import floor
-from typing import TYPE_CHECKING
+from typing import Generic, TypeVar
 
 from ...cluster.ids import time_of
 from ...history.errors import MigrationError
 
-if TYPE_CHECKING:
-    from .branches import Branch
+B = TypeVar('B')                # Branch, whose module imports this one
 
 # The running storages have been asked already, and a check finds no fault if all copies lack it.
 FIND_COPY = 'start any storage that is down, and run `neoctl check`'
@@ -33,11 +32,11 @@ class BackupError(MigrationError):
     """A failure with a one-line message."""
 
 
-class AfterLastCommit(BackupError):
+class AfterLastCommit(BackupError, Generic[B]):
     """The backup ends before the requested time, and cannot tell whether anything was committed in
     between.  `branch` and `point` are its last commit, which an operator may accept instead."""
 
-    def __init__(self, message: str, branch: 'Branch', point: int) -> None:
+    def __init__(self, message: str, branch: B, point: int) -> None:
         super().__init__(message)
         self.branch = branch
         self.point = point

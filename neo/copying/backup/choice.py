@@ -111,7 +111,7 @@ def _offer(branches: list[Branch], wanted: Span) -> Branch | None:
 
 
 def _after_last_commit(directory: Directory, offer: Branch, wanted: Span,
-                       idle: IdlePeriod | None) -> AfterLastCommit:
+                       idle: IdlePeriod | None) -> AfterLastCommit[Branch]:
     last = tid_text(offer.last)
     options = '--at %#018x' % offer.last
     if len(directory.branches) > 1:
