@@ -149,7 +149,7 @@ def _general_problems(description: DescribeCluster.Answer,
         wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
     if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (
             not _has_reserve_with(description, silenced)):
-        wrong.append(('reserve', 'losing one more storage can stop the cluster'))
+        wrong.append(('reserve', 'no redundancy is left'))
     wrong += [(name, '%s: %s' % (name, policy['problem']))
               for name, policy in found['policies'].items()
               if policy['problem']]

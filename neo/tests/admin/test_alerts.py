@@ -34,8 +34,7 @@ def test_what_follows_is_told_with_the_rest_and_when_it_is_over() -> None:
     clock.told(60, down='S2')
     assert clock.told(LAGS / 2, behind='S2') == ['WARNING: S2 on machine 2 is up again']
     assert clock.told(600) == [
-        'OK: resolved: S2 on machine 2 is catching up;'
-        ' resolved: losing one more storage can stop the cluster']
+        'OK: resolved: S2 on machine 2 is catching up; resolved: no redundancy is left']
 
 
 def test_a_copy_that_is_missed_for_long_lags() -> None:
