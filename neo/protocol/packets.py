@@ -1312,8 +1312,8 @@ class ReportDivergence:
 @request(code=637, route='client -> master', since=NEO_2_7)
 class DescribeIdle:
     """Return the `last` transaction of the timeline `history`, and a tid `until` which no other one
-    can follow, by the cluster's clock.  That is 0 unless the cluster is the active site.  Read-only
-    clients may send this."""
+    can follow, by the cluster's clock.  That is 0 unless the cluster is the active site, or if
+    `last` was imported.  Read-only clients may send this."""
     class Answer:
         history: Uuid
         last: Tid

@@ -16,6 +16,7 @@ from ZODB.utils import u64
 from neo.backup.source.chunks import BATCH
 from neo.backup.source.holes import Holes
 from neo.backup.source.source import State
+from neo.backup.store import idle_periods
 from neo.backup.store.entries import RECORD, REMOVED, TRANSACTION
 from neo.backup.store.errors import BackupError
 from neo.backup.store.file_format import Hole
@@ -83,6 +84,7 @@ def test_the_clock_of_an_older_neobackup_is_not_trusted(site: Site) -> None:
     with site.open().writing() as folder, folder.new_file() as writer:
         first, = folder.intact.values()
         folder.add(writer, first._replace(name=first.name._replace(after=tid), upto=tid + 1000))
+    (site.folder / idle_periods.NAME).unlink()
     site.refused('--at', hex(tid + 1))
 
 

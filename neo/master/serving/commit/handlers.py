@@ -59,12 +59,14 @@ def describe_idle(master: MasterWithServing, peer: Peer, packet: DescribeIdle,
                   request_id: int) -> None:
     serving = master.serving
     table = master.tables.in_force
+    last = serving.transactions.last_told
+    # Another site, or the source of an import, may have commits that have not arrived yet.
+    may_lag = role_of(table) is not SiteRole.ACTIVE or 0 < last <= master.imports.last.remaining()
     until = 0
-    if role_of(table) is SiteRole.ACTIVE:       # otherwise the other site may be committing
+    if not may_lag:
         until = serving.transactions.idle_until(serving.clock.cautious_time())
     # The confirmation only shows that no other primary has committed before the request arrived.
-    answer = DescribeIdle.Answer(master.tables.history_of(table), serving.transactions.last_told,
-                                 until)
+    answer = DescribeIdle.Answer(master.tables.history_of(table), last, until)
 
     def confirmed() -> None:
         if peer.connection in master.peers:
