@@ -272,9 +272,9 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     if protection is Security.CHANGING:
         result.append('To continue the change to TLS: %s.' % step)
     if is_restoring(description):
-        result.append('If `neoctl restore`, `neobackup --restore` or `neomigrate` is no longer'
-                      ' running, repeat it. To abandon the restore, run `neoctl truncate 0x0`,'
-                      ' which deletes all data of the cluster.')
+        result.append('If `neobackup --restore` or `neomigrate` is no longer running, repeat it.'
+                      ' The same goes for `neoctl restore --in-place`. To abandon the restore, run'
+                      ' `neoctl truncate 0x0`, which deletes all data of the cluster.')
     is_migrating = any(problem.is_in_use is False for problem in description.jobs)
     if any(problem.is_in_use for problem in description.jobs):
         result.append('Keep the source of the migration, and check that the applications have its'

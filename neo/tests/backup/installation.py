@@ -2,7 +2,6 @@
 the backup's machine."""
 import io
 import json
-import shlex
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
@@ -14,6 +13,8 @@ from ...protocol.packets import DescribeCluster
 from ...scripts.neomigrate import INTERRUPTED
 from ...scripts.setup import backup_job
 from ...setup.install.job_process import CONSENT, QUESTION
+from ..advice import advised
+from ..ctl.prepared import command_of
 from ..daemons import Cluster, wait_for
 from .sites import Contents, Site, contents, run, succeeds
 
@@ -90,4 +91,16 @@ def question_in(said: str) -> str:
 
 
 def undoing(said: str) -> list[str]:
-    return shlex.split(said.partition('run `neoctl restore --in-place ')[2].partition('`')[0])
+    """Return the options of the command that undoes a restore."""
+    if 'To undo' not in said:
+        return []
+    return job_options(advised(said, '`neoctl restore --in-place %s`'))
+
+
+def job_options(words: list[str]) -> list[str]:
+    """Return what this command line of neoctl passes to the job."""
+    passed: list[str] = []
+    command = command_of(*words)
+    assert command.in_place
+    command.replace_with_consent(lambda request, arguments: passed.extend(arguments), 'test')
+    return passed

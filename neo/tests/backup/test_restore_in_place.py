@@ -13,10 +13,11 @@ from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ...protocol.packets import DescribeCluster
 from ...scripts.setup.in_place import backups
 from ...setup.install.job_process import QUESTION
+from ..advice import advised
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
-from .installation import Installation, question_in, undoing
-from .sites import Contents, Site, contents, succeeds
+from .installation import Installation, job_options, question_in, undoing
+from .sites import Contents, Site, contents, fails, succeeds
 from .test_losses import standby_of
 
 
@@ -66,7 +67,9 @@ def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
     assert site.contents() == today
 
     # The backup of the declined run must not have become "last night".
-    said = site.restore_in_place()
+    refusal = fails('--restore', site.folder, '-f', site.conf)
+    words = advised(refusal, 'with bundles, run `neoctl restore --in-place`')
+    said = site.restore_in_place(*job_options(words))
     assert '1 transaction would be removed' in question_in(said) and 'can be undone' in said
     assert site.contents() == last_night
     again = site.restore_in_place()
@@ -112,13 +115,17 @@ def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installat
     blob.write_bytes(intact)
     said = site.restore_in_place(at(last_night), status=1, meanwhile=lambda: damage(blob))
     assert 'has not finished' in said
-    with pytest.raises(ClusterUnavailable, match='a restore has not finished'):
+    with pytest.raises(ClusterUnavailable, match='a restore has not finished') as refusal:
         site.cluster.client(wait_timeout=.3)
+    repeat = advised(str(refusal.value), 'If `neoctl restore --in-place`')
+    assert advised(site.cluster.ctl('print', 'summary')[0],
+                   'same goes for `neoctl restore --in-place`') == repeat
 
     blob.write_bytes(intact)
-    said = site.restore_in_place()
+    said = site.restore_in_place(*job_options(repeat))
     assert 'would continue' in question_in(said) and 'is restored and compared' in said
     assert site.contents() == last_night
+    assert not site.cluster.ctl(*advised(said, 'the site. Then run `neoctl resume`'), '-y')[1]
     site.restore_in_place(*undoing(said))
     assert site.contents() == today
 

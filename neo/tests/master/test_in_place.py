@@ -25,14 +25,16 @@ class Production(Stage):
         self.tool.say(PlanRestore(plan))
         if plan:
             assert not self.tool.hears(PlanRestore.Answer)      # it is not durable yet
-            self.storages[0].reply(ReserveOids)
+            self.storages[0].reply(ReserveOids, self.node.serving.oids.asked)
         answer, _ = self.tool.take(PlanRestore.Answer)
         return answer.plan, answer.is_unfinished
 
     def admits(self, label: str) -> bool:
         client = self.talk.client(database=label)
-        assert client.open or 'has not finished' in client.take(Error)[0].message
-        return bool(client.open)
+        if client.hears(Error):
+            assert 'has not finished' in client.take(Error)[0].message
+            return False
+        return True
 
     def mark_restore(self, is_restoring: bool) -> None:
         self.tool.say(AdoptFacts(0, 0, 0, is_restoring))

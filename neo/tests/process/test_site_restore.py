@@ -20,7 +20,7 @@ from ...scripts.setup import backup_job
 from ...setup.backups.generations import Generations
 from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
 from ..advice import advised
-from ..backup.installation import Installation, question_in, undoing
+from ..backup.installation import Installation, job_options, question_in, undoing
 from ..backup.sites import Site, run
 from ..bucket_faults import FaultyStore, Hold, denied
 from ..buckets import new_prefix, running, server
@@ -407,7 +407,9 @@ def test_restoring_in_place(machines: Machines) -> None:
     machines.job()
     machines.commit(b'mistake')
     today = machines.contents()
-    said = machines.restore_in_place()
+    words = advised(machines.job('--restore', status=1),
+                    'To replace that data, run `neoctl restore --in-place`')
+    said = machines.restore_in_place(*job_options(words))
     assert 'rolled back' in question_in(said) and machines.contents() == last_night
     machines.restore_in_place(*undoing(said))
     assert machines.contents() == today

@@ -20,7 +20,9 @@ def plan_restore(master: MasterWithServing, peer: Peer, packet: PlanRestore,
                  request_id: int) -> None:
     note = master.serving.in_place
     if packet.plan is not None:
-        _check_sender(master, peer)
+        _check_role(peer)
+        master.check_no_change()
+        master.check_writable()
         if note.is_unfinished():
             raise refused('another restore has begun meanwhile')
         note.put(packet.plan)
@@ -36,7 +38,9 @@ def plan_restore(master: MasterWithServing, peer: Peer, packet: PlanRestore,
 def begin_restore(master: MasterWithServing, peer: Peer, packet: BeginRestore,
                   request_id: int) -> None:
     serving = master.serving
-    _check_sender(master, peer)
+    _check_role(peer)
+    master.check_no_change()
+    master.check_writable()
     if (packet.history, packet.last_tid) != (master.tables.history, serving.transactions.last):
         master.answer(peer, request_id, BeginRestore.Answer())
         return
@@ -56,11 +60,9 @@ def begin_restore(master: MasterWithServing, peer: Peer, packet: BeginRestore,
     serving.truncation.cut(table, packet.kept, timeline)
 
 
-def _check_sender(master: MasterWithServing, peer: Peer) -> None:
+def _check_role(peer: Peer) -> None:
     if not may_send_commands(peer.role):
         raise refused('a restore in place requires an operator certificate')
-    master.check_no_change()
-    master.check_writable()
 
 
 def _rooms(table: PartitionTable, members: Members) -> tuple[Room, ...]:
