@@ -57,8 +57,8 @@ class InPlace:
     def __init__(self, arguments: list[str]) -> None:
         nightly = nightly_command()
         if nightly is None:
-            raise UsageError('cannot tell where the nightly backup is, from %s: its command'
-                             ' must name the directory first' % service_manager().files_of(BACKUP)[-1])
+            raise UsageError('cannot tell where the nightly backup is: the command in %s must name'
+                             ' its directory first' % service_manager().files_of(BACKUP)[-1])
         if '--in-place' not in call(nightly.python, '-m', BACKUP_JOB, '--help').stdout:
             raise UsageError("this machine's release of NEO cannot restore in place: first upgrade"
                              ' it with `neoctl deploy`')

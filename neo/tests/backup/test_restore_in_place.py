@@ -9,6 +9,7 @@ import pytest
 
 from ...client.exception import ClusterUnavailable
 from ...cluster.ids import tid_text
+from ...cluster.monitoring import health
 from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ...protocol.packets import DescribeCluster
 from ...scripts.setup.in_place import backups
@@ -118,7 +119,7 @@ def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installat
     with pytest.raises(ClusterUnavailable, match='a restore has not finished') as refusal:
         site.cluster.client(wait_timeout=.3)
     repeat = advised(str(refusal.value), 'If `neoctl restore --in-place`')
-    assert advised(site.cluster.ctl('print', 'summary')[0],
+    assert advised(' '.join(health.advice(site.cluster.describe())),
                    'same goes for `neoctl restore --in-place`') == repeat
 
     blob.write_bytes(intact)

@@ -25,7 +25,8 @@ class Production(Stage):
         self.tool.say(PlanRestore(plan))
         if plan:
             assert not self.tool.hears(PlanRestore.Answer)      # it is not durable yet
-            self.storages[0].reply(ReserveOids, self.node.serving.oids.asked)
+            while self.storages[0].hears(ReserveOids):
+                self.storages[0].reply(ReserveOids, self.node.serving.oids.asked)
         answer, _ = self.tool.take(PlanRestore.Answer)
         return answer.plan, answer.is_unfinished
 
