@@ -3,6 +3,7 @@ import os
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from hashlib import sha256
@@ -253,8 +254,10 @@ def test_restricted_credentials(machines: Machines) -> None:
     assert 'cannot delete' in machines.job('--probe')
     machines.application().commit({0: b'root'})
     machines.job('--keep', '30d')
+    idle = time.time()
+    machines.job()                      # it records the idle period without deleting anything
     machines.replace()
-    machines.job('--restore')
+    machines.job('--restore', '--at=%f' % idle)
     assert machines.contents()[0][1] == b'root'
 
 
