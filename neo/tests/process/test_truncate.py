@@ -136,10 +136,12 @@ def test_what_would_go_is_shown_and_asked_for(cluster, db):
     transaction.abort()
     when = moment(kept)
     status, said = neoctl(cluster, 'truncate', '-n', when)
-    assert status == 0 and said == '2 transactions would be removed, from %s to %s\n' % tuple(
+    counted, warning = said.splitlines()
+    assert status == 0 and counted == '2 transactions would be removed, from %s to %s' % tuple(
         map(tid_text, removed))
+    assert warning.startswith('no backup')
     status, said = neoctl(cluster, '--json', 'truncate', '-n', *when.split())
-    assert json.loads(said)['transactions'] == 2
+    assert json.loads(said)['transactions'] == 2 and json.loads(said)['warning'] == warning
     assert json.loads(said)['last_time'] == moment(removed[1])
     status, said = neoctl(cluster, 'truncate', '-n', 'tid:5')
     assert status == 1 and 'neoctl truncate 0x0' in said
