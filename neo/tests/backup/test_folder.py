@@ -306,7 +306,7 @@ def test_nothing_expires_before_it_was_read_back(site: Site, harmed: int) -> Non
 def test_a_copy_of_the_directory_that_was_cut_short(site: Site) -> None:
     first, *_ = three_files(site)
     site.back_up('--full')
-    paths = sorted(path for path in site.folder.iterdir() if path.name != 'lock')
+    paths = sorted(path for path in site.folder.iterdir() if path.name not in ('lock', 'idle'))
     site.folder = site.directory / 'copy'
     site.folder.mkdir()
     for path in paths:
