@@ -84,6 +84,8 @@ def test_a_plan_alone_keeps_nobody_out_and_ends_with_its_timeline(cluster: Produ
     cluster.recover()
     cluster.mark_restore(True)
     assert cluster.plan(PLAN) == (PLAN, False)
+    cluster.node.serving.in_place.put_next(b'n' * 16, OTHER, erases=True)      # it never begins
+    assert cluster.plan() == (PLAN, False)
     cluster.admin.say(Truncate(0))
     cluster.recover()
     assert cluster.plan() == (None, False)
@@ -119,7 +121,7 @@ def test_refusals(cluster: Production) -> None:
 
     assert 'above the last' in cluster.refused(kept=cluster.node.serving.transactions.last + 1)
     cluster.node.tables.write(cluster.table.next().amended(site=NO_SITE._replace(fenced=True)))
-    assert 'another change' in cluster.refused()
+    assert 'another change' in cluster.refused() and 'another change' in refusal_of_plan()
     cluster.talk.act()
     write_all(*cluster.storages)
     assert 'read-only' in cluster.refused() and 'read-only' in refusal_of_plan()

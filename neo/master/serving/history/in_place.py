@@ -47,9 +47,8 @@ def begin_restore(master: MasterWithServing, peer: Peer, packet: BeginRestore,
     check_clients(master.members, peer, [ClientKind.BACKUP])    # a standby follows
     serving.truncation.check(packet.kept)
     point = packet.plan.point
-    ordered(master, peer, 'removing all transactions%s, to restore %s from %s',
-            ' after ' + tid_text(packet.kept) if packet.kept else '', tid_text(point.tid),
-            printable(point.location))
+    ordered(master, peer, 'removing all transactions after %#018x, to restore %s from %s',
+            packet.kept, tid_text(point.tid), printable(point.location))
     timeline = master.rnd.randbytes(16)
     erases = not packet.kept
     serving.in_place.put_next(timeline, packet.plan, erases)

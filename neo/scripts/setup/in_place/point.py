@@ -20,7 +20,7 @@ class Chooser:
         self._location = location
         self._directory = directory
         self._cluster = cluster
-        self._at = at
+        self._at = at and (at[0], at[1])        # not OrLatest: the next backup may have that time
         self._branch = branch
         self._show_fork = show_fork
 
