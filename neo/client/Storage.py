@@ -127,6 +127,7 @@ class Storage(ZodbBase):
 
     # For NEO's own programs, like `internals`: how the client identifies itself to the primary.
     client_name = ''
+    client_name_suffix = ''
     client_kind = ClientKind.APPLICATION
 
     def __init__(self, master_nodes: Masters, name: str, compress: bool | str = False,
@@ -177,7 +178,8 @@ class Storage(ZodbBase):
         folder = BlobDir(blob_dir, blob_cache_size, self._log, shared_blob_dir)
         self._access = ThreadAccess(lambda: Client(
             random.Random(), name, listed[0].masters, cache_size, wait_timeout,
-            name=self.client_name or 'pid %d at %s' % (os.getpid(), socket.gethostname()),
+            name=self.client_name or 'pid %d at %s%s' % (
+                os.getpid(), socket.gethostname(), self.client_name_suffix),
             read_ahead=read_ahead, slow_after=slow_after,
             read_only=read_only, topology=topology or '', client_kind=self.client_kind,
             sites=Sites([site[:2] for site in listed], fallback) if chooses else None),

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from ..cli.tids import tid
 from ..cluster.formatting import printable
+from ..cluster.monitoring.health import AWAITED_RESTORE
 from ..cluster.table.policies import CHECK_EVERY
 from ..protocol import packets
 from ..protocol.packets import DescribeCluster, SetPolicy
@@ -81,9 +82,13 @@ class Check(ClusterCommand):
 
     def run(self) -> Output:
         """Start the comparison of the copies, and check the buckets meanwhile."""
-        table = self.cluster.describe().table
+        description = self.cluster.describe()
+        table = description.table
         rows = tuple(CheckedRow(*selection) for selection in self.selections)
         text = self.cluster.ask(packets.Check(rows, self.first_tid, self.last_tid)).message
+        for problem in description.jobs:
+            if problem.job == AWAITED_RESTORE:      # equal copies of nothing must not look fine
+                text += '; ' + problem.text
         if table is None or not Policies.of(table.policies).blobs.buckets:
             return text
         if self.words != [EVERYTHING]:

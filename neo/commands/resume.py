@@ -17,7 +17,7 @@ class Resume(ClusterCommand):
 
     accept_data: bool = flag(
         '--accept-data', help='also accept incomplete data as it is, after an unfinished restore or'
-        ' migration, or a forced takeover')
+        ' migration, or a forced takeover; or begin a new site instead of restoring the backup')
 
     shown: ResumePolicies.Answer | None = None      # the plan that the operator has accepted
 

@@ -5,6 +5,7 @@ from ..cluster.nodes.misdirection import ANOTHER_NODE, names_a_storage
 from ..cluster.nodes.node import Peer, Refused, make_room
 from ..cluster.nodes.roles import FOLLOWER, WATCHER, parse_client_label
 from ..cluster.table.cluster_version import PREVIOUS, TOO_OLD, is_too_old
+from ..cluster.table.earlier_backup import IMPORTER
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
 from ..protocol.types import ClientKind, ClusterState, ErrorCode, NodeKind
@@ -137,6 +138,8 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     _check_release(master, peer, packet)    # it may have come before the table was known
     if master.serving.staging.is_unfinished() and _is_application(packet):
         raise Refused(ErrorCode.NOT_READY, 'the refresh of this staging copy has not finished')
+    if (why := master.serving.awaited_restore.refusal()) and _may_begin_site(packet):
+        raise Refused(ErrorCode.NOT_READY, why)
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
         raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'
@@ -152,6 +155,11 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
 def _is_application(packet: Identify) -> bool:
     kind, _ = parse_client_label(packet.database)
     return (kind or kind_by_name(packet.name, packet.cluster)) == ClientKind.APPLICATION
+
+
+def _may_begin_site(packet: Identify) -> bool:
+    _, is_read_only = parse_client_label(packet.database)
+    return _is_application(packet) and not is_read_only and not packet.name.endswith(IMPORTER)
 
 
 def _join(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:

@@ -155,7 +155,7 @@ class Master(MasterWithServing):
         start_requests = self.start_requests = StartRequests(self, status)
         self.creation = Creation(
             self, status, self.cluster, members, start_requests, Placement(partitions, run),
-            needs_run, replicas, autostart, policies, cluster_version)
+            needs_run, replicas, autostart, policies, cluster_version, self.notes)
         self.verification = Verification(
             self, status, members, tables, start_requests, self.acknowledged, self.serve)
         self.recovery = Recovery(
@@ -498,6 +498,7 @@ class Master(MasterWithServing):
         members, tables = self.members, self.tables
         self.serving = serving = Serving(self, last_told, last_given, next_oid,
                                          commit_handlers.finish, commands.add)
+        serving.awaited_restore.review()
         self.status.change(RUNNING)
         self.creation.compare(tables.in_force)
         for peer in [*tables.holders(), *members.admins.values()]:

@@ -15,7 +15,7 @@ from ..cli.confirmation import Declined, guard
 from ..cli.effects import declare
 from ..cli.progress import Progress
 from ..client.Storage import Storage
-from ..client.tool_storages import BackupStorage, WorkerStorage
+from ..client.tool_storages import BackupStorage, ImportStorage, WorkerStorage
 from ..cluster.formatting import printable
 from ..configuration.client_options import (add_client_options, check_config, complete_client,
                                             complete_from_environment, compression, credentials,
@@ -180,8 +180,7 @@ def plan_of(options: argparse.Namespace) -> Plan:
 
 
 def connect(options: argparse.Namespace, masters: str, read_only: bool) -> Storage:
-    # An import writes in place of the application.
-    open_storage = BackupStorage if read_only else Storage
+    open_storage: type[Storage] = BackupStorage if read_only else ImportStorage
     if options.refresh:                 # applications are refused until it has finished
         open_storage = WorkerStorage
     return open_storage(master_nodes=masters, name=options.cluster, read_only=read_only,

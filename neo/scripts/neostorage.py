@@ -2,11 +2,14 @@
 import os
 import random
 import sys
+from pathlib import Path
 
 from ..cli.confirmation import Declined, guard
+from ..cluster.table import earlier_backup
 from ..configuration import advertising
 from ..configuration.conf_syntax import read_password
 from ..configuration.options import STORAGE, UsageError, ask, default_database
+from ..protocol.types import Note
 from ..runtime.readers.supervisor import NoSupervisor, Supervisor
 from ..runtime.system.output import program
 from ..storage import engine
@@ -94,6 +97,17 @@ def keep_free_heap():
     bytes(QUIET_PAGES)
 
 
+def installer_notes(conf: str | None) -> tuple[Note, ...]:
+    """Return what `neoctl install` has left for the primary, beside this configuration file."""
+    if conf is None:
+        return ()
+    try:
+        content = Path(conf).with_suffix(earlier_backup.SUFFIX).read_bytes()
+    except OSError:
+        return ()
+    return (earlier_backup.note_of_file(content),)
+
+
 def make(options, address):
     database = engine.open_engine(options.adapter, options.database, options.engine,
                                   options.wait, shared=options.readers > 0)
@@ -101,7 +115,8 @@ def make(options, address):
         return Storage(random.Random(), database, options.cluster, options.masters, address,
                        options.name, topology=options.topology, fill_rate=options.fill_rate,
                        background_share=options.background_share / 100,
-                       resets_masters=options.reset_masters)
+                       resets_masters=options.reset_masters,
+                       installer_notes=installer_notes(options.arguments.file))
     except BaseException:
         database.close()
         raise

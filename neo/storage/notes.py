@@ -13,13 +13,16 @@ def _kept(node: StorageBase) -> dict[str, Note]:
 
 
 def report_notes(node: StorageBase, master: Peer) -> None:
-    if notes := _kept(node):
+    if notes := merged(_kept(node), node.installer_notes):
         node.send(master, KeepNotes(tuple(notes.values())))
 
 
 @handles(KeepNotes, sender=NodeKind.MASTER)
 def keep_notes(node: StorageBase, peer: Peer, packet: KeepNotes, request_id: int) -> None:
-    if peer is not node.master or node.phase != ClusterState.RUNNING:
+    if peer is not node.master:
+        return
+    # The notes of a new cluster come before its first table, and become durable with it.
+    if node.phase != ClusterState.RUNNING and node.state.is_member:
         return
     kept = _kept(node)
     notes = merged(kept, packet.notes)

@@ -23,6 +23,7 @@ MIGRATION_IN_USE = ('a migration did not finish, and applications have committed
                     ' be missing: this warning ends with the next backup')
 BACKUP_CHECK, MIGRATION, COPY = 'backup check', 'migration', 'copy'       # jobs
 DIVERGED = 'diverged backup'            # a job too
+AWAITED_RESTORE = 'awaited restore'     # and another
 WHY_DIVERGED = 'the cluster was emptied, cloned, force-started, or started from old disks'
 NEEDS_RESTORE = 'A cluster with the wrong data also needs a restore: no decision changes its data'
 DECIDE = ('Stop the backup job of any clone. Then run `neobackup --make-default` once, with this'
@@ -100,7 +101,8 @@ def find_problems(description: DescribeCluster.Answer, silences: bool = True) ->
     silenced = in_maintenance(description) if silences else []
     found = [problem for problem in _node_problems(description) if problem.subject not in silenced]
     for subject, text in _general_problems(description, silenced):
-        severity = Severity.CRITICAL if subject == SPLIT_BRAIN else Severity.WARNING
+        is_critical = subject in (SPLIT_BRAIN, AWAITED_RESTORE)
+        severity = Severity.CRITICAL if is_critical else Severity.WARNING
         found.append(Problem(GENERAL, subject, severity, text))
     return found
 
@@ -156,7 +158,7 @@ def _general_problems(description: DescribeCluster.Answer,
     if is_restoring(description):
         wrong.append(('restore', RESTORING))
     wrong += found['jobs'].items()
-    if _lacks_backup(found):
+    if _lacks_backup(found) and AWAITED_RESTORE not in found['jobs']:
         wrong.append(('backup', _backup_problem(description, found)))
     if _is_behind(found):
         wrong.append(('following', _following_problem(description, found)))
@@ -288,7 +290,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
                       ' failed, and follow its advice until it passes.')
     if DIVERGED in found['jobs']:
         result.append(DECIDE)
-    if _lacks_backup(found):
+    if _lacks_backup(found) and AWAITED_RESTORE not in found['jobs']:
         result.append('Make a backup with `neobackup`, once no migration or restore is running.'
                       if _why_obsolete(description) else
                       'Make a backup, and find out why the last one failed or did not run.')

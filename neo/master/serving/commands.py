@@ -10,8 +10,8 @@ from ...cluster.balancing import balance
 from ...cluster.balancing.change_text import moves_text
 from ...cluster.formatting import rows_text
 from ...cluster.ids import node_order
-from ...cluster.monitoring.health import (BACKUP_CHECK, COPY, DIVERGED, MIGRATING, MIGRATION,
-                                          MIGRATION_IN_USE, UNFINISHED, WHY_DIVERGED)
+from ...cluster.monitoring.health import (AWAITED_RESTORE, BACKUP_CHECK, COPY, DIVERGED, MIGRATING,
+                                          MIGRATION, MIGRATION_IN_USE, UNFINISHED, WHY_DIVERGED)
 from ...cluster.nodes.context import Gathering
 from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
 from ...cluster.table.incomplete import ACCEPT, incomplete_text
@@ -92,7 +92,8 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         protocols=master.members.protocols(),
         jobs=job_problems(master.backups, master.imports,
                           serving.transactions.last_told if serving else None,
-                          serving.completeness.reason if serving else Incomplete.NO),
+                          serving.completeness.reason if serving else Incomplete.NO,
+                          serving.awaited_restore.refusal() if serving else ''),
         staging=serving.staging.read() if serving else None,
         bypass_slow=bypasses_slow(master.notes) if serving else None,
         set_aside=tuple(serving.bypass_times.set_aside()) if serving else (),
@@ -100,9 +101,12 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
 
 
 def job_problems(backups: Backups, imports: Imports, last_tid: int | None,
-                 incomplete: Incomplete) -> tuple[JobProblem, ...]:
-    """`last_tid` is None while it is unknown, and with it whether applications have committed."""
+                 incomplete: Incomplete, refusal: str = '') -> tuple[JobProblem, ...]:
+    """`last_tid` is None while it is unknown, and with it whether applications have committed.
+    `refusal` says why they are kept out of a new cluster."""
     found = []
+    if refusal:
+        found.append(JobProblem(AWAITED_RESTORE, refusal))
     if failure := backups.failed_check():
         found.append(JobProblem(BACKUP_CHECK, failure))
     if directories := backups.diverged():

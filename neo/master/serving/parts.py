@@ -29,6 +29,7 @@ from .copies.replacing import Replacing
 from .copies.replication import FILL, Replication
 from .copies.retiring import DroppedStorages, Retiring
 from .history.automatic_packs import AutomaticPacks
+from .history.awaited_restore import AwaitedRestore
 from .history.collecting import Collecting
 from .history.completeness import Completeness
 from .history.hold_limits import LimitedHolds
@@ -89,6 +90,8 @@ class Serving:
                                         master.vote_timeout, self._has_nothing_older)
 
         self.completeness = Completeness(tables, transactions, master.notes, master.imports)
+        self.awaited_restore = AwaitedRestore(tables, transactions, master.notes,
+                                              self.completeness, tables.in_force.term)
         limits = master.amounts.holds
         self.registry = Registry(master.cluster.id, tables, master.backups, master.notes, limits,
                                  self.clock.cautious_time)
@@ -222,6 +225,7 @@ class Serving:
             self.taken(peer, routing, undos)
 
     def table_changed(self) -> None:
+        self.awaited_restore.review()
         self.confirmation.renew()
         self.replication.table_changed()
         self.packing.table_changed()

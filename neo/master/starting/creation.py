@@ -12,6 +12,7 @@ from ...protocol import limits
 from ...protocol.types import Policies
 from ..cluster import Cluster
 from ..members import Members
+from ..notes import Notes
 from ..status import Status
 from .obstacles import unsound
 from .start_requests import StartRequests
@@ -26,11 +27,12 @@ class Creation:
 
     def __init__(self, node: Node, status: Status, cluster: Cluster, members: Members,
                  orders: StartRequests, placement: Placement, needs_run: bool, replicas: int,
-                 autostart: int | None, policies: Policies, version: int) -> None:
+                 autostart: int | None, policies: Policies, version: int, notes: Notes) -> None:
         self._node, self._status, self._cluster = node, status, cluster
         self._members, self._orders = members, orders
         self._placement, self._needs_run, self._version = placement, needs_run, version
         self._replicas, self._autostart, self._policies = replicas, autostart, policies
+        self._notes = notes
         self._is_delayed = False
 
     def delay(self, then: Callable[[], None]) -> None:
@@ -132,6 +134,8 @@ class Creation:
         members.forget()
         for peer in members.storages.values():
             members.enlist(peer)
+            # Only one storage may know of an earlier backup, and it can fail at any moment.
+            self._notes.send_to(peer)
         storages = list(members.known)
         members.set_added(storages, True)
         members.name_masters()

@@ -47,7 +47,18 @@ def probe(record: dict[str, Any]) -> str | None:
 
 def restore_advice(backup: str, directory_option: str = '') -> str:
     return ('%s. To restore it, stop the applications, and run `neoctl restore%s`. Until then, this'
-            ' cluster is not backed up' % (backup, directory_option))
+            ' cluster is not backed up. To keep a new site instead, name another prefix with'
+            ' `neoctl init --backup URL%s`, and deploy'
+            % (backup, directory_option, directory_option))
+
+
+def as_job() -> dict[str, Any]:
+    """Return the arguments that run a subprocess with the user and the credentials of the job."""
+    user = checks.as_user()
+    user['env'].update(AWS_CONFIG_FILE='%s/%s' % (ETC, AWS), PYTHONUTF8='1')
+    if disabled := os.environ.get('AWS_EC2_METADATA_DISABLED'):
+        user['env']['AWS_EC2_METADATA_DISABLED'] = disabled
+    return user
 
 
 def restore(record: dict[str, Any], arguments: list[str]) -> str | None:

@@ -28,6 +28,7 @@ from ..own_machine import RECORD
 from . import bucket_backup, checks, half_loaded, release_switch, restarts, revocations
 from .checks import USER
 from .configuration import Configuration, options_of
+from .earlier_backup import BackupSearch
 from .joining import Joining
 from .peers import Peers
 from .release_switch import Programs
@@ -37,6 +38,7 @@ from .upgrade_and_downgrade import check_downgrade, check_upgrade, is_after_2_2
 
 NEOCTL_CONF = ETC + '/neoctl.conf'
 MARKER = 'cluster.json'         # in the data directory, which may outlive /etc
+DATABASE = 'storage.sqlite'     # there too, unless the settings name another
 LOGS = '/var/log/neo'
 LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
 TIMEOUT = 120.0                 # seconds for the nodes to start, and again for the cluster
@@ -88,6 +90,10 @@ class Machine:
         self._choose_programs()
         self._check_surroundings()
         revocations.check(bundle, self._peers, Path(mode.out))
+        self._search = BackupSearch(self._layout, self._host, self.changes)
+        self._may_create_cluster = self._has_new_storage()
+        if self._may_create_cluster:
+            self._search.plan_file()
         self._plan_retirement()
         self._plan_directories()
         self._plan_files()
@@ -123,6 +129,13 @@ class Machine:
         self._loses_master = MASTER in record.get('nodes', ()) and MASTER not in self._nodes
         record.update(nodes=[MASTER] * self._loses_master + self._nodes,
                       joining=sorted({*record.get('joining', ()), *new} & {*self._nodes}))
+
+    def _has_new_storage(self) -> bool:
+        """Return whether the storage may start empty.  So may one whose database is elsewhere."""
+        if not os.path.exists(self._marker):
+            return True
+        database = os.path.join(self._layout.data_directory, DATABASE)
+        return STORAGE not in self.running and not os.path.exists(database)
 
     def _choose_programs(self) -> None:
         """Find the directory and the oldest version of the nodes' programs, and any new release."""
@@ -316,6 +329,8 @@ class Machine:
             # Stopped services may be between two attempts to start.
             changes.add('switch %s to NEO %s in %s' % (CURRENT, new.release.version, new.directory),
                         partial(self._switch, new))
+        if self._may_create_cluster:
+            self._search.plan_search(self._directory + '/python')
         self._starting = [name for name in self._services
                           if name in self._stopped or name in self.restarted]
         if self._starting:

@@ -3,9 +3,9 @@ import pytest
 
 from neo.cluster.nodes import discovery, events
 from neo.protocol import limits
-from neo.protocol.packets import (ClusterStateChanged, Identify, Load, Measure, RequestTerm,
-                                  ReserveOids, TableInForce, Vote, WriteTable)
-from neo.protocol.types import CHUNKS, NO_PACK, ClusterState, ErrorCode, NodeKind
+from neo.protocol.packets import (ClusterStateChanged, Identify, KeepNotes, Load, Measure,
+                                  RequestTerm, ReserveOids, TableInForce, Vote, WriteTable)
+from neo.protocol.types import CHUNKS, NO_PACK, ClusterState, ErrorCode, NodeKind, Note
 from neo.simulation.engine.memory import MemoryEngine
 from neo.storage.engine.interface import EngineError
 from neo.protocol.versions import NEO_2_2
@@ -417,3 +417,17 @@ def test_a_storage_at_the_address_of_a_master_is_not_joined() -> None:
     other = script.master()
     other.say(Identify.Answer('S2', 'S1', CLUSTER_ID, HISTORY, 1, 1, 0, PARTITIONS), 1)
     assert not other.open and not script.node.masters.joined() and script.exit is None
+
+
+def test_the_notes_of_a_new_cluster_are_as_durable_as_its_first_table() -> None:
+    installed, sent = Note('installed', 0, 0, (1,), ()), Note('sent', 0, 0, (2,), ())
+    script = Script(installer_notes=(installed,))
+    master = script.join()
+    master.ask(RequestTerm(1, CANDIDATE))
+    assert master.take(KeepNotes) == KeepNotes((installed,))
+    master.say(KeepNotes((sent,)))
+    script.write_table(master, table())
+    script.crash()
+    master = script.join(term=2)
+    master.ask(RequestTerm(2, CANDIDATE))
+    assert sent in master.take(KeepNotes).notes
