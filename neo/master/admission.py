@@ -5,6 +5,7 @@ from ..cluster.nodes.misdirection import ANOTHER_NODE, names_a_storage
 from ..cluster.nodes.node import Peer, Refused, make_room
 from ..cluster.nodes.roles import FOLLOWER, WATCHER, parse_client_label
 from ..cluster.table.cluster_version import PREVIOUS, TOO_OLD, is_too_old
+from ..cluster.table.earlier_backup import IMPORTER
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify
 from ..protocol.types import ClientKind, ClusterState, ErrorCode, NodeKind
@@ -136,10 +137,8 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     if master.cluster.is_another(packet):
         raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is another cluster of the same name')
     _check_release(master, peer, packet)    # it may have come before the table was known
-    if master.serving.staging.is_unfinished() and _is_application(packet):
-        raise Refused(ErrorCode.NOT_READY, 'the refresh of this staging copy has not finished')
-    if master.serving.in_place.is_unfinished() and _kind_of(packet) in KEPT_OUT:
-        raise Refused(ErrorCode.NOT_READY, UNFINISHED)
+    if why := _why_kept_out(master.serving, packet):
+        raise Refused(ErrorCode.NOT_READY, why)
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
         raise Refused(ErrorCode.NOT_READY, '%d clients are connected, which is the limit'
@@ -152,13 +151,19 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     master.application_certificates.joined(peer)
 
 
-def _is_application(packet: Identify) -> bool:
-    return _kind_of(packet) == ClientKind.APPLICATION
-
-
-def _kind_of(packet: Identify) -> ClientKind:
-    kind, _ = parse_client_label(packet.database)
-    return kind or kind_by_name(packet.name, packet.cluster)
+def _why_kept_out(serving: Any, packet: Identify) -> str:
+    """Return why this client must wait until the cluster has its data, or ''."""
+    kind, is_read_only = parse_client_label(packet.database)
+    kind = kind or kind_by_name(packet.name, packet.cluster)
+    if kind in KEPT_OUT and serving.in_place.is_unfinished():
+        return UNFINISHED
+    if kind != ClientKind.APPLICATION:
+        return ''
+    if serving.staging.is_unfinished():
+        return 'the refresh of this staging copy has not finished'
+    if is_read_only or packet.name.endswith(IMPORTER):
+        return ''
+    return str(serving.awaited_restore.refusal())
 
 
 def _join(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:

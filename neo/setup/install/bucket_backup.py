@@ -43,7 +43,9 @@ def probe(record: dict[str, Any]) -> str | None:
 
 def restore_advice(backup: str, directory_option: str = '') -> str:
     return ('%s. To restore it, stop the applications, and run `neoctl restore%s`. Until then, this'
-            ' cluster is not backed up' % (backup, directory_option))
+            ' cluster is not backed up. To keep a new site instead, name another prefix with'
+            ' `neoctl init --backup URL%s`, and deploy'
+            % (backup, directory_option, directory_option))
 
 
 def restore(record: dict[str, Any], arguments: list[str]) -> str | None:

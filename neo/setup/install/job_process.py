@@ -3,6 +3,7 @@ import os
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import Any
 
 from ...configuration.conf_syntax import UsageError
 from ..bundles.config_files import BACKUP_JOB, ETC, NEO_CONF
@@ -15,18 +16,23 @@ QUESTION = 'backup job asks: '  # begins a line after which the job waits for it
 CONSENT = 'yes\n'
 
 
+def as_job() -> dict[str, Any]:
+    """Return the arguments that run a subprocess with the user and the credentials of the job."""
+    user = checks.as_user()
+    user['env'].update(AWS_CONFIG_FILE='%s/%s' % (ETC, AWS), PYTHONUTF8='1')
+    if disabled := os.environ.get('AWS_EC2_METADATA_DISABLED'):
+        user['env']['AWS_EC2_METADATA_DISABLED'] = disabled
+    return user
+
+
 class JobProcess:
     """A job that waits for an answer exits if this process does."""
 
     def __init__(self, python: str, location: str, arguments: Sequence[str]) -> None:
-        user = checks.as_user()
-        user['env'].update(AWS_CONFIG_FILE='%s/%s' % (ETC, AWS), PYTHONUTF8='1')
-        if disabled := os.environ.get('AWS_EC2_METADATA_DISABLED'):
-            user['env']['AWS_EC2_METADATA_DISABLED'] = disabled
         self._process = subprocess.Popen(
             [python, '-u', '-m', BACKUP_JOB, location, '-f', NEO_CONF, *arguments], cwd='/',
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            encoding='utf-8', errors='replace', **user)
+            encoding='utf-8', errors='replace', **as_job())
 
     def follow(self) -> str | None:
         """Print the job's output until it asks a question, or exits.  Return the question, or its
