@@ -3,11 +3,20 @@ import re
 from pathlib import Path
 
 DOCS = Path(__file__).parents[2] / 'docs'
+README = DOCS.parent / 'README'
 
 
 def text(name: str) -> str:
     """The page docs/`name`."""
     return (DOCS / name).read_text()
+
+
+def links(page: Path) -> list[str]:
+    """Those that lead to other files, or to headings of this one."""
+    text = re.sub(r'^```.*?^```|``.*?``', '', page.read_text(), flags=re.S | re.M)
+    found = re.findall(r'(?: <(?=\S+>`__)|image:: )([^>\s]+)' if page == README
+                       else r'\]\(([^)\s]+)\)', text)
+    return [link for link in found if '://' not in link]
 
 
 def files(name: str) -> dict[str, str]:

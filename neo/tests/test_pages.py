@@ -12,27 +12,18 @@ from ZODB import POSException
 from ..client import exception
 from ..configuration.options import DAEMONS, parser_of
 from ..scripts import neobackup, neoctl, neomigrate, neosimple
-from .pages import DOCS, text
+from .pages import DOCS, README, links, text
 from .rehearsal.manual import Manual
 
-README = DOCS.parent / 'README'
 PAGES = [README, *sorted(DOCS.rglob('*.md'))]
 MANUAL = sorted(DOCS.glob('*.md'))
 MENTION = re.compile(r'(?:"([A-Z][^"]+)" in )?(docs/[\w/-]+\.md)(?:#([\w-]+))?(?:, "([^"]+)")?')
 # A page and a heading of this release, then perhaps a block number or the start of a command.
-REHEARSED = re.compile(r"(?:(?:\.follow|lab\.manual\.\w+)\([^()]*?|^[A-Z_]+ = )"
+REHEARSED = re.compile(r"(?:(?:\.follow|\.paste_block|lab\.manual\.\w+)\([^()]*?|^[A-Z_]+ = )"
                        r"'(README|[a-z][\w-]*)',\s+(?:before=)?'([A-Z][^']*)'"
                        r"(?:,\s+(?:(\d)|'([^']+)'))?", re.M)
 RELEASE = re.compile(r'\b(?:NEO|release|version|since|before|until|in)\s2\.\d\b'
                      r'(?!\.\d|\s(?:m?s|[KMGT]i?B|times|seconds|minutes|hours)\b)', re.I)
-
-
-def links(page: Path) -> list[str]:
-    """Those that lead to other files, or to headings of this one."""
-    text = re.sub(r'^```.*?^```|``.*?``', '', page.read_text(), flags=re.S | re.M)
-    found = re.findall(r'(?: <(?=\S+>`__)|image:: )([^>\s]+)' if page == README
-                       else r'\]\(([^)\s]+)\)', text)
-    return [link for link in found if '://' not in link]
 
 
 def anchors(page: Path) -> set[str]:
@@ -110,7 +101,7 @@ def test_commands_can_be_typed(page: Path, capsys: pytest.CaptureFixture[str]) -
     """All options and arguments of our programs are known.  Some are only mentioned, without what
     they need."""
     joined = re.sub(r'\\\n +', '', re.sub(r'(`[^`\n]+)\n([^`\n]+`)', r'\1 \2', page.read_text()))
-    for typed in set(TYPED.findall(joined)):
+    for typed in set(TYPED.findall(joined.replace(' &&\n', '\n'))):
         if re.search(r'[|<>\[]', typed):
             continue                    # how it is written, in general
         for pattern, meant in MEANT.items():

@@ -3,7 +3,7 @@ from .pages import DOCS
 from .rehearsal.manual import Manual
 
 README = 'README', 'NEO'
-PAGE = 'try-it', 'Start a local cluster'
+PAGE = 'try-it', 'Try it'
 
 
 def test_the_first_steps_are_those_of_the_readme() -> None:

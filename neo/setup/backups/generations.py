@@ -94,7 +94,8 @@ def probe(url: str) -> list[str]:
                 is_deleted = _delete_files(medium)
     if not is_deleted:
         notes.append('the credentials cannot delete in %s, so another machine has to expire old'
-                     ' backups: see "Protect backups from deletion" in docs/backups.md' % url)
+                     ' backups: see "Protect backups from deletion" in'
+                     ' docs/advanced-backups.md' % url)
     return notes
 
 

@@ -81,8 +81,8 @@ class Recovery:
         if self.must_be_emptied and self._is_in_use:
             raise UsageError(
                 'the new cluster has %d or more transactions, from %s to %s, which are not in this'
-                ' backup. To keep them, name another prefix (docs/backups.md). To discard them,'
-                ' run `neoctl truncate 0x0` on one of its machines, and repeat this command'
+                ' backup. To keep them, name another prefix (docs/advanced-backups.md). To discard'
+                ' them, run `neoctl truncate 0x0` on one of its machines, and repeat this command'
                 % (IN_USE, tid_text(self._first), tid_text(found.last_tid)))
         if applications := [node.name for node in found.nodes
                             if node.kind == NodeKind.CLIENT and node.name.startswith('pid ')]:

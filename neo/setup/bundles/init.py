@@ -137,8 +137,8 @@ def set_backup(layout: Layout, text: str) -> None:
         raise UsageError('--backup: %s is not one of the hosts, %s%s'
                          % (host, ' '.join(layout.hosts), hint))
     if layout.backup_host not in (None, host):
-        raise UsageError('--backup: %s already makes the backups; docs/backups.md shows how to'
-                         ' schedule more' % layout.backup_host)
+        raise UsageError('--backup: %s already makes the backups; docs/advanced-backups.md shows'
+                         ' how to schedule more' % layout.backup_host)
     if is_within(path, (layout.data_directory,)) or path == layout.data:
         raise UsageError('--backup: %s is for the database: choose another directory, on another'
                          ' disk if possible' % path)
@@ -167,9 +167,9 @@ def create(options: Options, out: Path) -> list[str]:
         if layout.backs_up_to_bucket:
             backup_secrets.create(draft, options.endpoint)
         write(layout, draft, final, datetime.now(timezone.utc), None)
+    place = ', and off these machines' if len(layout.hosts) > 1 else ''
     return [*overview(layout, out), '', *advice(layout, out),
-            'Keep %s safe, and off these machines: its CA can issue certificates for the cluster.'
-            % out,
+            'Keep %s safe%s: its CA can issue certificates for the cluster.' % (out, place),
             *['It is inside a checkout of NEO: move it out before you copy the checkout anywhere.']
             * any((parent / 'tools/install').exists() for parent in final.parents),
             *_backup_advice(options, layout, out),

@@ -112,7 +112,7 @@ class ReplaceZeo(SetupCommand):
                              % (out, backup, shlex.quote(str(out))))
         if backup is None and '://' in self.backup:
             raise UsageError('--backup: give a directory. A bucket needs a key and credentials'
-                             ' first: see "Back up off-site" in docs/backups.md')
+                             ' first: see "Back up off-site" in docs/advanced-backups.md')
 
         if backup is None:
             hosts = [host] if is_new else []

@@ -18,7 +18,7 @@ COMMAND = 'backup job'          # in the machine's record: the interpreter and t
 NEEDS_OPERATOR = 3              # an exit status of the job
 RESULT = 'backup job: '         # begins the last line of a job that has not succeeded
 NO_BUCKET = ('%s has no backup in a bucket. To restore from a directory, see'
-             ' "Restore from a directory" in docs/backups.md')
+             ' "Restore from a directory" in docs/advanced-backups.md')
 
 
 def check_secrets(files: Mapping[str, bytes], key_path: Path = Path(ETC, KEY)) -> None:

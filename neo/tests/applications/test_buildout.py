@@ -120,8 +120,9 @@ def test_the_options_keep_their_meaning(cluster: Cluster, tmp_path: Path, method
     parts = dict(PARTS)
     recipe = ''
     if method == 'recipe':
-        recipe = re.search('storage-wrapper =[^`]*', text('applications.md'))[0]
-        assert recipe in text('try-it.md')
+        recipe = re.search('storage-wrapper =[^`]*', text('replace-zeo.md'))[0]
+        read_only = re.findall('`(read-only [$].*?)`', text('applications.md'))[0]
+        recipe = recipe.replace('%s', read_only + '\n        %s')
         recipe = recipe.replace('/etc/neo/clients/main', str(tmp_path))
         parts.update(file=('read-only = true', None), empty=('file-storage =', None))
     (tmp_path / 'zope.cfg').write_text(

@@ -1,4 +1,4 @@
-"""docs/backups.md: --expire, credentials that cannot delete, and other clusters."""
+"""docs/advanced-backups.md: --expire, credentials that cannot delete, and other clusters."""
 import json
 import os
 import re
@@ -41,7 +41,7 @@ from ..servers.s3_server import User
 from .handmade import add, corrupt, on_disk, summary
 from .sites import Site, address, fails, run, succeeds
 
-PAGE = Path(__file__).parents[3] / 'docs/backups.md'
+PAGE = Path(__file__).parents[3] / 'docs/advanced-backups.md'
 EXPIRE = '--expire', '--keep', '90d', '-y'
 
 

@@ -1,4 +1,4 @@
-"""docs/backups.md: its commands make backups, check them, and restore them."""
+"""The commands of docs/backups.md and docs/advanced-backups.md make, check and restore backups."""
 import os
 import re
 import subprocess
@@ -22,17 +22,18 @@ def test_the_commands(tmp_path: Path) -> None:
     tls = files(tmp_path, 'node')
     for typed in 'init', 'node node':
         assert neoctl.main(['cert', *typed.split(), '--dir', str(tmp_path)]) == 0
-    page = text('backups.md')
+    page = text('backups.md') + text('advanced-backups.md')
     blocks = re.findall(r'^ *```sh\n(.*?)^ *```', page, re.S | re.M)
-    # The rehearsal runs those that begin with neoctl.
-    listing, comparison, drill, restore, to_file, one_object, first, preview, encrypted = [
-        dedent(block) for block in blocks if not block.startswith('neoctl')]
+    # The rehearsal runs the script, and the blocks that begin with neoctl.
+    listing, to_file, one_object, comparison, drill, restore, first, preview, encrypted = [
+        dedent(block) for block in blocks if not block.startswith(('neoctl', '#!'))]
     nightly, weekly = re.findall(r'^ *0 \d [*\d ]+ neo  (.*)', page, re.M)
 
     def run(command: str) -> str:
         for written, here in (('/srv/backup/tmp', str(tmp_path)), ('/etc/neo', str(tmp_path)),
                               ('/srv/backup/', '%s/new/parents/' % tmp_path),
-                              ('2026-12-19 22:00 +01:00', then), ('0x1a2b', '0x0')):
+                              ('2026-12-19 22:00 +01:00', then), ('0x1a2b', '0x0'),
+                              ('-o neo ', '')):
             command = command.replace(written, here)
         done = subprocess.run(
             ['sh', '-ec', command], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
@@ -64,7 +65,7 @@ def test_the_commands(tmp_path: Path) -> None:
         assert 'branch 1 equals cluster main' in run(comparison)
         assert 'until the cluster has been packed' in run(preview)
         assert 'cluster test is restored and compared: the state at' in run(drill)
-        assert 'Data.fs is restored and compared: 3' in run(to_file)
+        assert 'Data.fs is restored and compared: 2' in run(to_file)
         assert 'has all 3 transactions' in run(
             'neomigrate -f /etc/neo/neo.conf -d /srv/backup/Copy.fs')
         assert '1 object restored' in run(one_object) and count() == 1

@@ -32,8 +32,8 @@ from ..pages import DOCS, files, text
 
 FILES = files('install.md')
 PAGE = text('install.md')
-UPGRADES = text('upgrades.md')
-SHORT = text('operations.md')
+UPGRADES = text('operations.md').partition('### Rolling upgrade')[2].partition('\n#')[0]
+SHORT = text('emergencies.md')
 SLOW = 150.0                    # seconds for real commands on a busy machine
 ROOT = DOCS.parent
 ROTATION = (ROOT / 'deploy/logrotate/neo').read_text()

@@ -147,6 +147,7 @@ def test_the_commands_of_the_manual(server, tmp_path):
         cluster.close_clients()
         stop(cluster)
         shell(load)
+        shell(load)
         for statement in re.findall('`(OPTIMIZE TABLE .*?)`', PAGE):
             shell('mariadb neo_storage1', statement)
         cluster.start()

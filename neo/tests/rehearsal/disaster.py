@@ -16,8 +16,8 @@ from .lab import Lab, wait_until
 from .mishaps import expect, neoctl
 from .steps import HOSTS, INSTALLATION, Site, open_site
 
-OFF_SITE = 'backups', 'Back up off-site'
-RESTORE = 'backups', 'Restore after losing all machines'
+OFF_SITE = 'advanced-backups', 'Back up off-site'
+RESTORE = 'advanced-backups', 'Restore after losing all machines'
 EXAMPLE = 'https://s3.example.com'
 CREDENTIALS = 'neo-cluster/backup-aws.conf'
 WITH_AWS = 'AWS_CONFIG_FILE=/etc/neo/aws.conf '

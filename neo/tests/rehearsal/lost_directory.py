@@ -8,7 +8,7 @@ from ..advice import advised
 from . import mishaps
 from .lab import wait_until
 
-PROCEDURE = 'security', 'Replace a lost or stolen directory'
+PROCEDURE = 'emergencies', 'If neo-cluster is lost or stolen'
 # Commits through one lasting connection, and reads each commit through a new one.
 CLIENT = '''
 import os, time, ZODB, ZODB.config
@@ -112,7 +112,8 @@ def after_a_loss(operator: mishaps.Operator) -> None:
 def after_a_theft(operator: mishaps.Operator) -> None:
     """The withdrawal is killed in each of its phases."""
     recover, deploy, _, withdraw, _ = operator.lab.manual.block(*PROCEDURE)
-    said = operator.type('mv neo-cluster stolen', recover.replace('lost', 'stolen'), deploy)
+    recover = recover.replace('lost localhost', 'stolen db1')
+    said = operator.type('mv neo-cluster stolen', recover, deploy)
     mishaps.expect('neo-cluster/settings/password' in said, said)
     operator.type('cp -a neo-cluster slip', 'neoctl init --remove db2 --dir slip')
     operator.refuses('neoctl deploy -y --dir slip', 'db2, which is running, and still holds data')

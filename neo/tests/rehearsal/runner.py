@@ -22,6 +22,7 @@ PARTS = {
     'disaster': 'disaster:disaster',
     'mishaps': 'mishaps:mishaps',
     'growth': 'mishaps:growth',
+    'guide': 'guide:rehearse',
     'short': 'story:short',
     'bare': 'bare:rehearse',
     'containers': 'containers:rehearse',

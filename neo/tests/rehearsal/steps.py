@@ -94,7 +94,7 @@ class Site:
 
     # -- expectations -----------------------------------------------------------------------------
     def _status_command(self) -> str:
-        return self.lab.manual.quoted('install', 'What you get', 'neoctl -f /etc/neo/monitor.conf')
+        return self.lab.manual.block('alerts', 'Watch the machine from outside')[0]
 
     def expect_ok(self, hosts: Sequence[str] = HOSTS) -> None:
         """Wait until monitoring says OK on each machine."""
@@ -122,7 +122,7 @@ class Site:
         """Run the nightly backup now, and wait until it covers all that is committed so far."""
         self.lab.substitute('a backup is started by hand, instead of waiting for the night')
         start = self.on(host, 'date -u "+%F %T"').strip()
-        self.on(host, self.lab.manual.quoted('operations', 'Start and stop nodes',
+        self.on(host, self.lab.manual.quoted('backups', 'Back up and restore',
                                              'supervisorctl restart neobackup'))
 
         def is_written() -> None:

@@ -70,7 +70,7 @@ def machines(lab: Lab) -> None:
             site.expect('db2', SUMMARY, r'state +RUNNING')
         site.traffic.verify()
         site.create(['db1'])
-        site.follow('emergencies', 'A machine is lost')
+        site.follow('operations', 'Replace a lost machine')
         lab.substitute('rebuild-after is shortened, instead of waiting for 15 minutes')
         site.on('db2', 'neoctl set rebuild-after 30s')
         site.expect_ok()
@@ -80,6 +80,8 @@ def machines(lab: Lab) -> None:
         site.expect_ok([*HOSTS, 'db4'])
         site.follow('operations', 'Remove a machine')
         _expect_uninstalled(site, 'db4')
+        if not lab.paste_block(site.zope, 'operations', 'Remove a machine'):
+            raise Failure('the removal of a removed machine does not stop')
         site.finish()
 
 
@@ -88,13 +90,13 @@ def upgrade(lab: Lab) -> None:
     with open_site(lab) as site:
         _install_previous_release(site)
         lab.publish(lab.commit)
-        site.follow('upgrades', 'Upgrade with deploy')
+        site.follow('upgrades', 'Upgrade')
         release = site.zope.run('neoctl --version').split()[-1]
         if release == PREVIOUS_RELEASE:
             raise Failure('tools/install has kept NEO ' + release)
         _expect_release(site, release)
         site.expect('zope', 'neoctl deploy -n', OLDER_APPLICATIONS)
-        site.follow('upgrades', 'Upgrade with deploy', 1)
+        site.follow('upgrades', 'Upgrade', 1)
         site.expect('zope', '/opt/zope/bin/neoctl --version', release)
         output = _downgrade_and_upgrade(site, release)
         _finalize(site, output.splitlines()[-1])
@@ -140,9 +142,11 @@ def restore(lab: Lab) -> None:
             site.lose(HOSTS)
             site.create(HOSTS)
             site.type(['ssh-keygen -R ' + host for host in HOSTS])
-            site.type(['ssh db3 mkdir -p /srv/backup', 'scp -qr off-site db3:/srv/backup/old',
-                       lab.manual.quoted('backups', 'Restore from a directory', 'neoctl deploy')])
-            lab.follow(lab.machines['db3'], 'backups', 'Restore from a directory')
+            site.type(['ssh db3 mkdir -p /srv/backup', 'scp -qr off-site db3:' + BACKUP,
+                       lab.manual.quoted('advanced-backups', 'Restore from a directory',
+                                         'neoctl deploy')])
+            lab.follow(lab.machines['db3'], 'backups', 'Restore a backup',
+                       replace={"--at '2026-12-19 22:00 +01:00'": '-y'})
             site.on('zope', 'supervisorctl start zope')
         site.traffic.verify()
         site.expect_honest_backup_status()
@@ -160,7 +164,7 @@ def _renew(site: Site) -> None:
         return {line for machine in site.lab.machines.values() for line in machine.run(
             'find /etc/neo -name "*.crt" ! -name ca.crt -exec sha256sum {} +').splitlines()}
     before = certificates()
-    site.follow('security', 'Renew certificates')
+    site.follow('upgrades', 'Renew certificates')
     if kept := before & certificates():
         raise Failure('these certificates were not renewed: %s' % sorted(kept))
 
@@ -185,7 +189,7 @@ def _install_previous_release(site: Site) -> None:
 
 def _downgrade_and_upgrade(site: Site, release: str) -> str:
     """Return the output of the upgrade. Zope runs `release` throughout."""
-    site.follow('upgrades', 'Downgrade with deploy')
+    site.follow('upgrades', 'Downgrade')
     _expect_release(site, PREVIOUS_RELEASE)
     output = site.on('zope', 'neoctl deploy')
     if OLDER_APPLICATIONS in output:
@@ -199,8 +203,7 @@ def _finalize(site: Site, advice: str) -> None:
     finalize = neoctl(advised(advice, 'run NEO %s, `neoctl finalize`', 'rollout.py'))
     site.back_up()
     site.expect('db1', 'neoctl finalize -n', 'cannot be downgraded')
-    site.lab.follow(site.lab.machines['db1'], 'upgrades', 'Finalize',
-                    replace={finalize: finalize + ' -y'})
+    site.on('db1', finalize + ' -y')
     site.expect('db1', 'neoctl finalize -n', 'already finalized')
 
 

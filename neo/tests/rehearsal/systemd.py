@@ -101,7 +101,7 @@ def _change_settings(cluster: Cluster) -> None:
 
 def _start_and_stop(cluster: Cluster) -> None:
     def type_command(start: str) -> None:
-        cluster.guest.type(cluster.lab.manual.quoted('operations', 'Start and stop nodes', start))
+        cluster.guest.type(cluster.lab.manual.quoted('emergencies', 'Start and stop nodes', start))
     type_command("systemctl status 'neo-")
     with cluster.restarting(STORAGE):
         type_command('systemctl restart')
@@ -144,7 +144,7 @@ def _reboot_a_week_later(cluster: Cluster) -> None:
     cluster.wait_for_success('neobackup')
     cluster.wait_for_success('neobackup-check')
     # The exit status 3 means that the unit is not running.
-    guest.type(cluster.lab.manual.quoted('operations', 'Start and stop nodes',
+    guest.type(cluster.lab.manual.quoted('backups', 'Back up and restore',
                                          'systemctl status neobackup-check') + ' || [ $? = 3 ]')
 
 

@@ -112,7 +112,7 @@ def test_the_message() -> None:
 
 
 def test_the_settings_of_the_manual(tmp_path: Path) -> None:
-    settings, conf = files('monitoring.md')['neo-cluster/settings/neo.conf'], tmp_path / 'neo.conf'
+    settings, conf = files('alerts.md')['neo-cluster/settings/neo.conf'], tmp_path / 'neo.conf'
     with server() as mailbox:
         conf.write_text(settings.replace('mail.example.com', '127.0.0.1:%d' % mailbox.port))
         options = configured('-f %s' % conf)

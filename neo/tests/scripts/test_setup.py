@@ -357,7 +357,8 @@ def test_next_night() -> None:
 def test_each_scheduled_check_compares_with_the_cluster(init: Init) -> None:
     init(HOSTS[0], '--backup', '/srv/backup')
     files = bundle(HOSTS[0]).files
-    for schedule in (files[SYSTEMD + '/neobackup-check.service'].decode(), text('backups.md'),
+    for schedule in (files[SYSTEMD + '/neobackup-check.service'].decode(),
+                     text('advanced-backups.md'),
                      files['/etc/supervisor/conf.d/neobackup-check.conf'].decode()):
         assert re.search(r'(neo  |/)neobackup --check /srv/backup/main -f /etc/neo/neo.conf',
                          schedule)

@@ -27,7 +27,7 @@ SORT = ('ALTER TABLE obj DROP PRIMARY KEY, ADD PRIMARY KEY (oid, tid),'
         ' ADD KEY obj_tid_oid (tid, oid), ALGORITHM=INPLACE, LOCK=SHARED')
 NO_ROOM = ('%s: NEO 2.5 has left its table half-loaded. Sorting it takes about %s, and needs %s'
            " free in the server's %s. The table is unchanged, and NEO 2.5 still serves it. Make"
-           ' that room, or follow "Reload the table" in docs/upgrades.md')
+           ' that room, or follow "Reload the table" in the file UPGRADE')
 
 
 class CannotSort(EngineError):

@@ -1,0 +1,53 @@
+"""The guide stays short and complete, and the manual's blocks are safe to paste."""
+import re
+
+import pytest
+
+from .pages import DOCS, links, text
+from .rehearsal.manual import Manual
+
+GUIDE = ['try-it.md', 'replace-zeo.md', 'alerts.md', 'backups.md', 'investigate.md', 'upgrades.md',
+         'emergencies.md', 'growing.md']
+MAX_WORDS = 9000                # 45 minutes of reading
+MAX_WORDS_BEFORE_COMMAND = 40
+# The only link out of the guide, except in growing.md and for sites that `replace-zeo` refuses.
+GROWTH = 'install.md#give-localhost-a-real-name'
+DESTRUCTIVE = re.compile(r'\b(mv|rm|DROP|drop|truncate|pack|restore|uninstall)\s'
+                         r'|--(delete|withdraw-ca|remove|reset|refresh)\b')
+
+
+def test_the_index_lists_the_guide_in_order() -> None:
+    section = text('README.md').partition('## The guide')[2].partition('\n#')[0]
+    assert re.findall(r'\]\((.*?)\)', section) == GUIDE
+
+
+def test_the_guide_is_short() -> None:
+    assert sum(len(text(name).split()) for name in GUIDE) <= MAX_WORDS
+
+
+@pytest.mark.parametrize('name', GUIDE[:-1])
+def test_the_guide_sends_the_reader_nowhere_else(name: str) -> None:
+    way_out = text(name).partition('\n## Other sites\n')[2]
+    outside = [link for link in links(DOCS / name)
+               if link.partition('#')[0] not in ['', *GUIDE]
+               and link != GROWTH and '(%s)' % link not in way_out]
+    assert outside == []
+
+
+@pytest.mark.parametrize('name', sorted(set(GUIDE) - {'growing.md', 'replace-zeo.md'}))
+def test_a_page_opens_with_its_command(name: str) -> None:
+    assert len(text(name).partition('```')[0].split()) <= MAX_WORDS_BEFORE_COMMAND
+
+
+@pytest.mark.parametrize('page', sorted(path.stem for path in DOCS.glob('*.md')
+                                        if path.stem not in ('README', 'replace-zeo')))
+def test_a_destructive_block_stops_at_a_failure(page: str) -> None:
+    """The rehearsal pastes the blocks of replace-zeo.md.  A transcript is typed line by line."""
+    manual = Manual(lambda name: (DOCS.parent / name).read_text())
+    for heading in manual.sections(page):
+        for script in manual.scripts(page, heading):
+            if not DESTRUCTIVE.search(script) or re.search(r'^\w*\$ ', script, re.M):
+                continue
+            lines = [line for line in script.splitlines() if not line.startswith('#')]
+            assert all(line.endswith((' &&', '\\')) for line in lines[:-1]), script
+            assert not re.search(r'\bexit\b|set -e', script), script
