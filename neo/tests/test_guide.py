@@ -14,6 +14,8 @@ MAX_WORDS_BEFORE_COMMAND = 40
 GROWTH = 'install.md#give-localhost-a-real-name'
 DESTRUCTIVE = re.compile(r'\b(mv|rm|DROP|drop|truncate|pack|restore|uninstall)\s'
                          r'|--(delete|withdraw-ca|remove|reset|refresh)\b')
+# A transcript, which is typed line by line, or the indented text of a list.
+NOT_PASTED = re.compile(r'^\w*\$ |`', re.M)
 
 
 def test_the_index_lists_the_guide_in_order() -> None:
@@ -42,11 +44,11 @@ def test_a_page_opens_with_its_command(name: str) -> None:
 @pytest.mark.parametrize('page', sorted(path.stem for path in DOCS.glob('*.md')
                                         if path.stem not in ('README', 'replace-zeo')))
 def test_a_destructive_block_stops_at_a_failure(page: str) -> None:
-    """The rehearsal pastes the blocks of replace-zeo.md.  A transcript is typed line by line."""
+    """The rehearsal pastes the blocks of replace-zeo.md."""
     manual = Manual(lambda name: (DOCS.parent / name).read_text())
     for heading in manual.sections(page):
         for script in manual.scripts(page, heading):
-            if not DESTRUCTIVE.search(script) or re.search(r'^\w*\$ ', script, re.M):
+            if not DESTRUCTIVE.search(script) or NOT_PASTED.search(script):
                 continue
             lines = [line for line in script.splitlines() if not line.startswith('#')]
             assert all(line.endswith((' &&', '\\')) for line in lines[:-1]), script

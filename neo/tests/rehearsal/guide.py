@@ -85,6 +85,8 @@ def _get_an_alert(site: Site) -> None:
 
 
 def _back_up(site: Site) -> None:
+    site.type(site.lab.manual.quoted('backups', 'Back up and restore', 'supervisorctl restart'))
+    wait_until(lambda: site.machine.run('neoctl print summary | grep "^backup .* as of "'))
     site.lab.follow(site.machine, 'emergencies', 'The backup fails, or is damaged')
     site.paste_twice(*COPY)
     site.paste_twice(*DRILL)
