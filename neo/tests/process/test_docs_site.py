@@ -17,4 +17,4 @@ def test_the_search_finds_an_emergency(tmp_path: Path) -> None:
                    check=True)
     with Browser(tmp_path / 'profile') as browser:
         browser.open((site / 'search.html').as_uri() + '?q=disk+is+full')
-        browser.shows('matching the search query. Emergencies > A disk is full')
+        browser.shows('matching the search query. Emergencies > The disk is full')

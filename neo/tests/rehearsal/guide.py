@@ -12,6 +12,7 @@ FULL_DISK = 'emergencies', 'The disk is full', 1
 LOST_DIRECTORY = 'emergencies', 'If neo-cluster is lost or stolen'
 DAMAGED = 'emergencies', 'The database is damaged'
 FETCH = 'emergencies', 'The disk or the machine is lost', 1
+RESTORE = 'emergencies', 'The disk or the machine is lost', 2
 BLOB_DISK = 'operations', 'Put blobs on another disk'
 MOVE = 'operations', 'Move to other machines or disks'
 DATA = '/var/lib/neo/main'
@@ -55,6 +56,11 @@ class Site:
                          % (shlex.quote(APPLICATION), self._edits))
         self._edits += 1
 
+    def back_up(self) -> None:
+        last_tid = self.machine.run('neoctl print ids').partition('last_tid = ')[2].split()[0]
+        self.type(self.lab.manual.quoted('backups', 'Back up and restore', 'supervisorctl restart'))
+        wait_until(lambda: self.machine.run('supervisorctl tail neobackup | grep ' + last_tid))
+
     def nodes(self, action: str) -> None:
         self.type(self.lab.manual.quoted('emergencies', 'Start and stop nodes',
                                          'supervisorctl ' + action))
@@ -85,8 +91,7 @@ def _get_an_alert(site: Site) -> None:
 
 
 def _back_up(site: Site) -> None:
-    site.type(site.lab.manual.quoted('backups', 'Back up and restore', 'supervisorctl restart'))
-    wait_until(lambda: site.machine.run('neoctl print summary | grep "^backup .* as of "'))
+    site.back_up()
     site.lab.follow(site.machine, 'emergencies', 'The backup fails, or is damaged')
     site.paste_twice(*COPY)
     site.paste_twice(*DRILL)
@@ -120,19 +125,20 @@ def _move_files(site: Site) -> None:
 
 def _lose_files(site: Site) -> None:
     """An empty backup directory must not erase its copy, nor a new database the damaged one."""
+    site.back_up()
     site.nodes('stop')
     site.type('supervisorctl stop neobackup')
     site.paste_twice(*COPY)
     site.type('rm -r %s/*' % BACKUP)
     expect(site.lab.paste_block(site.machine, *COPY), 'an empty backup was copied')
-    site.type('rm -r neo-cluster /srv/backup')
-    site.type('mkdir /srv/backup')
+    site.type('rm -r neo-cluster ' + BACKUP)
     site.paste_twice(*FETCH)
     site.type('neobackup --check ' + BACKUP)
 
     site.paste_twice(*DAMAGED)
     database = site.type('sha256sum /var/lib/neo/damaged/storage.sqlite')
-    site.type('mkdir ' + DATA, 'neoctl install neo-cluster/localhost.tar')
+    site.paste_twice(*RESTORE, replace={'--in-place': '--in-place -y'})
     expect(site.lab.paste_block(site.machine, *DAMAGED), 'the new database was set aside')
     expect(site.type('sha256sum /var/lib/neo/damaged/storage.sqlite') == database,
            'the damaged database was replaced')
+    site.expect_data()
