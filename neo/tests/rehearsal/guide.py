@@ -114,9 +114,10 @@ def _move_files(site: Site) -> None:
     site.paste_twice(*MOVE, replace=places)
     site.nodes('start')
     site.expect_data()
-    site.lab.paste_block(site.machine, *MOVE, replace=places)
-
+    expect(site.lab.paste_block(site.machine, *MOVE, replace=places), 'it was overwritten in use')
     site.nodes('stop')
+    expect(site.lab.paste_block(site.machine, *MOVE, replace=places), 'it was overwritten')
+
     site.type('mkdir /srv/files')
     site.paste_twice(*BLOB_DISK)
     site.nodes('start')
