@@ -12,6 +12,7 @@ PLACEHOLDERS = 'this database is a copy made with --no-blobs: its blobs are empt
 BLOB_GRACE = 'blob-grace'
 MAINTENANCE_LEFT, REPLACES = 'maintenance_seconds', 'replacement_due_seconds'   # figures
 IN_RESERVE = 'storage_in_reserve'       # a figure too
+CHOSEN = 'chosen'                       # another: an operator has once turned the policy off
 NEW_CLUSTER = NO_POLICIES._replace(rebuild_after=15 * UNITS['m'], check_every=7 * UNITS['d'],
                                    prunes=True)
 

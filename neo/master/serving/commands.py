@@ -31,6 +31,7 @@ from .copies.retiring import dismiss
 from .database_size import size_of_one_copy
 from .parts import MasterWithServing
 from .reachability.slow_storages import bypasses_slow
+from .settings import choices
 
 ADMIN = NodeKind.ADMIN
 
@@ -85,7 +86,8 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         serving.packing.progress() if serving else (),
         master.backups.age(serving.transactions.last_told) if serving else master.backups.age(),
         serving.standby.lag() if serving else None,
-        tuple(filter(None, [part.status() for part in serving.policies])) if serving else (),
+        choices.marked(master.notes, [part.status() for part in serving.policies])
+        if serving else (),
         serving.switching.status() if serving else None,
         used=min(MAX_ID, sum(filter(None, used.values()))),
         size=size_of_one_copy(master.tables.in_force, used) if serving else None,

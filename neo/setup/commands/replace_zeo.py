@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ...cluster.durations import ambiguity
-from ...cluster.table.policies import KEEP_HISTORY, POLICIES
+from ...cluster.monitoring.summary import Data
+from ...cluster.table.policies import CHOSEN, KEEP_HISTORY, POLICIES
 from ...commands.base.arguments import argument, flag
 from ...configuration.conf_syntax import UsageError
 from ..grammar import CLUSTER, OUT
@@ -73,7 +74,7 @@ class ReplaceZeo(SetupCommand):
                            help='back up every night into this directory')
     keep_history: str | None = argument(
         '--keep-history', metavar='DURATION|all', type=_period,
-        help='keep at least this much history (default: the period given earlier, or 7d)')
+        help='keep at least this much history (default: what was given or set earlier, or 7d)')
     user: str | None = argument(
         '--user', metavar='NAME',
         help="the user that runs Zope (default: the owner of the instances' var directories)")
@@ -140,7 +141,7 @@ class ReplaceZeo(SetupCommand):
         manager.back_up()
         if zopes.may_mount:
             print(MOUNTED, flush=True)
-        _set_policies(out, record, buildout.policies(server, zopes))
+        _set_policies(out, record, buildout.policies(server, zopes), self.keep_history is not None)
         keep_history = _ask(out, 'summary')['policies'][KEEP_HISTORY]['value']
         print(FINISHED.format(source=server.data_fs, out=out, included=included,
                               keep_history=keep_history,
@@ -162,22 +163,39 @@ def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
     record.copied = state()             # it is saved only if ZEO has stayed stopped
 
 
-def _set_policies(out: Path, record: 'Record', defaults: dict[str, str]) -> None:
-    """Leave the periods that the operator has chosen: a shorter one would remove history.  Once the
-    defaults have been set, `all` and `never` are choices too."""
+def _set_policies(out: Path, record: 'Record', defaults: dict[str, str], is_given: bool) -> None:
     cluster_id = _ask(out, 'ids')['cluster_id']
+    if record.has_periods == cluster_id:
+        defaults = {}                   # whatever differs from them now is the operator's choice
     policies = _ask(out, 'summary')['policies']
-    chosen = {name for name, policy in policies.items()
-              if policy['seconds'] is not None or record.has_periods == cluster_id}
-    settings = {name: value for name, value in defaults.items() if name not in chosen}
-    if record.keep_history is not None:
-        seconds = POLICIES[KEEP_HISTORY].parse(record.keep_history)
-        if seconds is None or seconds >= (policies[KEEP_HISTORY]['seconds'] or 0):
-            settings[KEEP_HISTORY] = record.keep_history
-    for name, value in settings.items():
+    for name, value in settings_to_make(policies, defaults, record.keep_history, is_given).items():
         _step('neoctl', '-f', out / 'neoctl.conf', 'set', name, value, '-y', is_quiet=True)
-    record.keep_history, record.has_periods = None, cluster_id
+    record.keep_history = None
+    record.has_periods = cluster_id
     record.save(out)
+
+
+def settings_to_make(policies: dict[str, Data], defaults: dict[str, str], keep_history: str | None,
+                     is_given: bool) -> dict[str, str]:
+    """Leave the values that the operator has chosen: a shorter period would remove history.
+
+    `policies` are those of the summary.  `keep_history` is the option of this run if `is_given`,
+    and otherwise that of an earlier one, which may be older than a `set keep-history all`.
+    """
+    chosen = {name for name, policy in policies.items()
+              if policy['seconds'] is not None or CHOSEN in policy['figures']}
+    settings = {name: value for name, value in defaults.items() if name not in chosen}
+    if keep_history is None:
+        return settings
+    wanted = POLICIES[KEEP_HISTORY].parse(keep_history)
+    present = policies[KEEP_HISTORY]['seconds']
+    if present is None:
+        applies = is_given or KEEP_HISTORY not in chosen
+    else:
+        applies = wanted is None or wanted >= present
+    if applies:
+        settings[KEEP_HISTORY] = keep_history
+    return settings
 
 
 def _ask(out: Path, what: str) -> Any:

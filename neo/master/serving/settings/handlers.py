@@ -6,6 +6,7 @@ from ....protocol.packets import SetPackMetadata, SetPolicy
 from ....protocol.types import NodeKind, Policies
 from ...announcements import ordered
 from ..parts import MasterWithServing
+from . import choices
 
 
 def _with_policy(before: Policies, packet: SetPolicy) -> tuple[Policies, str]:
@@ -38,6 +39,8 @@ def set_policy(master: MasterWithServing, peer: Peer, packet: SetPolicy | SetPac
                       else _with_pruning(table.policies, packet))
     if policies.collect_every is not None and (why := obstacle(table.with_policies(policies))):
         text += '. collect-every removes no object: ' + why
+    if isinstance(packet, SetPolicy) and packet.seconds is None:
+        choices.remember(master.notes, packet.name)
     if policies == table.policies == master.tables.in_force.policies:
         master.answer(peer, request_id, packet.Answer(text))
         return
