@@ -1,12 +1,17 @@
 """What `neoctl replace-zeo` remembers from one run to the next."""
 import json
+import os
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from ..configuration.conf_syntax import UsageError
-from .changes import write_file
+from .bundles.sites import LAYOUT, read_site
+from .changes import read_json, write_file
+from .grammar import OUT
 
 NAME = 'replace-zeo.json'
+LOCATION = 'cluster-directory'          # in /etc/neo: the path of the directory with the keys
 
 
 @dataclass
@@ -28,3 +33,40 @@ def read(directory: Path) -> Record:
     except (TypeError, ValueError):
         raise UsageError('%s is damaged: remove it, and repeat this command with --keep-history'
                          % path)
+
+
+def remember_directory(directory: Path, etc: Path) -> None:
+    if not etc.exists():
+        etc.mkdir()
+        etc.chmod(0o755)                # whatever the umask: nodes and applications read in it
+    write_file(str(etc / LOCATION), os.fsencode(directory.absolute()) + b'\n', 0o644)
+
+
+def find_directory(given: Path, etc: Path) -> Path:
+    """Return the directory with the keys of this machine's cluster, or `given` if it has none yet.
+
+    The default is relative, so a run from elsewhere would make new keys, which the machine refuses.
+    Raise UsageError if the machine has a cluster whose directory is unknown, or not the given one.
+    """
+    installed = read_json(str(etc / 'installed.json'))
+
+    def fits(directory: Path) -> bool:
+        if not (directory / LAYOUT).exists():
+            return False
+        return not installed or read_site(directory).layout.id == installed['id']
+
+    if fits(given):
+        return given
+    known = []
+    with suppress(FileNotFoundError):
+        known.append(Path(os.fsdecode((etc / LOCATION).read_bytes().removesuffix(b'\n'))))
+    if installed:
+        known.append(Path.home() / OUT)         # where the manual puts it
+    found = next(filter(fits, known), None)
+    if found and given == Path(OUT):
+        return found
+    if not installed:
+        return given
+    where = found or 'the directory that the first run wrote, which is usually named ' + OUT
+    raise UsageError('this machine already has the cluster %s, whose keys are not in %s. With'
+                     ' --dir, give %s' % (installed['cluster'], given.absolute(), where))

@@ -87,7 +87,8 @@ class ReplaceZeo(SetupCommand):
                         ' clock, or have oids above 2^40 (default: copy nothing)')
     directory: Path = argument(
         '--dir', metavar='DIR', type=Path, default=OUT,
-        help='directory for the bundles and the certificate authority (default: ./%s)' % OUT)
+        help='directory for the bundles and the certificate authority (default: that of an earlier'
+        ' run, or ./%s)' % OUT)
 
     def check(self) -> None:
         self.require_linux()
@@ -97,9 +98,12 @@ class ReplaceZeo(SetupCommand):
     def act(self) -> None:
         from .. import buildout, zeo_record
         from ..bundles import sites
+        from ..bundles.config_files import ETC
         from ..bundles.writing import bundle_path
         from ..install.services import service_manager
-        out = self.directory
+        out = zeo_record.find_directory(self.directory, Path(ETC))
+        if out != self.directory:
+            print('note: continuing with the keys in %s' % out, flush=True)
         is_new = not (out / sites.LAYOUT).exists()
         name, host = (CLUSTER, HOST) if is_new else _existing(out)
         included = '/etc/neo/clients/%s/storage.conf' % name
@@ -118,6 +122,7 @@ class ReplaceZeo(SetupCommand):
         if backup is None:
             hosts = [host] if is_new else []
             _step('neoctl', 'init', *hosts, '--backup', self.backup, '--dir', out, is_quiet=True)
+        zeo_record.remember_directory(out, Path(ETC))
         record = zeo_record.read(out)
         if self.keep_history is not None:
             record.keep_history = self.keep_history

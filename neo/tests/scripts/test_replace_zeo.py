@@ -1,8 +1,15 @@
 """What `neoctl replace-zeo` keeps of earlier runs, and of the operator's choices."""
+import json
+from pathlib import Path
+
 import pytest
 
 from ...cluster.monitoring import summary
+from ...configuration.conf_syntax import UsageError
 from ...protocol.packets import DescribeCluster, SetPolicy
+from ...scripts import neoctl
+from ...setup import zeo_record
+from ...setup.bundles.sites import read_site
 from ...setup.commands.replace_zeo import settings_to_make
 from ...simulation.simulation import Simulation
 from ..simulation.clusters import Neoctl
@@ -24,13 +31,40 @@ MONTH = SetPolicy('keep-history', 30 * 86400)
 def test_defaults_replace_no_choice(earlier: SetPolicy | None, option: str | None, is_given: bool,
                                     expected: dict[str, str]) -> None:
     sim = Simulation(storages=1).start()
-    neoctl = Neoctl(sim)
+    operator = Neoctl(sim)
     if earlier:
-        neoctl.ask(earlier)
+        operator.ask(earlier)
     sim.run_for(2)
     sim.kill('M1', 'S1')                # days may pass between the two runs
     sim.restart('M1', 'S1')
     assert sim.run_for(30, sim.running)
     sim.run_for(5)
-    policies = summary.policies(neoctl.ask(DescribeCluster()))
+    policies = summary.policies(operator.ask(DescribeCluster()))
     assert settings_to_make(policies, DEFAULTS, option, is_given) == expected
+
+
+def test_a_run_from_elsewhere_finds_the_keys(tmp_path: Path,
+                                             monkeypatch: pytest.MonkeyPatch) -> None:
+    etc = tmp_path / 'etc'
+    first = tmp_path / 'root/neo-cluster'
+    default = Path('neo-cluster')
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv('HOME', str(tmp_path / 'nowhere'))
+    assert zeo_record.find_directory(default, etc) == default
+    assert not neoctl.main(['init', 'localhost', '--dir', str(first)])
+    zeo_record.remember_directory(first, etc)
+    assert zeo_record.find_directory(default, etc) == first
+    assert zeo_record.find_directory(Path('other'), etc) == Path('other')
+
+    installed = {'cluster': 'main', 'id': read_site(first).layout.id}
+    (etc / 'installed.json').write_text(json.dumps(installed))
+    assert not neoctl.main(['init', 'localhost'])       # keys that the machine would refuse
+    assert zeo_record.find_directory(default, etc) == first
+    with pytest.raises(UsageError, match='With --dir, give %s$' % first):
+        zeo_record.find_directory(Path('other'), etc)
+
+    (etc / zeo_record.LOCATION).unlink()                # as after an earlier release
+    with pytest.raises(UsageError, match='that the first run wrote'):
+        zeo_record.find_directory(default, etc)
+    monkeypatch.setenv('HOME', str(first.parent))
+    assert zeo_record.find_directory(default, etc) == first
