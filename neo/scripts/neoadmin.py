@@ -3,6 +3,7 @@ import logging
 import random
 import sys
 from importlib import resources
+from pathlib import Path
 
 from .. import admin
 from ..admin import web
@@ -12,6 +13,7 @@ from ..runtime.network.http import Answer
 from ..runtime.system.output import program
 from .daemon import alert_channels, metrics, standby
 from .daemon.lifecycle import run_daemon
+from .daemon.old_database_watch import OldDatabaseWatch
 from .daemon.workers import enable_workers
 
 
@@ -38,6 +40,8 @@ def listen(options, node, loop):
     alert_channels.begin(options, node, logging.getLogger().log)
     standby.begin(options, logging.getLogger().log)
     enable_workers(options, node, loop, logging.getLogger().log)
+    if file := options.arguments.file:
+        OldDatabaseWatch(node, Path(file).absolute().parent, logging.getLogger().log)
     if options.http is not None:
         page = status_page()
 

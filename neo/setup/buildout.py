@@ -20,6 +20,10 @@ KEEP_HISTORY, COLLECT_EVERY = '7d', '1d'
 TRANSPARENT = 'blobstorage', 'serverzlibstorage'
 
 
+class AlreadySwitched(UsageError):
+    """An instance uses the cluster."""
+
+
 class ZeoServer(NamedTuple):
     data_fs: str
     blob_dir: str | None
@@ -90,8 +94,9 @@ def instances(buildout: Path, server: ZeoServer, included: str, user: str | None
     for path in sorted(buildout.glob('parts/*/etc/zope.conf')):
         name, conf = path.parents[1].name, _zope_conf(path, included)
         if conf.is_switched:
-            raise UsageError("[%s] already uses the cluster, so ZEO's data is not copied again. If"
-                             ' the move was not finished, undo the edit, and run buildout' % name)
+            raise AlreadySwitched(
+                "[%s] already uses the cluster, so ZEO's data is not copied again. If the move was"
+                ' not finished, undo the edit, and run buildout' % name)
         if conf.uses_zeo() and not _is_client(conf, server):
             raise UsageError('[%s] is not a client of the storage %s at %s, which this buildout'
                              ' has. %s' % (name, server.name, server.address, BY_HAND))

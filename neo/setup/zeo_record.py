@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from ..configuration.conf_syntax import UsageError
+from . import old_database
 from .bundles.sites import LAYOUT, read_site
 from .changes import read_json, write_file
 from .grammar import OUT
@@ -18,10 +19,21 @@ LOCATION = 'cluster-directory'          # in /etc/neo: the path of the directory
 class Record:
     keep_history: str | None = None     # a period that was given, and is yet to be set
     has_periods: str | None = None      # the id of the cluster that has got its periods
-    copied: list[object] | None = None  # the state of both sides after the final, verified copy
+    # Both sides after the final, verified copy: the options `-s PATH …` of neomigrate, the size and
+    # time of that file, and the cluster's id and last tid.
+    copied: list[object] | None = None
 
     def save(self, directory: Path) -> None:
         write_file(str(directory / NAME), json.dumps(asdict(self)).encode(), 0o600)
+
+    def start_watch(self, etc: Path) -> str | None:
+        """Let the admin node watch the file of the final copy, if any.  Return its path."""
+        if self.copied is None:
+            return None
+        _, path, *_, size, _, _, last_tid = map(str, self.copied)
+        database = old_database.OldDatabase(path, int(size), int(last_tid, 16))
+        write_file(str(etc / old_database.NAME), json.dumps(database._asdict()).encode(), 0o644)
+        return path
 
 
 def read(directory: Path) -> Record:

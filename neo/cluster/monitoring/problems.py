@@ -78,6 +78,11 @@ DAMAGED_INDEX = _declare(Kind(
     'damaged index',
     'an index of the database is damaged (object %(oid)#x at %(tid)#x), so reads may be wrong:'
     ' replace this storage with an empty one', is_damage=True))
+OLD_DATABASE = _declare(Kind(
+    'old database',
+    "ZEO's old file has new commits: %(path)s has changed since the move, and the cluster and its"
+    ' backups lack those edits. Stop Zope and ZEO, and follow "Zope is back on ZEO" in'
+    ' docs/emergencies.md. To end this warning afterwards, rename the file'))
 
 # Read from the text of an older release.
 OTHER = _declare(Kind('other'))
@@ -103,6 +108,13 @@ def shortened(problems: Iterable[Problem], room: int = MAX_MESSAGE) -> tuple[Pro
         kept.append(problem._replace(text=problem.text[:room]))
         room -= len(problem.text) + len(SEPARATOR)
     return tuple(kept)
+
+
+def replaced(problems: Iterable[Problem], kind: Kind,
+             found: Iterable[Problem]) -> tuple[Problem, ...]:
+    """Return the problems, with `found` in place of those of this kind."""
+    others = [problem for problem in problems if problem.kind != kind.name]
+    return shortened([*others, *found])
 
 
 def with_problems(node: NodeInfo, problems: Iterable[Problem]) -> NodeInfo:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from ...cluster.monitoring.problems import CERTIFICATE, joined, shortened
+from ...cluster.monitoring.problems import CERTIFICATE, joined, replaced
 from ...cluster.nodes import roles
 from ...cluster.nodes.node import Node, Peer
 from ...protocol.packets import TrustChanged
@@ -86,5 +86,5 @@ class CertificateWatch:
                 return
             if found:
                 node.log('%s', joined(found), level=logging.WARNING)
-            node.problems = shortened(found)
+            node.problems = replaced(node.problems, CERTIFICATE, found)
             cast('Master | Admin', node).tell_condition()

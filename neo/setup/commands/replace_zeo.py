@@ -43,6 +43,8 @@ NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its nex
                 ' pack ZEO before that')
 COPIED = ('note: an earlier run has copied and verified the data. History that a pack has removed'
           ' since then is not copied again')
+UNWATCHED = ('note: monitoring cannot see %s, so it would not notice if Zope went back to that'
+             ' file. To change that, %s')
 MOUNTED = ('note: Zope may mount other databases. They stay outside the cluster and its backups,'
            ' and may refer to its objects, so packs keep unreferenced objects')
 
@@ -96,7 +98,7 @@ class ReplaceZeo(SetupCommand):
             raise UsageError('this command changes services, and writes to /etc: run it as root')
 
     def act(self) -> None:
-        from .. import buildout, zeo_record
+        from .. import buildout, old_database, zeo_record
         from ..bundles import sites
         from ..bundles.config_files import ETC
         from ..bundles.writing import bundle_path
@@ -108,7 +110,12 @@ class ReplaceZeo(SetupCommand):
         name, host = (CLUSTER, HOST) if is_new else _existing(out)
         included = '/etc/neo/clients/%s/storage.conf' % name
         server = buildout.zeo_server(self.buildout)
-        zopes = buildout.instances(self.buildout, server, included, self.user, self.python)
+        try:
+            zopes = buildout.instances(self.buildout, server, included, self.user, self.python)
+        except buildout.AlreadySwitched:
+            if not Path(ETC, old_database.NAME).exists():       # moved by NEO 2.6
+                _watch(zeo_record.read(out))
+            raise
         manager = service_manager()
         backup = None if is_new else sites.read_site(out).layout.backup
         if backup not in (None, self.backup.rstrip('/')):
@@ -141,6 +148,8 @@ class ReplaceZeo(SetupCommand):
         if not buildout.is_stopped_during(server, copy):
             raise UsageError(NOT_FINISHED)
         record.save(out)
+        _watch(record)
+        Path(server.data_fs + old_database.RETURNED).unlink(missing_ok=True)    # a second move
 
         print('Starting the first backup', flush=True)
         manager.back_up()
@@ -166,6 +175,32 @@ def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
     record.save(out)
     _step('neomigrate', '--quick', *source, '-f', out / 'neoctl.conf')
     record.copied = state()             # it is saved only if ZEO has stayed stopped
+
+
+def _watch(record: 'Record') -> None:
+    """Have the admin node watch ZEO's file, and say whether it can."""
+    from ..bundles.config_files import ETC
+    from ..bundles.layout import HIDDEN, is_within
+    from ..changes import ids
+    from ..install.checks import USER
+    from ..install.services import Systemd, call, service_manager
+    path = record.start_watch(Path(ETC))
+    if path is None:
+        return
+    user, group = ids(USER)
+    remedies = []
+    if call('test', '-e', path, user=user, group=group,
+            extra_groups=os.getgrouplist(USER, group)).returncode:
+        remedies.append('run `setfacl -m u:%s:x DIR` for each directory above it that is closed to'
+                        ' other users' % USER)
+    is_hidden = is_within(path, HIDDEN) or is_within(os.path.realpath(path), HIDDEN)
+    if is_hidden and isinstance(service_manager(), Systemd):
+        remedies.append('set ProtectHome=read-only under [Service] with `systemctl edit neo-admin`,'
+                        ' and restart that service')
+    if remedies:
+        print(UNWATCHED % (path, '. Also '.join(remedies)), flush=True)
+    else:
+        print('Monitoring warns if %s gets new commits' % path, flush=True)
 
 
 def _set_policies(out: Path, record: 'Record', defaults: dict[str, str], is_given: bool) -> None:
