@@ -1,6 +1,6 @@
-"""`neoctl replace-zeo`: the commands that move a buildout site to a cluster on its own machine.
+"""`neoctl replace-zeo`: the commands that move a site to a cluster on its own machine.
 
-Each of them can be repeated, and so can the whole.  The buildout and ZEO's files are only read.
+Each of them can be repeated, and so can the whole.  The site and ZEO's files are only read.
 """
 import json
 import os
@@ -22,13 +22,18 @@ from .base import SetupCommand
 
 if TYPE_CHECKING:
     from ..zeo_record import Record
+    from ..zeo_site import Instances
 
 HOST = 'localhost'
+HOMES = '/home', '/root', '/run/user'   # what systemd's ProtectHome hides from the admin node
 FINISHED = """
 The cluster has all data of {source}. Do not start ZEO again.
 The first backup is still running. Do not rely on it until `neoctl print summary` shows it.
 Automatic packs follow the setting keep-history, which is `{keep_history}`.
 {out} has the cluster's keys: keep it secret, and keep a copy.
+Once Zope runs on NEO, continue with "After the move" in docs/replace-zeo.md.
+"""
+FOR_BUILDOUT = """\
 Next, add this to {parts} in buildout.cfg, run buildout, and start Zope.
 If a part already has a storage-wrapper, put its value in the place of %s.
 
@@ -38,6 +43,19 @@ storage-wrapper =
         %%include {included}
         %s
     </NEOInstance>"""
+FOR_PIP = """\
+Next, let Zope's service switch its zope.conf to NEO before each start, and start Zope.
+That also lasts through a new run of cookiecutter, which overwrites zope.conf.
+"""
+FOR_SERVICE = """
+With supervisor, put the program's present command in the place of COMMAND:
+
+command = sh -c "{switch} && exec COMMAND"
+
+With systemd, add this under [Service]:
+
+ExecStartPre={switch}
+"""
 NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
                 ' Zope and ZEO, and repeat this command, which then copies only the rest. Do not'
                 ' pack ZEO before that')
@@ -62,16 +80,21 @@ def _period(text: str) -> str:
 
 class ReplaceZeo(SetupCommand):
     name = 'replace-zeo'
-    help = ('move a buildout site from ZEO to a new cluster on this machine, with a nightly backup'
-            ' and automatic packs')
+    help = ('move a Zope site from ZEO to a new cluster on this machine, with a nightly backup and'
+            ' automatic packs')
     details = """Run it as root. It runs `init`, `install` and `neomigrate`, and shows each command.
-        It changes neither the buildout nor ZEO's files. While ZEO is running, it copies what is
+        It changes neither the site nor ZEO's files. While ZEO is running, it copies what is
         there, and exits with 1: repeat it once ZEO is stopped.
+
+        Without buildout, it looks for `etc/zope.conf` down to two levels below the directory, for
+        ZEO in a `zeo.conf` there or in a service that runs `runzeo`, and for the virtual
+        environment in Zope's service or beside the instance. A site without ZEO is moved too.
 
         For another name, port or data directory, or a backup in a bucket, first run `init` for
         `localhost` yourself."""
 
-    buildout: Path = argument(metavar='BUILDOUT', type=Path, help="the site's directory")
+    site: Path = argument(metavar='DIRECTORY', type=Path,
+                          help="the site's directory, installed with buildout or with pip")
     backup: str = argument('--backup', metavar='DIR', required=True,
                            help='back up every night into this directory')
     keep_history: str | None = argument(
@@ -82,7 +105,7 @@ class ReplaceZeo(SetupCommand):
         help="the user that runs Zope (default: the owner of the instances' var directories)")
     python: str | None = argument(
         '--python', metavar='FILE',
-        help="Zope's interpreter (default: that of the instances' scripts)")
+        help="Zope's interpreter (default: that of the instances' scripts or environment)")
     lost_blobs: bool = flag('--lost-blobs',
                             help='copy objects whose blob file is missing (default: copy nothing)')
     future: bool = flag('--future', help='copy transactions that are more than a year ahead of the'
@@ -98,21 +121,22 @@ class ReplaceZeo(SetupCommand):
             raise UsageError('this command changes services, and writes to /etc: run it as root')
 
     def act(self) -> None:
-        from .. import buildout, old_database, zeo_record
+        from .. import old_database, site_files, zeo_record, zeo_site
         from ..bundles import sites
         from ..bundles.config_files import ETC
         from ..bundles.writing import bundle_path
         from ..install.services import service_manager
+        from ..install.zope import STORAGE_CONF
         out = zeo_record.find_directory(self.directory, Path(ETC))
         if out != self.directory:
             print('note: continuing with the keys in %s' % out, flush=True)
         is_new = not (out / sites.LAYOUT).exists()
         name, host = (CLUSTER, HOST) if is_new else _existing(out)
-        included = '/etc/neo/clients/%s/storage.conf' % name
-        server = buildout.zeo_server(self.buildout)
+        included = STORAGE_CONF % name
+        services = site_files.services(Path('/etc'))
         try:
-            zopes = buildout.instances(self.buildout, server, included, self.user, self.python)
-        except buildout.AlreadySwitched:
+            server, zopes = zeo_site.find(self.site, included, services, self.user, self.python)
+        except zeo_site.AlreadySwitched:
             if not Path(ETC, old_database.NAME).exists():       # moved by NEO 2.6
                 _watch(zeo_record.read(out))
             raise
@@ -145,7 +169,7 @@ class ReplaceZeo(SetupCommand):
         if self.future:
             source.append('--future')
         copy = partial(_copy, out, record, server.data_fs, source)
-        if not buildout.is_stopped_during(server, copy):
+        if not zeo_site.is_stopped_during(server, copy):
             raise UsageError(NOT_FINISHED)
         record.save(out)
         _watch(record)
@@ -155,11 +179,23 @@ class ReplaceZeo(SetupCommand):
         manager.back_up()
         if zopes.may_mount:
             print(MOUNTED, flush=True)
-        _set_policies(out, record, buildout.policies(server, zopes), self.keep_history is not None)
+        _set_policies(out, record, zeo_site.policies(server, zopes), self.keep_history is not None)
         keep_history = _ask(out, 'summary')['policies'][KEEP_HISTORY]['value']
-        print(FINISHED.format(source=server.data_fs, out=out, included=included,
-                              keep_history=keep_history,
-                              parts=' and '.join(['[%s]' % part for part in zopes.names])))
+        print(FINISHED.format(source=server.data_fs, out=out, keep_history=keep_history)
+              + next_step(zopes, name, included))
+
+
+def next_step(zopes: 'Instances', cluster: str, included: str) -> str:
+    if zopes.has_buildout:
+        parts = ' and '.join(['[%s]' % part for part in zopes.names])
+        return FOR_BUILDOUT.format(parts=parts, included=included)
+    text = FOR_PIP
+    for conf in zopes.names:
+        words = [zopes.python, '-m', 'neo.scripts.setup.switch_zope', conf]
+        if cluster != CLUSTER:
+            words.append(cluster)
+        text += FOR_SERVICE.format(switch=shlex.join(words))
+    return text.rstrip()
 
 
 def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
@@ -180,7 +216,7 @@ def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
 def _watch(record: 'Record') -> None:
     """Have the admin node watch ZEO's file, and say whether it can."""
     from ..bundles.config_files import ETC
-    from ..bundles.layout import HIDDEN, is_within
+    from ..bundles.layout import is_within
     from ..changes import ids
     from ..install.checks import USER
     from ..install.services import Systemd, call, service_manager
@@ -193,7 +229,7 @@ def _watch(record: 'Record') -> None:
             extra_groups=os.getgrouplist(USER, group)).returncode:
         remedies.append('run `setfacl -m u:%s:x DIR` for each directory above it that is closed to'
                         ' other users' % USER)
-    is_hidden = is_within(path, HIDDEN) or is_within(os.path.realpath(path), HIDDEN)
+    is_hidden = is_within(path, HOMES) or is_within(os.path.realpath(path), HOMES)
     if is_hidden and isinstance(service_manager(), Systemd):
         remedies.append('set ProtectHome=read-only under [Service] with `systemctl edit neo-admin`,'
                         ' and restart that service')

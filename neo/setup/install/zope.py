@@ -19,22 +19,36 @@ SECRET = re.compile(r'(dsn|passw|secret|access-key)(\S*\s).*', re.I)
 DEFINE = re.compile(r'^[ \t]*%define[ \t]+(\w+)[ \t]+(.*\S)', re.M)
 INCLUDE = re.compile(r'^[ \t]*%include\b', re.M)
 SUFFIX = '.before-neo'
+STORAGE_CONF = '/etc/neo/clients/%s/storage.conf'
 # The packages that define the section types which ZODB does not.
 PACKAGES = {'clientstorage': 'ZEO', 'relstorage': 'relstorage', 'pgjsonb': 'zodb_pgjsonb',
             'neostorage': 'neo.client'}
 
 
-def path_in(key: str, part: str, whole: str) -> str | None:
-    """Return the absolute path that a key has in this part of a file, if that is certain."""
-    found = re.search(r'^[ \t]*%s[ \t]+(.*\S)' % key, part, re.M | re.I)
+def _expanded(text: str, whole: str) -> str | None:
+    """Apply the definitions of a file to a value, or return None if they are not enough."""
     defined: dict[str, str] = {}
     for name, value in DEFINE.findall(whole):
-        with suppress(ConfigurationError):              # the path may not need this one
+        with suppress(ConfigurationError):              # the text may not need this one
             defined[name.lower()] = substitute(value, defined)
     try:
-        path: str = substitute(found[1], defined) if found else ''
+        return str(substitute(text, defined))
     except ConfigurationError:
         return None
+
+
+def value_in(key: str, part: str, whole: str) -> str | None:
+    """Return the value that a key has in this part of a file, if that is certain."""
+    found = re.search(r'^[ \t]*%s[ \t]+(.*\S)' % key, part, re.M | re.I)
+    return _expanded(found[1], whole) if found else None
+
+
+def path_in(key: str, part: str, whole: str, directory: str | None = None) -> str | None:
+    """The same for a path, which must be absolute unless the working `directory` is known."""
+    path = value_in(key, part, whole)
+    if not path:
+        return None
+    path = os.path.join(directory or '', path)
     return path if os.path.isabs(path) else None
 
 
@@ -116,6 +130,9 @@ class ZopeConf:
 
     def _path(self, key: str, text: str) -> str | None:
         return path_in(key, text, self._text)
+
+    def expanded(self, value: str) -> str:
+        return _expanded(value, self._text) or value
 
     def storage_keys(self) -> list[tuple[str, str]]:
         return self._storage.keys
