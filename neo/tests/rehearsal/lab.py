@@ -227,6 +227,17 @@ class Lab:
         """Run a block of the manual."""
         return self.type(machine, self.manual.block(page, heading, number), replace)
 
+    def paste_block(self, machine: Machine, page: str, heading: str, number: int = 0,
+                    replace: dict[str, str] | None = None) -> int:
+        """Paste a whole block into a shell that continues after a failure, as an operator's does.
+        Return the block's status, or raise Failure if it has closed the shell."""
+        script, = self.adapt([self.manual.scripts(page, heading)[number]], replace)
+        output = self.type(machine, ['set +e\n%secho "the shell is open: $?"' % script])
+        _, is_open, status = output.rpartition('the shell is open: ')
+        if not is_open:
+            raise Failure('"%s" of the page %s closes the shell' % (heading, page))
+        return int(status)
+
 
 @contextmanager
 def open_lab(commit: str = UNCOMMITTED) -> Iterator[Lab]:

@@ -34,11 +34,15 @@ class Manual:
             raise Failure('the page %s has no section "%s"' % (page, heading))
         return sections[heading]
 
-    def blocks(self, page: str, heading: str) -> list[list[str]]:
-        """Return the commands of each code block, except for blocks in other languages."""
-        return [_commands(found['fenced'] or found['indented'])
+    def scripts(self, page: str, heading: str) -> list[str]:
+        """Return the text of each code block, except for blocks in other languages."""
+        return [textwrap.dedent(found['fenced'] or found['indented'])
                 for found in BLOCK.finditer(self.section(page, heading))
                 if found['language'] in (None, 'sh')]
+
+    def blocks(self, page: str, heading: str) -> list[list[str]]:
+        """Return the commands of each of these blocks."""
+        return [_commands(script) for script in self.scripts(page, heading)]
 
     def block(self, page: str, heading: str, number: int = 0) -> list[str]:
         blocks = self.blocks(page, heading)
@@ -65,8 +69,9 @@ class Manual:
 
 
 def _commands(block: str) -> list[str]:
-    """Join continued lines. In a transcript, only the lines with a prompt are commands."""
-    lines = re.sub(r'\s*\\\n\s*', ' ', textwrap.dedent(block)).splitlines()
+    """Join continued lines, and split after a final `&&`: the caller stops at a failure anyway.
+    In a transcript, only the lines with a prompt are commands."""
+    lines = re.sub(r'\s*\\\n\s*', ' ', block).replace(' &&\n', '\n').splitlines()
     if any(map(PROMPT.match, lines)):
         lines = [PROMPT.sub('', line, count=1) for line in lines if PROMPT.match(line)]
     return [re.sub(r'\s{2,}# .*', '', line) for line in lines

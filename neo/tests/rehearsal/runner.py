@@ -27,6 +27,7 @@ PARTS = {
     'containers': 'containers:rehearse',
     'pods': 'pods:rehearse',
     'systemd': 'systemd:rehearse',
+    'zeo-pip': 'zeo_pip:rehearse',
     'zeo-systemd': 'zeo_systemd:rehearse',
 }
 ALL = [part for part in PARTS if part != 'short']       # most other parts begin with it

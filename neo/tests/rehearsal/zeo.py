@@ -1,6 +1,8 @@
 """A buildout site on ZEO moves to NEO on its own machine, grows to three machines, and returns."""
 import re
 import shlex
+from collections.abc import Callable
+from functools import partial
 
 from ..advice import advised
 from . import plone
@@ -10,6 +12,9 @@ from .steps import HOSTS, Site
 from .traffic import Traffic
 
 MOVE, RETURN = ('replace-zeo', 'Move the site'), ('replace-zeo', 'Return to ZEO')
+AFTER = 'replace-zeo', 'After the move'
+DATA_FS = '/srv/plone/var/filestorage/Data.fs'
+CHECK = 'neoctl -f /etc/neo/monitor.conf print summary --check'
 CONFIGURATION = '/srv/plone/buildout.cfg'
 SUMMARY = 'neoctl print summary'
 RECIPES = '''
@@ -59,6 +64,13 @@ mv /srv/zope/var/blobstorage /srv/zope/var/cache /srv/plone/var/
 chown -R plone: /srv/plone
 runuser -u plone -- /srv/plone/bin/buildout -c %s
 ''' % (CONFIGURATION, BUILDOUT, PROGRAMS, CONFIGURATION)
+COMMIT_TO_ZEO = """
+import ZEO
+db = ZEO.DB(('127.0.0.1', 8100))
+with db.transaction() as connection:
+    connection.root.stray = True
+db.close()
+"""
 # The frozen agent stands for one in a long step.  The last `kill` fails unless it has survived.
 INTERRUPT_DEPLOY = '''
 env --default-signal neoctl deploy -n &
@@ -81,6 +93,7 @@ def rehearse(lab: Lab) -> None:
     with Traffic(lab, machine.name) as traffic:
         site = Site(lab, machine, traffic)
         _move(site)
+        _commit_to_zeo(site)
         _stage(site)
         _grow(site)
         _return(site)
@@ -117,6 +130,16 @@ def _move(site: Site) -> None:
     site.expect('db1', 'neobackup --list /srv/backup/main', 'from 0x')
     site.expect_ok(['db1'])
     expect('already uses the cluster' in site.on('db1', '! ' + move), 'it copies again')
+
+
+def _commit_to_zeo(site: Site) -> None:
+    """A script takes the place of a Zope with a reverted buildout.cfg, to keep the ledger true."""
+    site.on('db1', 'cp -p %s /root/' % DATA_FS, 'supervisorctl start zeo', CHECK,
+            '/opt/zope/bin/python -c ' + shlex.quote(COMMIT_TO_ZEO), 'supervisorctl stop zeo')
+    site.expect('db1', CHECK + ' || true', "WARNING.*ZEO's old file has new commits")
+    site.on('db1', 'mv %s %s.reverted' % (DATA_FS, DATA_FS))
+    site.expect_ok(['db1'])
+    site.on('db1', 'mv /root/Data.fs ' + DATA_FS, site.lab.manual.quoted(*AFTER, 'chmod'))
 
 
 def _correct_the_backup_directory(site: Site, move: str) -> None:
@@ -171,9 +194,34 @@ def _grow(site: Site) -> None:
 
 
 def _return(site: Site) -> None:
-    with site.traffic.outage():
-        site.type(site.lab.manual.block(*RETURN))
+    def undo_the_edit() -> None:
         site.zope.write(CONFIGURATION, BUILDOUT)
-        site.type(site.lab.manual.block(*RETURN, 1))
+        site.type(site.lab.manual.block(*MOVE, 1)[:1])
+    return_to_zeo(site, undo_the_edit, DATA_FS)
+
+
+def return_to_zeo(site: Site, undo_the_edit: Callable[[], None], data_fs: str,
+                  replace: dict[str, str] | None = None) -> None:
+    """Paste each block twice: after a failure, after a success, and once ZEO has new commits."""
+    lab, machine = site.lab, site.zope
+    export = partial(lab.paste_block, machine, *RETURN, 0, replace)
+    finish = partial(lab.paste_block, machine, *RETURN, 1)
+    original = machine.run('sha256sum <' + data_fs)
+    with site.traffic.outage():
+        machine.run('mv neo-cluster elsewhere')
+        expect(export() != 0, 'an export without the keys has succeeded')
+        machine.run('mv elsewhere neo-cluster')
+        expect(export() == 0 and export() == 0, 'the export has failed')
+        expect(finish() != 0, 'NEO was removed while Zope was still configured for it')
+        expect('old file' not in machine.attempt(CHECK)[1], 'the export counts as new commits')
+        undo_the_edit()
+        site.on('db1', 'supervisorctl start zeo', 'supervisorctl start instance')
+    site.traffic.check()
+    with site.traffic.outage():
+        expect(export() != 0, "an export has ignored ZEO's new commits")
+        expect(finish() == 0, 'the return has failed')
+    finish()
+    export()
     site.traffic.verify()
     site.on('db1', '! pgrep -a -u neo')
+    expect(machine.run('sha256sum <%s.before-neo' % data_fs) == original, "ZEO's file was replaced")

@@ -1,4 +1,5 @@
 """A Zope site under systemd, whose buildout has its own eggs, moves from ZEO to NEO and back."""
+import shlex
 from functools import partial
 from pathlib import Path
 
@@ -7,7 +8,7 @@ from .lab import APT_INSTALL, Lab, wait_until
 from .mishaps import expect
 from .systemd_guest import PACKAGES, Guest
 from .zeo import BUILDOUT as PLONE_BUILDOUT
-from .zeo import CONFIGURATION, MOVE, RETURN, SUMMARY, storage_wrapper
+from .zeo import CHECK, COMMIT_TO_ZEO, CONFIGURATION, MOVE, RETURN, SUMMARY, storage_wrapper
 
 SYSTEMCTL = {'supervisorctl': 'systemctl'}
 # The site pins an older ZODB than NEO's own.
@@ -88,8 +89,14 @@ def rehearse(lab: Lab) -> None:
     summary = guest.type(SUMMARY)
     expect('keep-history 7 days, collect-every 1 day' in summary, summary)
 
-    site.follow(*RETURN)
+    guest.type('systemctl start zeo')
+    guest.wait_for('/srv/plone/parts/instance/bin/interpreter -c %s' % shlex.quote(COMMIT_TO_ZEO))
+    guest.wait_for('%s | grep "old file has new commits"' % CHECK)
+
+    export, _ = lab.adapt(lab.manual.scripts(*RETURN), SYSTEMCTL)
+    guest.type(export + export)
     site.configure(BUILDOUT)
+    guest.type(lab.manual.block(*MOVE, 1)[0])
     site.follow(*RETURN, 1)
     site.expect_serving()
     guest.type('! pgrep -a -u neo')
