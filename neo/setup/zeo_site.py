@@ -117,7 +117,9 @@ def _address(settings: ServerSettings) -> str:
     if settings.address or settings.conf is None:
         return settings.address or ''
     text = settings.conf.read_text(errors='surrogateescape')
-    return value_in('address', text, text) or ''
+    written = re.search(r'(?mi)^[ \t]*address[ \t]+(.*\S)', text)
+    # The port is enough, even if the host comes from an environment variable.
+    return value_in('address', text, text) or (written[1] if written else '')
 
 
 def _read_server(settings: ServerSettings) -> ZeoServer:

@@ -127,6 +127,7 @@ class ReplaceZeo(SetupCommand):
         from ..bundles.writing import bundle_path
         from ..install.services import service_manager
         from ..install.zope import STORAGE_CONF
+        from ..own_machine import own_record
         out = zeo_record.find_directory(self.directory, Path(ETC))
         if out != self.directory:
             print('note: continuing with the keys in %s' % out, flush=True)
@@ -137,7 +138,8 @@ class ReplaceZeo(SetupCommand):
         try:
             server, zopes = zeo_site.find(self.site, included, services, self.user, self.python)
         except zeo_site.AlreadySwitched:
-            if not Path(ETC, old_database.NAME).exists():       # moved by NEO 2.6
+            is_watched = Path(ETC, old_database.NAME).exists()  # not after a move by NEO 2.6
+            if own_record() and not is_watched:
                 _watch(zeo_record.read(out))
             raise
         manager = service_manager()
