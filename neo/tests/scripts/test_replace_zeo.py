@@ -26,6 +26,7 @@ MONTH = SetPolicy('keep-history', 30 * 86400)
     (ALL, '90d', False, {'collect-every': '1d'}),
     (ALL, '90d', True, {**DEFAULTS, 'keep-history': '90d'}),
     (MONTH, '1d', True, {'collect-every': '1d'}),
+    (MONTH, '30d', True, {**DEFAULTS, 'keep-history': '30d'}),
     (MONTH, 'all', False, {**DEFAULTS, 'keep-history': 'all'}),
     (SetPolicy('collect-every', None), None, False, {'keep-history': '7d'})])
 def test_defaults_replace_no_choice(earlier: SetPolicy | None, option: str | None, is_given: bool,
