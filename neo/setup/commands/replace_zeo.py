@@ -1,6 +1,6 @@
-"""`neoctl replace-zeo`: the commands that move a buildout site to a cluster on its own machine.
+"""`neoctl replace-zeo`: the commands that move a site to a cluster on its own machine.
 
-Each of them can be repeated, and so can the whole.  The buildout and ZEO's files are only read.
+Each of them can be repeated, and so can the whole.  The site and ZEO's files are only read.
 """
 import json
 import os
@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ...cluster.durations import ambiguity
-from ...cluster.table.policies import KEEP_HISTORY, POLICIES
+from ...cluster.monitoring.summary import Data
+from ...cluster.table.policies import CHOSEN, KEEP_HISTORY, POLICIES
 from ...commands.base.arguments import argument, flag
 from ...configuration.conf_syntax import UsageError
 from ..grammar import CLUSTER, OUT
@@ -21,13 +22,18 @@ from .base import SetupCommand
 
 if TYPE_CHECKING:
     from ..zeo_record import Record
+    from ..zeo_site import Instances
 
 HOST = 'localhost'
+HOMES = '/home', '/root', '/run/user'   # what systemd's ProtectHome hides from the admin node
 FINISHED = """
 The cluster has all data of {source}. Do not start ZEO again.
 The first backup is still running. Do not rely on it until `neoctl print summary` shows it.
 Automatic packs follow the setting keep-history, which is `{keep_history}`.
 {out} has the cluster's keys: keep it secret, and keep a copy.
+Once Zope runs on NEO, continue with "After the move" in docs/replace-zeo.md.
+"""
+FOR_BUILDOUT = """\
 Next, add this to {parts} in buildout.cfg, run buildout, and start Zope.
 If a part already has a storage-wrapper, put its value in the place of %s.
 
@@ -37,11 +43,26 @@ storage-wrapper =
         %%include {included}
         %s
     </NEOInstance>"""
+FOR_PIP = """\
+Next, let Zope's service switch its zope.conf to NEO before each start, and start Zope.
+That also lasts through a new run of cookiecutter, which overwrites zope.conf.
+"""
+FOR_SERVICE = """
+With supervisor, put the program's present command in the place of COMMAND:
+
+command = sh -c "{switch} && exec COMMAND"
+
+With systemd, add this under [Service]:
+
+ExecStartPre={switch}
+"""
 NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
                 ' Zope and ZEO, and repeat this command, which then copies only the rest. Do not'
                 ' pack ZEO before that')
 COPIED = ('note: an earlier run has copied and verified the data. History that a pack has removed'
           ' since then is not copied again')
+UNWATCHED = ('note: monitoring cannot see %s, so it would not notice if Zope went back to that'
+             ' file. To change that, %s')
 MOUNTED = ('note: Zope may mount other databases. They stay outside the cluster and its backups,'
            ' and may refer to its objects, so packs keep unreferenced objects')
 
@@ -59,34 +80,40 @@ def _period(text: str) -> str:
 
 class ReplaceZeo(SetupCommand):
     name = 'replace-zeo'
-    help = ('move a buildout site from ZEO to a new cluster on this machine, with a nightly backup'
-            ' and automatic packs')
+    help = ('move a Zope site from ZEO to a new cluster on this machine, with a nightly backup and'
+            ' automatic packs')
     details = """Run it as root. It runs `init`, `install` and `neomigrate`, and shows each command.
-        It changes neither the buildout nor ZEO's files. While ZEO is running, it copies what is
+        It changes neither the site nor ZEO's files. While ZEO is running, it copies what is
         there, and exits with 1: repeat it once ZEO is stopped.
+
+        Without buildout, it looks for `etc/zope.conf` down to two levels below the directory, for
+        ZEO in a `zeo.conf` there or in a service that runs `runzeo`, and for the virtual
+        environment in Zope's service or beside the instance. A site without ZEO is moved too.
 
         For another name, port or data directory, or a backup in a bucket, first run `init` for
         `localhost` yourself."""
 
-    buildout: Path = argument(metavar='BUILDOUT', type=Path, help="the site's directory")
+    site: Path = argument(metavar='DIRECTORY', type=Path,
+                          help="the site's directory, installed with buildout or with pip")
     backup: str = argument('--backup', metavar='DIR', required=True,
                            help='back up every night into this directory')
     keep_history: str | None = argument(
         '--keep-history', metavar='DURATION|all', type=_period,
-        help='keep at least this much history (default: the period given earlier, or 7d)')
+        help='keep at least this much history (default: what was given or set earlier, or 7d)')
     user: str | None = argument(
         '--user', metavar='NAME',
         help="the user that runs Zope (default: the owner of the instances' var directories)")
     python: str | None = argument(
         '--python', metavar='FILE',
-        help="Zope's interpreter (default: that of the instances' scripts)")
+        help="Zope's interpreter (default: that of the instances' scripts or environment)")
     lost_blobs: bool = flag('--lost-blobs',
                             help='copy objects whose blob file is missing (default: copy nothing)')
     future: bool = flag('--future', help='copy transactions that are more than a year ahead of the'
                         ' clock, or have oids above 2^40 (default: copy nothing)')
     directory: Path = argument(
         '--dir', metavar='DIR', type=Path, default=OUT,
-        help='directory for the bundles and the certificate authority (default: ./%s)' % OUT)
+        help='directory for the bundles and the certificate authority (default: that of an earlier'
+        ' run, or ./%s)' % OUT)
 
     def check(self) -> None:
         self.require_linux()
@@ -94,16 +121,27 @@ class ReplaceZeo(SetupCommand):
             raise UsageError('this command changes services, and writes to /etc: run it as root')
 
     def act(self) -> None:
-        from .. import buildout, zeo_record
+        from .. import old_database, site_files, zeo_record, zeo_site
         from ..bundles import sites
+        from ..bundles.config_files import ETC
         from ..bundles.writing import bundle_path
         from ..install.services import service_manager
-        out = self.directory
+        from ..install.zope import STORAGE_CONF
+        from ..own_machine import own_record
+        out = zeo_record.find_directory(self.directory, Path(ETC))
+        if out != self.directory:
+            print('note: continuing with the keys in %s' % out, flush=True)
         is_new = not (out / sites.LAYOUT).exists()
         name, host = (CLUSTER, HOST) if is_new else _existing(out)
-        included = '/etc/neo/clients/%s/storage.conf' % name
-        server = buildout.zeo_server(self.buildout)
-        zopes = buildout.instances(self.buildout, server, included, self.user, self.python)
+        included = STORAGE_CONF % name
+        services = site_files.services(Path('/etc'))
+        try:
+            server, zopes = zeo_site.find(self.site, included, services, self.user, self.python)
+        except zeo_site.AlreadySwitched:
+            is_watched = Path(ETC, old_database.NAME).exists()  # not after a move by NEO 2.6
+            if own_record() and not is_watched:
+                _watch(zeo_record.read(out))
+            raise
         manager = service_manager()
         backup = None if is_new else sites.read_site(out).layout.backup
         if backup not in (None, self.backup.rstrip('/')):
@@ -117,6 +155,7 @@ class ReplaceZeo(SetupCommand):
         if backup is None:
             hosts = [host] if is_new else []
             _step('neoctl', 'init', *hosts, '--backup', self.backup, '--dir', out, is_quiet=True)
+        zeo_record.remember_directory(out, Path(ETC))
         record = zeo_record.read(out)
         if self.keep_history is not None:
             record.keep_history = self.keep_history
@@ -132,19 +171,33 @@ class ReplaceZeo(SetupCommand):
         if self.future:
             source.append('--future')
         copy = partial(_copy, out, record, server.data_fs, source)
-        if not buildout.is_stopped_during(server, copy):
+        if not zeo_site.is_stopped_during(server, copy):
             raise UsageError(NOT_FINISHED)
         record.save(out)
+        _watch(record)
+        Path(server.data_fs + old_database.RETURNED).unlink(missing_ok=True)    # a second move
 
         print('Starting the first backup', flush=True)
         manager.back_up()
         if zopes.may_mount:
             print(MOUNTED, flush=True)
-        _set_policies(out, record, buildout.policies(server, zopes))
+        _set_policies(out, record, zeo_site.policies(server, zopes), self.keep_history is not None)
         keep_history = _ask(out, 'summary')['policies'][KEEP_HISTORY]['value']
-        print(FINISHED.format(source=server.data_fs, out=out, included=included,
-                              keep_history=keep_history,
-                              parts=' and '.join(['[%s]' % part for part in zopes.names])))
+        print(FINISHED.format(source=server.data_fs, out=out, keep_history=keep_history)
+              + next_step(zopes, name, included))
+
+
+def next_step(zopes: 'Instances', cluster: str, included: str) -> str:
+    if zopes.has_buildout:
+        parts = ' and '.join(['[%s]' % part for part in zopes.names])
+        return FOR_BUILDOUT.format(parts=parts, included=included)
+    text = FOR_PIP
+    for conf in zopes.names:
+        words = [zopes.python, '-m', 'neo.scripts.setup.switch_zope', conf]
+        if cluster != CLUSTER:
+            words.append(cluster)
+        text += FOR_SERVICE.format(switch=shlex.join(words))
+    return text.rstrip()
 
 
 def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
@@ -162,22 +215,65 @@ def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
     record.copied = state()             # it is saved only if ZEO has stayed stopped
 
 
-def _set_policies(out: Path, record: 'Record', defaults: dict[str, str]) -> None:
-    """Leave the periods that the operator has chosen: a shorter one would remove history.  Once the
-    defaults have been set, `all` and `never` are choices too."""
+def _watch(record: 'Record') -> None:
+    """Have the admin node watch ZEO's file, and say whether it can."""
+    from ..bundles.config_files import ETC
+    from ..bundles.layout import is_within
+    from ..changes import ids
+    from ..install.checks import USER
+    from ..install.services import Systemd, call, service_manager
+    path = record.start_watch(Path(ETC))
+    if path is None:
+        return
+    user, group = ids(USER)
+    remedies = []
+    if call('test', '-e', path, user=user, group=group,
+            extra_groups=os.getgrouplist(USER, group)).returncode:
+        remedies.append('run `setfacl -m u:%s:x DIR` for each directory above it that is closed to'
+                        ' other users' % USER)
+    is_hidden = is_within(path, HOMES) or is_within(os.path.realpath(path), HOMES)
+    if is_hidden and isinstance(service_manager(), Systemd):
+        remedies.append('set ProtectHome=read-only under [Service] with `systemctl edit neo-admin`,'
+                        ' and restart that service')
+    if remedies:
+        print(UNWATCHED % (path, '. Also '.join(remedies)), flush=True)
+    else:
+        print('Monitoring warns if %s gets new commits' % path, flush=True)
+
+
+def _set_policies(out: Path, record: 'Record', defaults: dict[str, str], is_given: bool) -> None:
     cluster_id = _ask(out, 'ids')['cluster_id']
+    if record.has_periods == cluster_id:
+        defaults = {}                   # whatever differs from them now is the operator's choice
     policies = _ask(out, 'summary')['policies']
-    chosen = {name for name, policy in policies.items()
-              if policy['seconds'] is not None or record.has_periods == cluster_id}
-    settings = {name: value for name, value in defaults.items() if name not in chosen}
-    if record.keep_history is not None:
-        seconds = POLICIES[KEEP_HISTORY].parse(record.keep_history)
-        if seconds is None or seconds >= (policies[KEEP_HISTORY]['seconds'] or 0):
-            settings[KEEP_HISTORY] = record.keep_history
-    for name, value in settings.items():
+    for name, value in settings_to_make(policies, defaults, record.keep_history, is_given).items():
         _step('neoctl', '-f', out / 'neoctl.conf', 'set', name, value, '-y', is_quiet=True)
-    record.keep_history, record.has_periods = None, cluster_id
+    record.keep_history = None
+    record.has_periods = cluster_id
     record.save(out)
+
+
+def settings_to_make(policies: dict[str, Data], defaults: dict[str, str], keep_history: str | None,
+                     is_given: bool) -> dict[str, str]:
+    """Leave the values that the operator has chosen: a shorter period would remove history.
+
+    `policies` are those of the summary.  `keep_history` is the option of this run if `is_given`,
+    and otherwise that of an earlier one, which may be older than a `set keep-history all`.
+    """
+    chosen = {name for name, policy in policies.items()
+              if policy['seconds'] is not None or CHOSEN in policy['figures']}
+    settings = {name: value for name, value in defaults.items() if name not in chosen}
+    if keep_history is None:
+        return settings
+    wanted = POLICIES[KEEP_HISTORY].parse(keep_history)
+    present = policies[KEEP_HISTORY]['seconds']
+    if present is None:
+        applies = is_given or KEEP_HISTORY not in chosen
+    else:
+        applies = wanted is None or wanted >= present
+    if applies:
+        settings[KEEP_HISTORY] = keep_history
+    return settings
 
 
 def _ask(out: Path, what: str) -> Any:
