@@ -10,8 +10,6 @@ GUIDE = ['try-it.md', 'replace-zeo.md', 'alerts.md', 'backups.md', 'investigate.
          'emergencies.md', 'growing.md']
 MAX_WORDS = 9000                # 45 minutes of reading
 MAX_WORDS_BEFORE_COMMAND = 40
-# The only link out of the guide, except in growing.md and for sites that `replace-zeo` refuses.
-GROWTH = 'install.md#give-localhost-a-real-name'
 DESTRUCTIVE = re.compile(r'\b(mv|rm|DROP|drop|truncate|pack|restore|uninstall)\s'
                          r'|--(delete|withdraw-ca|remove|reset|refresh)\b')
 # A transcript, which is typed line by line, or the indented text of a list.
@@ -32,7 +30,7 @@ def test_the_guide_sends_the_reader_nowhere_else(name: str) -> None:
     way_out = text(name).partition('\n## Other sites\n')[2]
     outside = [link for link in links(DOCS / name)
                if link.partition('#')[0] not in ['', *GUIDE]
-               and link != GROWTH and '(%s)' % link not in way_out]
+               and '(%s)' % link not in way_out]
     assert outside == []
 
 

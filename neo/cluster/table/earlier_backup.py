@@ -31,8 +31,7 @@ class EarlierBackup(NamedTuple):
         text = ("Do not delete %s: it has the earlier site's data. This cluster is not backed up"
                 ' until you ' % self.location)
         if self.location.startswith(SCHEME):
-            return text + ('name another prefix with `neoctl init --backup URL`, and run'
-                           ' `neoctl deploy`')
+            return text + 'name another prefix with `neoctl init --backup URL`, and deploy'
         present = shlex.quote(self.location)
         kept = shlex.quote(self.location + suffix)
         return text + ('move it aside on %s: `mv -T %s %s && install -d -o neo -m 700 %s`'

@@ -1,7 +1,9 @@
 """A site on one machine, without Plone, follows the guide.  Every block that moves or deletes
 something is pasted twice, and the site must still have its data."""
+import re
 import shlex
 
+from ..advice import advised
 from .lab import Lab, wait_until
 from .mishaps import SETTINGS, expect
 
@@ -24,6 +26,7 @@ count = int(sys.argv[1])
 db = ZODB.DB(ZODB.config.storageFromURL('/etc/neo/clients/main/storage.conf'))
 with db.transaction() as connection:
     root = connection.root()
+    assert count not in root
     for number in range(count):
         with root[number].open() as file:
             assert file.read() == b'%d' % number * 100000
@@ -50,11 +53,22 @@ class Site:
         expect(status == 0, '"%s" has failed' % heading)
         self.lab.paste_block(self.machine, page, heading, number, replace)
 
-    def expect_data(self) -> None:
-        """Check all earlier edits without a cache, and make another one."""
-        self.machine.run('rm -rf /var/cache/neo/main/*; /opt/app/bin/python -c %s %d'
-                         % (shlex.quote(APPLICATION), self._edits))
+    def application(self) -> str:
+        """Return the command that checks all earlier edits without a cache, and makes another."""
+        command = ('rm -rf /var/cache/neo/main/*; /opt/app/bin/python -c %s %d'
+                   % (shlex.quote(APPLICATION), self._edits))
         self._edits += 1
+        return command
+
+    def expect_data(self) -> None:
+        self.machine.run(self.application())
+
+    def forget_edit(self) -> None:
+        """The next check must not find the last edit."""
+        self._edits -= 1
+
+    def neoctl(self, words: list[str], *more: str) -> str:
+        return self.type(shlex.join(['neoctl', *words, *more]))
 
     def back_up(self) -> None:
         last_tid = self.machine.run('neoctl print ids').partition('last_tid = ')[2].split()[0]
@@ -75,11 +89,13 @@ def rehearse(lab: Lab) -> None:
     site.expect_data()
     _get_an_alert(site)
     _back_up(site)
+    _go_back(site)
     _change_keys(site)
     site.paste_twice(*FULL_DISK)
     site.expect_data()
     _move_files(site)
     _lose_files(site)
+    _lose_the_disk(site)
 
 
 def _get_an_alert(site: Site) -> None:
@@ -96,6 +112,23 @@ def _back_up(site: Site) -> None:
     site.paste_twice(*COPY)
     site.paste_twice(*DRILL)
     site.paste_twice(*TO_FILESTORAGE, replace={" --at '2026-12-19 22:00 +01:00'": ''})
+
+
+def _go_back(site: Site) -> None:
+    """A refused attempt has made a backup too, which must not become the default."""
+    site.back_up()
+    site.expect_data()
+    restore = advised(site.type('cd /tmp; ! neoctl restore'),
+                      'its backup directory, run `neoctl restore --in-place`')
+    expect('add -y' in site.type('! neoctl restore --in-place'), 'nobody was asked')
+    output = site.type('cd /tmp; ' + shlex.join(['neoctl', *restore, '-y']))
+    expect('is rolled back and compared' in output, output)
+    undo = advised(output, '`neoctl restore --in-place %s`')
+    site.forget_edit()
+    site.expect_data()
+    expect('is restored and compared' in site.neoctl(undo, '-y'), 'it was not undone')
+    site.type('neoctl resume -y')
+    site.expect_data()
 
 
 def _change_keys(site: Site) -> None:
@@ -143,3 +176,33 @@ def _lose_files(site: Site) -> None:
     expect(site.type('sha256sum /var/lib/neo/damaged/storage.sqlite') == database,
            'the damaged database was replaced')
     site.expect_data()
+
+
+def _lose_the_disk(site: Site) -> None:
+    """An application that keeps trying must find the old site, and never begin a new one."""
+    def install_on_empty_disk() -> str:
+        site.nodes('stop')
+        site.type('rm -rf %s; mkdir %s' % (DATA, DATA))
+        return site.type('neoctl install neo-cluster/localhost.tar')
+
+    site.back_up()
+    output = install_on_empty_disk()
+    application = site.machine.start(site.application())
+    site.neoctl(advised(output, 'To restore it, run `neoctl restore --in-place`'), '-y')
+    said, _ = application.communicate(timeout=120)
+    expect(application.returncode == 0, said)
+    site.back_up()
+
+    site.type('chmod 0 %s/*.neobackup' % BACKUP)
+    output = install_on_empty_disk()
+    site.type('chmod 600 %s/*.neobackup' % BACKUP)
+    site.neoctl(advised(output, 'restored it with `neoctl restore --in-place`'), '-y')
+    site.expect_data()
+    site.back_up()
+
+    output = install_on_empty_disk()
+    output = site.neoctl(advised(output, 'site instead, run `neoctl resume --accept-data`'), '-y')
+    move, = re.findall('`(mv .*?)`', output)
+    site.type(move, '! { %s; }' % move, 'neobackup --check %s.before-*' % BACKUP)
+    site.machine.run('/opt/app/bin/python -c %s 0' % shlex.quote(APPLICATION))
+    site.back_up()

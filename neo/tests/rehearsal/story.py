@@ -191,7 +191,8 @@ def _downgrade_and_upgrade(site: Site, release: str) -> str:
     """Return the output of the upgrade. Zope runs `release` throughout."""
     site.follow('upgrades', 'Downgrade')
     _expect_release(site, PREVIOUS_RELEASE)
-    output = site.on('zope', 'neoctl deploy')
+    refusal = site.on('zope', '! neoctl restore --in-place -n')
+    output = site.on('zope', neoctl(advised(refusal, 'first upgrade it with `neoctl deploy`')))
     if OLDER_APPLICATIONS in output:
         raise Failure('deploy names an application that is already upgraded')
     site.traffic.check()

@@ -3,6 +3,7 @@ from pathlib import Path
 
 import pytest
 
+from ...cluster.table.earlier_backup import EarlierBackup
 from ...configuration.conf_syntax import UsageError
 from ...scripts import neoctl
 from ...setup.bundles import writing
@@ -10,7 +11,7 @@ from ...setup.bundles.bundle import read_bundle
 from ...setup.bundles.config_files import SYSTEMD
 from ...setup.bundles.release import own_release
 from ...setup.bundles.sites import read_site
-from ...setup.install.bucket_backup import check_secrets
+from ...setup.install.bucket_backup import check_secrets, restore_advice
 from ..advice import advised
 from . import test_setup
 from .test_setup import HOSTS, OUT, Init, all_files, bundle
@@ -67,6 +68,22 @@ def test_the_key_is_never_replaced(init: Init) -> None:
     check_secrets(files, installed)
     with pytest.raises(UsageError, match='backups may need it'):
         check_secrets({**files, 'backup.key': b'0' * 64}, installed)
+
+
+@pytest.mark.long
+def test_a_new_site_gets_another_prefix(init: Init) -> None:
+    init(HOSTS[0], *BUCKET)
+    fill_in()
+    after_accepting = EarlierBackup(HOSTS[0], 's3://backups/site/main').how_to_keep('')
+    commands = {
+        'one': advised(after_accepting, 'prefix with `neoctl init --backup URL`',
+                       'earlier_backup.py', URL='s3://backups/one'),
+        'two': advised(restore_advice('lost', ' --dir %s' % OUT),
+                       'prefix with `neoctl init --backup URL%s`', URL='s3://backups/two')}
+    for prefix, words in commands.items():
+        init(*words[1:])
+        service = bundle(HOSTS[0]).files[SYSTEMD + '/neobackup.service']
+        assert b' s3://backups/%s/main ' % prefix.encode() in service
 
 
 @pytest.mark.parametrize('arguments, said', [

@@ -17,7 +17,7 @@ from ....cluster.formatting import size_text
 from ....cluster.ids import tid_text
 from ....cluster.table.blob_settings import SCHEME
 from ....cluster.table.incomplete import ACCEPT
-from ....commands.base.losses import bypassed_copy
+from ....commands.base.losses import bypassed_copy, unsaved_commits
 from ....configuration.conf_syntax import UsageError
 from ....copying.backup.choice import Choice
 from ....copying.backup.facts import facts_at
@@ -298,6 +298,8 @@ class InPlaceRestore:
                  question.removal(self._cluster, self._source, choice)]
         if plan.undo:
             lines.append('the present data is backed up, so this can be undone')
+        elif unsaved := unsaved_commits(self._description, plan.point.tid):
+            lines.append(unsaved)
         if bypassed := bypassed_copy(self._description):
             lines.append(bypassed)
         return lines
