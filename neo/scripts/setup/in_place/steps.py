@@ -159,6 +159,7 @@ class InPlaceRestore:
             plan = plan._replace(undo=self._verified_undo(saved_in))
         self._ask(*self._loss(choice, plan, kept))
 
+        say('truncating the cluster, which briefly closes its connections')
         cluster.truncate(plan, kept)
         if kept:
             say('cluster %s is rolled back and compared, up to %s'
