@@ -25,6 +25,17 @@ from .test_operations import pattern
 
 PAGE = 'migration.md'
 LARGE = os.urandom(600_000)     # three chunks
+# The page only says that the way back is the same.
+SWITCH_BACK = '''
+new$ neoctl print ids
+…last_tid = …
+old$ neoctl print ids
+…last_tid = …
+old$ neoctl switchover
+…cluster old is the active site in epoch 2, and cluster new its standby
+old$ neobackup /backup/old -f /etc/neo/neo.conf
+…/backup/old has cluster old up to …
+'''
 
 
 class Application:
@@ -104,10 +115,11 @@ class Operator:
     def __init__(self, directory: Path, *clusters: Cluster) -> None:
         self.directory, self.clusters = directory, {it.name: it for it in clusters}
         self.commands = re.findall(r'^(old|new)\$ (.*)\n((?:(?!\w+\$|```).*\n)*)',
-                                   pages.text(PAGE), re.M)
+                                   pages.text(PAGE) + SWITCH_BACK, re.M)
 
     def configure(self, cluster: Cluster, upstream: Cluster) -> Path:
-        text = re.sub(r'192\S+', upstream.masters, pages.files(PAGE)['neo.conf of ' + cluster.name])
+        text = re.sub(r'192\S+', upstream.masters, pages.files(PAGE)['neo.conf of new'])
+        text = text.replace('upstream-cluster = old', 'upstream-cluster = ' + upstream.name)
         path = self.directory / (cluster.name + '.conf')
         path.write_text(text.replace('/var/lib/neo', str(self.directory))
                         + 'cluster = %s\nmasters = %s\n' % (cluster.name, cluster.masters))
