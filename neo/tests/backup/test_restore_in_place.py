@@ -1,5 +1,6 @@
 """`neoctl restore --in-place`, from the backup job on."""
 import os
+import sqlite3
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
@@ -129,6 +130,22 @@ def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installat
     assert not site.cluster.ctl(*advised(said, 'the site. Then run `neoctl resume`'), '-y')[1]
     site.restore_in_place(*undoing(said))
     assert site.contents() == today
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('change', ["UPDATE trans SET description = 'other'", 'DELETE FROM trans'])
+def test_damaged_metadata_of_a_later_commit(site: Installation, change: str) -> None:
+    last_night, _ = have_a_bad_day(site)
+    site.stop_applications()
+    storage, = site.cluster.storages
+    storage.stop()
+    with closing(sqlite3.connect(site.cluster.database(1))) as database, database:
+        database.execute(change + ' WHERE tid = (SELECT MAX(tid) FROM trans)')
+    storage.start()
+    site.cluster.wait_running()
+    loss = question_in(site.restore_in_place())
+    assert 'all transactions after' in loss and 'CANNOT BE UNDONE' in loss
+    assert site.contents() == last_night
 
 
 def test_a_commit_during_the_question_is_kept(site: Installation) -> None:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from ....backup.store.commits import last_tid
 from ....backup.store.directory import Directory
 from ....backup.store.errors import BackupError
+from ....client.exception import BrokenData
 from ....cluster.formatting import printable
 from ....cluster.ids import tid_text
 from ....commands.base.losses import COUNTED
@@ -53,5 +54,10 @@ def removal(cluster: ReplacedCluster, directory: Directory, choice: Choice) -> s
     if not (common and cluster.has(common)):
         return ('the cluster does not have that point in its history, so any of its transactions'
                 ' may be removed. The last one is %s' % tid_text(state.last))
-    tids = cluster.tids_after(point, COUNTED)
+    tids = []
+    with suppress(BrokenData):
+        tids = cluster.tids_after(point, COUNTED)
+    if not tids and point < state.last:
+        return ('all transactions after %s would be removed, up to %s. Their metadata is damaged,'
+                ' so they cannot be counted' % (tid_text(point), tid_text(state.last)))
     return Removal(point, len(tids), min(tids, default=0), state.last, len(tids) == COUNTED).text()
