@@ -1,8 +1,9 @@
 """`neoctl restore --in-place`, from the backup job on."""
 import os
+import shutil
 import sqlite3
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -145,6 +146,48 @@ def test_damaged_metadata_of_a_later_commit(site: Installation, change: str) -> 
     site.cluster.wait_running()
     loss = question_in(site.restore_in_place())
     assert 'all transactions after' in loss and 'CANNOT BE UNDONE' in loss
+    assert site.contents() == last_night
+
+
+@pytest.mark.release
+def test_a_time_at_night_resumes(site: Installation) -> None:
+    site.commit(b'monday')
+    night = '--at=%#018x' % (site.commit(b'tuesday') + 1)
+    last_night = site.contents()
+    site.back_up()
+    site.commit(b'mistake')
+    site.application().pack()
+    blob = file_of(site, b'tuesday')
+    intact = blob.read_bytes()
+    site.restore_in_place(night, status=1, meanwhile=lambda: damage(blob))
+    blob.write_bytes(intact)
+    assert 'would continue' in question_in(site.restore_in_place(night))
+    assert site.contents() == last_night
+
+
+@pytest.mark.release
+def test_a_restore_resumes_after_its_own_backup_has_forked(site: Installation) -> None:
+    def restart(change_disk: Callable[[], object]) -> None:
+        site.stop_applications()
+        site.cluster.stop()
+        change_disk()
+        site.cluster.start()
+        site.cluster.wait_running()
+
+    database = site.cluster.database(1)
+    old_disk = site.directory / 'old'
+    site.commit(b'monday')
+    restart(lambda: shutil.copy(database, old_disk))
+    site.commit(b'tuesday')
+    last_night = site.contents()
+    site.back_up()
+    restart(lambda: shutil.copy(old_disk, database))
+    site.commit(b'on the old disk')
+    blob = file_of(site, b'tuesday')
+    intact = blob.read_bytes()
+    site.restore_in_place(at(last_night), status=1, meanwhile=lambda: damage(blob))
+    blob.write_bytes(intact)
+    assert 'would continue' in question_in(site.restore_in_place(at(last_night)))
     assert site.contents() == last_night
 
 

@@ -3,6 +3,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from ....backup.store.branches import Span
+from ....backup.store.commits import last_tid
 from ....backup.store.directory import Directory
 from ....backup.store.errors import AfterLastCommit, BackupError
 from ....cluster.ids import tid_text
@@ -28,6 +29,8 @@ class Chooser:
         """Raises UsageError, or AfterLastCommit if a later backup may have the point."""
         if self._at is None and (fixed := self._fixed_earlier()):
             return fixed
+        if repeated := self._repeated():
+            return repeated
         try:
             return choose_point(self._directory, self._at, self._branch)
         except AfterLastCommit:
@@ -76,6 +79,21 @@ class Chooser:
         if self._cluster.is_unfinished:
             raise UsageError('%s no longer has the state at %s, which was being restored: choose'
                              ' another with --at' % (self._location, tid_text(tid)))
+        return None
+
+    def _repeated(self) -> Choice | None:
+        """Return the point of the unfinished restore, if `at` stands for the same state.  The first
+        run's own backup may have added later points to the branch, or have forked."""
+        plan = self._cluster.plan
+        if plan is None or self._at is None or not self._cluster.is_unfinished:
+            return None
+        location, number, tid = plan.point
+        if location != self._location or self._branch not in (None, number):
+            return None
+        with suppress(BackupError):
+            branch, point = choose_point(self._directory, self._at, number)
+            if last_tid(self._directory, branch, point) == last_tid(self._directory, branch, tid):
+                return choose_point(self._directory, (tid, tid), number)
         return None
 
     def _newest_tid(self) -> int:
