@@ -191,6 +191,17 @@ def test_a_restore_resumes_after_its_own_backup_has_forked(site: Installation) -
     assert site.contents() == last_night
 
 
+@pytest.mark.release
+@pytest.mark.parametrize('backs_up', [False, True])
+def test_a_finished_restore_keeps_its_undo(site: Installation, backs_up: bool) -> None:
+    """The job finishes even if the operator's connection is lost, and its last lines with it."""
+    last_night, _ = have_a_bad_day(site, packs=True)
+    undo = undoing(site.restore_in_place(at(last_night)))
+    if backs_up:
+        site.back_up()
+    assert undoing(site.restore_in_place(at(last_night))) == undo
+
+
 def test_a_commit_during_the_question_is_kept(site: Installation) -> None:
     have_a_bad_day(site)
 

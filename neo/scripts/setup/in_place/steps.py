@@ -135,6 +135,7 @@ class InPlaceRestore:
     # -- the restore ------------------------------------------------------------------------------
     def _restore(self, was_set_aside: bool) -> None:
         cluster = self._cluster
+        earlier = cluster.plan          # the next steps replace it
         choice = self._fix_point()
         if was_set_aside and choice and cluster.is_fresh_copy(record_of(*choice)):
             self._conclude(cluster.plan)
@@ -151,12 +152,13 @@ class InPlaceRestore:
         kept = self._rollback_point(choice)
         if kept and kept == cluster.state.last:
             say('the cluster already has that state, and equals the backup: nothing was changed')
-            self._conclude(plan)
+            self._conclude(plan._replace(undo=self._earlier_undo(earlier, choice)))
             return
         if not kept:
             self._verify(branch, point)
         if cluster.has_data:
-            plan = plan._replace(undo=self._verified_undo(saved_in))
+            undo = self._earlier_undo(earlier, choice) or self._verified_undo(saved_in)
+            plan = plan._replace(undo=undo)
         self._ask(*self._loss(choice, plan, kept))
 
         cluster.truncate(plan, kept)
@@ -256,6 +258,13 @@ class InPlaceRestore:
         if unknown := self._cluster.check_room(needed):
             self._risks.append('the free space of storage %s is unknown. The restored database'
                                ' needs about %s' % (', '.join(unknown), size_text(needed)))
+
+    def _earlier_undo(self, earlier: RestorePlan | None, choice: Choice) -> BackupPoint | None:
+        """Return what undoes a finished restore, if this one only repeats it."""
+        last = self._cluster.state.last
+        if earlier is None or last > earlier.point.tid or last_tid(self._source, *choice) != last:
+            return None
+        return earlier.undo
 
     def _verified_undo(self, location: str | None) -> BackupPoint | None:
         """Return the point that has the present data, or else note its loss."""
