@@ -48,6 +48,8 @@ class SiteDirectory:
 
     def _owner(self) -> bytes | None:
         """Return the id of the cluster whose backup it has, if any."""
+        if not self._path.exists():
+            return None
         with opened(str(self._path), self._key_file) as directory:
             directory.inspect()
             return directory.any_file.cluster_id if directory.any_file else None

@@ -202,6 +202,17 @@ def test_a_finished_restore_keeps_its_undo(site: Installation, backs_up: bool) -
     assert undoing(site.restore_in_place(at(last_night))) == undo
 
 
+@pytest.mark.release
+@pytest.mark.parametrize('is_new', [False, True])
+def test_the_backup_directory_is_lost(site: Installation, is_new: bool) -> None:
+    last_night, _ = have_a_bad_day(site)
+    copy = site.folder.rename(site.directory / 'copy')
+    if is_new:
+        site.replace()
+    site.restore_in_place('--from', str(copy))
+    assert site.contents() == last_night
+
+
 def test_a_commit_during_the_question_is_kept(site: Installation) -> None:
     have_a_bad_day(site)
 
