@@ -15,9 +15,12 @@ from ...cli.progress import Progress
 from ...client.exception import NEOStorageError, RequestRefused
 from ...cluster.formatting import size_text
 from ...history.errors import reason
+from ...protocol.limits import MiB
 from ...protocol.packets import BeginRestore, PlanRestore
 from ...protocol.types import BackupPoint, HoldKind, RestoredFrom, RestorePlan
 from .client import ClusterClient
+
+IN_FLIGHT = 32 * MiB            # of a restore's open transactions, which a storage counts twice
 
 
 class ReplacedCluster:
@@ -91,6 +94,7 @@ class ReplacedCluster:
 
     def check_room(self, size: int) -> list[str]:
         """Refuse a database that cannot fit.  Return the storages that cannot see their disk."""
+        size += min(size, IN_FLIGHT)
         rooms = self._ask(PlanRestore(None)).rooms
         for room in rooms:
             if room.size is not None and room.size < size:

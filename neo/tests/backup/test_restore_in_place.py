@@ -292,9 +292,21 @@ def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:
         assert 'has room only for' in site.restore_in_place(status=1)
         assert site.contents() == present
 
-        disk.resize(FREE_SPACE_RESERVE + 60 * MiB)
+        disk.resize(FREE_SPACE_RESERVE + 70 * MiB)
         wait_for(lambda: QUESTION in attempt(), 'the storage has measured its disk')
         assert 'is restored and compared' in site.restore_in_place()
+
+
+@pytest.mark.release
+def test_a_restore_needs_room_for_its_open_transactions(tmp_path: Path) -> None:
+    with closing(SmallDisk(tmp_path / 'disk', FREE_SPACE_RESERVE + 32 * MiB)) as disk, \
+            ExitStack() as stack:
+        site = Installation(tmp_path, stack)
+        for _ in range(10):
+            site.application().commit({0: b'root'}, {1: os.urandom(3 * MiB)})
+        site.back_up()
+        site.replace(databases=[disk.folder + '/storage.sqlite'])
+        assert 'has room only for' in site.restore_in_place(status=1)
 
 
 @pytest.mark.release

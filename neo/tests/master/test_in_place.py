@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from neo.protocol.limits import FREE_SPACE_RESERVE
 from neo.protocol.packets import (AdoptFacts, BeginRestore, DiskUseChanged, Error, PlanRestore,
                                   ReserveOids, Truncate, WriteTable)
 from neo.protocol.types import NO_SITE, BackupPoint, Cut, DiskUse, RestorePlan
@@ -143,3 +144,5 @@ def test_the_room_of_storages_that_share_a_disk() -> None:
     assert rooms(DiskUse(1000, 100, 10), DiskUse(1000, 100, 20)) == [120, 140]
     assert rooms(DiskUse(900, 100, 10), DiskUse(None, None, 20)) == [220, None]
     assert rooms(DiskUse(900, 100, None), DiskUse(1000, 100, 20)) == [None, 240]
+    full = DiskUse(900, 0, FREE_SPACE_RESERVE + 10)
+    assert rooms(full, DiskUse(1000, 0, 20)) == [20, 0]

@@ -6,6 +6,7 @@ from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.partition_table import PartitionTable
+from ....protocol.limits import FREE_SPACE_RESERVE
 from ....protocol.packets import BeginRestore, PlanRestore
 from ....protocol.types import ClientKind, ClusterState, NodeKind, Room
 from ...announcements import ordered
@@ -75,6 +76,8 @@ def _rooms(table: PartitionTable, members: Members) -> tuple[Room, ...]:
         size = None
         if free is not None and used is not None:
             available = free // sharing[disks[id]] + used
+            if not free:                # the storage may have to refill its reserve first
+                available = max(0, available - FREE_SPACE_RESERVE)
             size = min(available * table.partitions // len(table.rows_of(id)), 2**63 - 1)
         rooms.append(Room(id, size))
     return tuple(rooms)
