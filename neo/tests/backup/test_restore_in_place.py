@@ -74,6 +74,7 @@ def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
     words = advised(refusal, 'with bundles, run `neoctl restore --in-place`')
     said = site.restore_in_place(*job_options(words))
     assert '1 transaction would be removed' in question_in(said) and 'can be undone' in said
+    assert 'The backup now ends later, at ' + tid_text(today[0][0]) in question_in(said)
     assert site.contents() == last_night
     again = site.restore_in_place()
     assert 'already has that state' in again and undoing(again) == undoing(said)

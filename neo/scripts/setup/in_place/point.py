@@ -45,6 +45,15 @@ class Chooser:
         branch, point = choice
         return choose_point(self._directory, (point, point), branch.number)
 
+    def later_end(self, choice: Choice) -> int:
+        """Return the backup's end if an earlier run has fixed a default before it, or else 0."""
+        if self._at is None and not self._cluster.is_unfinished:
+            with suppress(BackupError):
+                _, end = choose_point(self._directory, None, self._branch)
+                if end > choice[1]:
+                    return end
+        return 0
+
     def remember_default(self, choice: Choice | None) -> None:
         """Leave the default for the next run, also if this one goes to another point."""
         if self._at is not None:

@@ -21,6 +21,8 @@ SECOND_SITE = ('the second site follows this restore: it removes the same data, 
                ' bring that back afterwards')
 NO_UNDO = ('THIS CANNOT BE UNDONE, and what it removes may be lost forever. The present data is not'
            ' backed up: %s')
+FIXED_EARLIER = ('an earlier run of this command has chosen the point. The backup now ends later,'
+                 ' at %s: for another point, use --at')
 EARLIER = ('The backup of the lost cluster is in %s, where nothing expires any more: delete it once'
            ' the new backup is complete, and you no longer need its points in time')
 

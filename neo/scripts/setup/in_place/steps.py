@@ -174,6 +174,8 @@ class InPlaceRestore:
         with suppress(AfterLastCommit):
             choice = self._chooser.choose()
             say('the point to restore is ' + title(self._chooser.plan_for(choice).point))
+            if end := self._chooser.later_end(choice):
+                self._first_lines.append(question.FIXED_EARLIER % tid_text(end))
             return choice
         return None
 
