@@ -61,6 +61,9 @@ NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its nex
                 ' pack ZEO before that')
 COPIED = ('note: an earlier run has copied and verified the data. History that a pack has removed'
           ' since then is not copied again')
+IN_USE = ('the move was finished earlier, and the cluster has later commits, which %s lacks. Do not'
+          ' empty the cluster if Zope has run on it: follow "Zope is back on ZEO" in'
+          ' docs/emergencies.md')
 UNWATCHED = ('note: monitoring cannot see %s, so it would not notice if Zope went back to that'
              ' file. To change that, %s')
 MOUNTED = ('note: Zope may mount other databases. They stay outside the cluster and its backups,'
@@ -203,16 +206,32 @@ def next_step(zopes: 'Instances', cluster: str, included: str) -> str:
 def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
     """Leave a finished copy alone: after the first pack, `neomigrate` could not compare it.
     A copy with `--lost-blobs` is not final, since the files may have been restored."""
+    from ..old_database import RETURNED
+
     def state() -> list[object]:
         file, ids = os.stat(data_fs), _ask(out, 'ids')
         return [*source, file.st_size, file.st_mtime_ns, ids['cluster_id'], ids['last_tid']]
     if record.copied == state() and '--lost-blobs' not in source:
         print(COPIED, flush=True)
         return
+    earlier = record.copied
+    is_in_use = earlier is not None and _has_later_commits(earlier, _ask(out, 'ids'))
     record.copied = None
     record.save(out)
-    _step('neomigrate', '--quick', *source, '-f', out / 'neoctl.conf')
+    try:
+        _step('neomigrate', '--quick', *source, '-f', out / 'neoctl.conf')
+    except UsageError:
+        if not is_in_use or os.path.exists(data_fs + RETURNED):
+            raise
+        record.copied = earlier
+        record.save(out)
+        raise UsageError(IN_USE % data_fs) from None
     record.copied = state()             # it is saved only if ZEO has stayed stopped
+
+
+def _has_later_commits(copied: list[object], ids: Data) -> bool:
+    *_, cluster_id, last_tid = map(str, copied)
+    return cluster_id == ids['cluster_id'] and int(last_tid, 16) < int(ids['last_tid'], 16)
 
 
 def _watch(record: 'Record') -> None:

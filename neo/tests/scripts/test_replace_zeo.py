@@ -3,6 +3,7 @@ import json
 from pathlib import Path
 
 import pytest
+import ZODB
 
 from ...cluster.monitoring import summary
 from ...configuration.conf_syntax import UsageError
@@ -10,8 +11,9 @@ from ...protocol.packets import DescribeCluster, SetPolicy
 from ...scripts import neoctl
 from ...setup import zeo_record
 from ...setup.bundles.sites import read_site
-from ...setup.commands.replace_zeo import settings_to_make
+from ...setup.commands.replace_zeo import _copy, settings_to_make
 from ...simulation.simulation import Simulation
+from ..daemons import Cluster
 from ..simulation.clusters import Neoctl
 
 DEFAULTS = {'keep-history': '7d', 'collect-every': '1d'}
@@ -69,3 +71,22 @@ def test_a_run_from_elsewhere_finds_the_keys(tmp_path: Path,
         zeo_record.find_directory(default, etc)
     monkeypatch.setenv('HOME', str(first.parent))
     assert zeo_record.find_directory(default, etc) == first
+
+
+@pytest.mark.release
+def test_a_repetition_after_the_site_has_used_the_cluster(tmp_path: Path) -> None:
+    """A new run of cookiecutter makes zope.conf look as it did before the move."""
+    data_fs = str(tmp_path / 'Data.fs')
+    ZODB.DB(data_fs).close()
+    with Cluster(admin=True) as cluster:
+        (tmp_path / 'neoctl.conf').write_text(
+            '[DEFAULT]\ncluster = test\nmasters = %s\n[admin]\nbind = %s\n'
+            % (cluster.masters, cluster.admin_port))
+        record = zeo_record.Record()
+        _copy(tmp_path, record, data_fs, ['-s', data_fs])
+        record.save(tmp_path)
+        with ZODB.DB(cluster.client()).transaction() as connection:
+            connection.root.edit = 1
+        with pytest.raises(UsageError, match='Do not empty the cluster'):
+            _copy(tmp_path, zeo_record.read(tmp_path), data_fs, ['-s', data_fs])
+        assert zeo_record.read(tmp_path) == record
