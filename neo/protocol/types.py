@@ -422,8 +422,9 @@ a backup of the cluster `cluster_id`.  The branch `began` so many microseconds a
 BackupPoint = Struct('BackupPoint', """The point in time `tid` of a `branch` in the backup at
 `location`.""", location=Label, branch=Count, tid=Tid)
 RestorePlan = Struct('RestorePlan', """An in-place restore goes to `point`, and a restore of `undo`
-reverses it.  The backups that it makes have no tid above `newest`.""",
-                     point=BackupPoint, undo=Optional(BackupPoint), newest=Tid)
+reverses it.  The backups that it makes have no tid above `newest`.  The last backup that it knows
+was `reported` with so many milliseconds after 1970.""",
+                     point=BackupPoint, undo=Optional(BackupPoint), newest=Tid, reported=Count)
 Room = Struct('Room', """A `storage` could hold its part of a database of `size` bytes, in place of
 its present data.  None: unknown.""", storage=StorageId, size=Optional(Count))
 SentAlert = Struct('SentAlert', """The last alert that was delivered to a `destination` about a

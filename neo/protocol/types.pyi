@@ -565,6 +565,7 @@ class RestorePlan(NamedTuple):
     point: BackupPoint
     undo: BackupPoint | None
     newest: int
+    reported: int
 
 class Room(NamedTuple):
     storage: str

@@ -99,6 +99,22 @@ def test_a_later_backup_moves_the_default(site: Installation) -> None:
     assert site.contents() == wednesday
 
 
+def test_a_night_without_commits_moves_the_default_once_the_site_goes_on(
+        site: Installation) -> None:
+    def default() -> str:
+        return site.restore_in_place('--dry-run').partition('would restore ')[2]
+
+    last_night, _ = have_a_bad_day(site)
+    site.restore_in_place(agrees=False)
+    evening = site.commit(b'evening')
+    assert default().startswith(tid_text(last_night[0][0]))
+    site.restore_in_place(agrees=False)
+    site.back_up()
+    assert default().startswith(tid_text(last_night[0][0]))
+    site.commit(b'next day')
+    assert default().startswith(tid_text(evening))
+
+
 def test_a_time_after_the_last_backup_is_found_in_the_new_one(site: Installation) -> None:
     _, today = have_a_bad_day(site)
     site.commit(b'worse')
@@ -106,7 +122,7 @@ def test_a_time_after_the_last_backup_is_found_in_the_new_one(site: Installation
     future = '--at=%d' % (time.time() + 3600)
     site.restore_in_place(at(today))
     assert site.contents() == today
-    assert 'nothing was changed' in site.restore_in_place(future)
+    assert 'is in the future' in site.restore_in_place(future, status=1)
 
 
 def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installation) -> None:

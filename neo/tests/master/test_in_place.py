@@ -11,7 +11,7 @@ from neo.protocol.types import NO_SITE, BackupPoint, Cut, DiskUse, RestorePlan
 from .conversation import Desk, write_all
 from .test_staging import Stage
 
-PLAN = RestorePlan(BackupPoint('/backup', 1, 5), BackupPoint('/other', 2, 9), 9)
+PLAN = RestorePlan(BackupPoint('/backup', 1, 5), BackupPoint('/other', 2, 9), 9, 1000)
 OTHER = PLAN._replace(undo=None)
 
 

@@ -5,8 +5,8 @@ from ....protocol.types import BackupPoint, ClientKind, RestorePlan
 from ...notes import Notes, Record
 from ...tables import Tables
 
-# Records of a timeline and two locations; two branches and tids, `newest`, and whether the restore
-# has erased the cluster to begin that timeline.
+# Records of a timeline and two locations; two branches and tids, `newest`, `reported`, and whether
+# the restore has erased the cluster to begin that timeline.
 NOTE = 'in place'
 NO_POINT = BackupPoint('', 0, 0)
 KEPT_OUT = ClientKind.APPLICATION, ClientKind.BACKUP
@@ -24,9 +24,10 @@ class InPlaceNote:
         record = self._record()
         if record is None:
             return None
-        (_, location, undo_location), (branch, tid, undo_branch, undo_tid, newest, _) = record
+        (_, location, undo_location), numbers = record
+        branch, tid, undo_branch, undo_tid, newest, reported, _ = numbers
         undo = BackupPoint(undo_location, undo_branch, undo_tid) if undo_tid else None
-        return RestorePlan(BackupPoint(location, branch, tid), undo, newest)
+        return RestorePlan(BackupPoint(location, branch, tid), undo, newest, reported)
 
     def is_unfinished(self) -> bool:
         record = self._record()
@@ -46,7 +47,7 @@ class InPlaceNote:
         self._notes.put(NOTE)
 
     def _record(self) -> Record | None:
-        for record in self._notes.records(NOTE, 3, 6):
+        for record in self._notes.records(NOTE, 3, 7):
             if self._is_current(record) or self._is_unfinished(record):
                 return record
         return None
@@ -72,4 +73,5 @@ def _record_of(timeline: bytes, plan: RestorePlan, erases: bool) -> Record:
     point = plan.point
     undo = plan.undo or NO_POINT
     return ((timeline.hex(), point.location, undo.location),
-            (point.branch, point.tid, undo.branch, undo.tid, plan.newest, int(erases)))
+            (point.branch, point.tid, undo.branch, undo.tid, plan.newest, plan.reported,
+             int(erases)))

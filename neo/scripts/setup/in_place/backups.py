@@ -72,12 +72,12 @@ class Backups:
         return not status
 
     # -- the data that is replaced ----------------------------------------------------------------
-    def save(self, cluster_id: bytes) -> str | None:
+    def save(self, cluster_id: bytes, options: list[str]) -> str | None:
         """Back up the cluster, without --keep.  Return where, or None after a failure."""
         location = self._place_for(cluster_id)
         with suppress(OSError, NEOStorageError), self._alone(location):
             pass                        # the backup itself reports these errors
-        has_succeeded = self._neobackup(location, '--background-share', '100')
+        has_succeeded = self._neobackup(location, '--background-share', '100', *options)
         if directory := self._opened.get(location):
             directory.refresh()
             read_merged(directory)

@@ -37,6 +37,11 @@ def has_second_site(file: str) -> bool:
     return any(holder.kind == HoldKind.STANDBY for holder in ask(file, DescribeHolds()).holders)
 
 
+def time_of_last_backup(file: str) -> float:
+    backup = ask(file, DescribeCluster()).backup
+    return backup.last.time if backup and backup.last else 0
+
+
 def seems_intact(file: str, description: DescribeCluster.Answer) -> bool:
     """Check what a comparison cannot: it reads only one copy, and no object in a bucket."""
     table = active_table(description)

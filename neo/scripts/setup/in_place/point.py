@@ -6,6 +6,7 @@ from ....backup.store.branches import Span
 from ....backup.store.commits import last_tid
 from ....backup.store.directory import Directory
 from ....backup.store.errors import AfterLastCommit, BackupError
+from ....cli.tids import future_text, is_future
 from ....cluster.ids import tid_text
 from ....configuration.conf_syntax import UsageError
 from ....copying.backup.choice import Choice, Undecided, choose_point
@@ -14,16 +15,21 @@ from ....protocol.types import BackupPoint, RestorePlan
 
 
 class Chooser:
-    """`at` and `branch` are the operator's.  `show_fork()` lists the branches to choose from."""
+    """`at` and `branch` are the operator's.  `show_fork()` lists the branches to choose from.
+    `last_backup()` returns the time of the last backup that was reported to the cluster."""
 
     def __init__(self, location: str, directory: Directory, cluster: ReplacedCluster,
-                 at: Span | None, branch: int | None, show_fork: Callable[[], None]) -> None:
+                 at: Span | None, branch: int | None, show_fork: Callable[[], None],
+                 last_backup: Callable[[], float]) -> None:
+        if at and is_future(at[0], cluster.state.last):
+            raise UsageError('--at: ' + future_text(at[0]))
         self._location = location
         self._directory = directory
         self._cluster = cluster
         self._at = at and (at[0], at[1])        # not OrLatest: the next backup may have that time
         self._branch = branch
         self._show_fork = show_fork
+        self._last_backup = last_backup
 
     def choose(self) -> Choice:
         """Raises UsageError, or AfterLastCommit if a later backup may have the point."""
@@ -63,6 +69,10 @@ class Chooser:
         if choice is not None:
             self._cluster.remember(self.plan_for(choice))
 
+    def note_own_backup(self) -> None:
+        if plan := self._cluster.plan:
+            self._cluster.remember(plan._replace(reported=self._reported()))
+
     def plan_for(self, choice: Choice) -> RestorePlan:
         """An interrupted restore keeps the point that undoes it."""
         branch, tid = choice
@@ -71,17 +81,18 @@ class Chooser:
         undo = None
         if earlier and (self._cluster.is_unfinished or earlier.point == point):
             undo = earlier.undo
-        return RestorePlan(point, undo, max(self._newest_tid(), self._cluster.state.last))
+        newest = max(self._newest_tid(), self._cluster.state.last)
+        return RestorePlan(point, undo, newest, self._reported())
 
     def _fixed_earlier(self) -> Choice | None:
-        """Return the point of an earlier run, unless another backup has saved later commits."""
+        """Return the point of an earlier run, unless that is outdated."""
         plan = self._cluster.plan
         if plan is None or plan.point.location != self._location:
             return None
         _, branch, tid = plan.point
         if self._branch not in (None, branch):
             return None
-        if self._newest_tid() > plan.newest and not self._cluster.is_unfinished:
+        if not self._cluster.is_unfinished and self._is_outdated(plan):
             return None
         with suppress(BackupError):
             return choose_point(self._directory, (tid, tid), branch)
@@ -104,6 +115,16 @@ class Chooser:
             if last_tid(self._directory, branch, point) == last_tid(self._directory, branch, tid):
                 return choose_point(self._directory, (tid, tid), number)
         return None
+
+    def _is_outdated(self, plan: RestorePlan) -> bool:
+        """A backup that adds nothing counts only once the data has changed: one also runs after the
+        reboot that has interrupted this command."""
+        if self._newest_tid() > plan.newest:
+            return True
+        return self._reported() > plan.reported and self._cluster.state.last != plan.newest
+
+    def _reported(self) -> int:
+        return int(self._last_backup() * 1000)
 
     def _newest_tid(self) -> int:
         return max(branch.last for branch in self._directory.branches)

@@ -2,6 +2,7 @@
 what they have verified."""
 from argparse import Namespace
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 
 from ....backup.saving.appending import Copying
@@ -101,7 +102,8 @@ class InPlaceRestore:
             raise UsageError('%s is a backup of cluster %s, and this is cluster %s'
                              % (location, file.cluster, cluster.entries.name))
         self._chooser = Chooser(location, self._source, cluster, self._wanted.at,
-                                self._wanted.branch, self._show_fork)
+                                self._wanted.branch, self._show_fork,
+                                partial(cluster_checks.time_of_last_backup, self._file))
 
     def _show_fork(self) -> None:
         options = self._given('--at')
@@ -184,7 +186,9 @@ class InPlaceRestore:
         self._cluster.hold_packs()
         self._chooser.remember_default(choice)
         say('backing up the present data, so that the restore can be undone')
-        return self._backups.save(self._cluster.state.cluster_id)
+        location = self._backups.save(self._cluster.state.cluster_id, self._given('--lost-blobs'))
+        self._chooser.note_own_backup()
+        return location
 
     def _point_after_backup(self) -> Choice:
         try:
@@ -288,6 +292,9 @@ class InPlaceRestore:
         except (BackupError, NEOStorageError, OSError) as error:
             self._risks.append(question.NO_UNDO % reason(error))
             return None
+        if branch.losses(state.last):
+            self._risks.append('that backup lacks what the cluster had lost, so undoing needs'
+                               ' --lost-blobs')
         return BackupPoint(location, branch.number, state.last)
 
     def _blob_settings(self, branch: Branch) -> BlobSettings:
@@ -326,4 +333,6 @@ class InPlaceRestore:
             if location != self._backups.site:
                 options += ['--from', location]
             say('To undo the restore, run ' + question.command(options))
+        if self._source.undecided:
+            say('The backup has diverged: see docs/emergencies.md for how to choose its branch')
         say('Next, start the applications, and check the site. Then run `neoctl resume`')
