@@ -30,6 +30,7 @@ SEVERAL = ('%s has several databases, and a cluster holds one: %s. Rename any ze
 KEEP_HISTORY, COLLECT_EVERY = '7d', '1d'
 # With <serverzlibstorage>, the clients compress the records, and keep doing so.
 TRANSPARENT = 'blobstorage', 'serverzlibstorage'
+ZEO_SECTION = re.compile(r'^[ \t]*<zeo\b.*?^[ \t]*</zeo\b', re.I | re.M | re.S)
 
 
 class AlreadySwitched(UsageError):
@@ -64,7 +65,7 @@ def find(directory: Path, included: str, services: list[Service], user: str | No
     directory = directory.resolve()
     parts = sorted(directory.glob('parts/*/etc/zope.conf'))
     # Some sites without buildout have a directory `parts` too.
-    signs = ['buildout.cfg', *['bin/' + path.parents[1].name for path in parts]]
+    signs = ['buildout.cfg', '.installed.cfg', *['bin/' + path.parents[1].name for path in parts]]
     has_buildout = bool(parts) and any((directory / sign).exists() for sign in signs)
     if has_buildout:
         paths = {path.parents[1].name: path for path in parts}
@@ -117,9 +118,11 @@ def _address(settings: ServerSettings) -> str:
     if settings.address or settings.conf is None:
         return settings.address or ''
     text = settings.conf.read_text(errors='surrogateescape')
-    written = re.search(r'(?mi)^[ \t]*address[ \t]+(.*\S)', text)
+    found = ZEO_SECTION.search(text)    # a <syslog> has an address too
+    section = found[0] if found else ''
+    written = re.search(r'(?mi)^[ \t]*address[ \t]+(.*\S)', section)
     # The port is enough, even if the host comes from an environment variable.
-    return value_in('address', text, text) or (written[1] if written else '')
+    return value_in('address', section, text) or (written[1] if written else '')
 
 
 def _read_server(settings: ServerSettings) -> ZeoServer:

@@ -73,6 +73,23 @@ def test_servers_that_need_a_person(tmp_path: Path, storage: str, why: str) -> N
         server(tmp_path, storage)
 
 
+def test_the_address_of_a_log_is_not_that_of_the_server(tmp_path: Path) -> None:
+    server(tmp_path, FILE % '')
+    conf = tmp_path / 'parts/zeo/etc/zeo.conf'
+    write(conf, '<eventlog>\n<syslog>\naddress /dev/log\n</syslog>\n</eventlog>\n'
+          + conf.read_text())
+    found, _ = find(tmp_path)
+    assert found.address == '8100'
+
+
+def test_a_buildout_with_its_own_file_names(tmp_path: Path) -> None:
+    server(tmp_path, FILE % '')
+    (tmp_path / 'bin/client1').rename(tmp_path / 'bin/plone')
+    (tmp_path / '.installed.cfg').touch()
+    _, zopes = zeo_site.find(tmp_path, INCLUDED, [], 'plone', '/opt/zope/bin/python3')
+    assert zopes.has_buildout
+
+
 def test_the_instances(tmp_path: Path) -> None:
     own_file = '<filestorage>\npath %s/Data.fs\n</filestorage>\n' % tmp_path
     for storage in CLIENT, CLIENT.replace('127.0.0.1:', ''), own_file:
