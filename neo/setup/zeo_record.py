@@ -7,6 +7,7 @@ from pathlib import Path
 
 from ..configuration.conf_syntax import UsageError
 from . import old_database
+from .bundles.ancestry import IF_LOST
 from .bundles.sites import LAYOUT, read_site
 from .changes import read_json, write_file
 from .grammar import OUT
@@ -79,6 +80,7 @@ def find_directory(given: Path, etc: Path) -> Path:
         return found
     if not installed:
         return given
-    where = found or 'the directory that the first run wrote, which is usually named ' + OUT
+    where = found or 'the directory that the first run wrote, which is usually named %s. %s' % (
+        OUT, IF_LOST)
     raise UsageError('this machine already has the cluster %s, whose keys are not in %s. With'
                      ' --dir, give %s' % (installed['cluster'], given.absolute(), where))

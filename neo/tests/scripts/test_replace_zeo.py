@@ -65,7 +65,7 @@ def test_a_run_from_elsewhere_finds_the_keys(tmp_path: Path,
         zeo_record.find_directory(Path('other'), etc)
 
     (etc / zeo_record.LOCATION).unlink()                # as after an earlier release
-    with pytest.raises(UsageError, match='that the first run wrote'):
+    with pytest.raises(UsageError, match='that the first run wrote.* --recover lost'):
         zeo_record.find_directory(default, etc)
     monkeypatch.setenv('HOME', str(first.parent))
     assert zeo_record.find_directory(default, etc) == first
