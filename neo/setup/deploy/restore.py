@@ -51,7 +51,7 @@ def _over_ssh(out: Path, is_in_place: bool) -> Iterator[tuple[Ask, str]]:
     layout = sites.read_site(out).layout
     if layout.backup_host is None:
         raise UsageError('%s has no backup. To restore one that was made by hand, see'
-                         ' docs/backups.md' % out)
+                         ' "Restore by hand" in docs/advanced-backups.md' % out)
     if not (is_in_place or layout.backs_up_to_bucket):
         raise UsageError(bucket_backup.NO_BUCKET % out)
     is_here = layout.backup_host == own_host(layout, own_record())
