@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.nodes.roles import FOLLOWER
 from neo.protocol.packets import (AdoptFacts, BeginRestore, DiskUseChanged, Error, PlanRestore,
                                   ReserveOids, Truncate, WriteTable)
 from neo.protocol.types import NO_SITE, BackupPoint, Cut, DiskUse, RestorePlan
@@ -47,6 +48,12 @@ def cluster() -> Production:
     cluster = Production()
     cluster.commit()
     return cluster
+
+
+def test_the_follower_of_a_paired_site_is_no_obstacle(cluster: Production) -> None:
+    assert cluster.talk.client(name=FOLLOWER + 'admin of test', database='worker').open
+    cluster.erase()
+    assert cluster.plan() == (PLAN, True)
 
 
 def test_applications_and_backups_wait_for_the_end(cluster: Production) -> None:

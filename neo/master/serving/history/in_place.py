@@ -7,7 +7,7 @@ from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.packets import BeginRestore, PlanRestore
-from ....protocol.types import ClientKind, ClusterState, NodeKind, Room
+from ....protocol.types import ClusterState, NodeKind, Room
 from ...announcements import ordered
 from ...handlers import answer_when_durable
 from ...members import Members
@@ -44,7 +44,7 @@ def begin_restore(master: MasterWithServing, peer: Peer, packet: BeginRestore,
     if (packet.history, packet.last_tid) != (master.tables.history, serving.transactions.last):
         master.answer(peer, request_id, BeginRestore.Answer())
         return
-    check_clients(master.members, peer, [ClientKind.BACKUP])    # a standby follows
+    check_clients(master.members, peer, allows_second_site=True)
     serving.truncation.check(packet.kept)
     point = packet.plan.point
     ordered(master, peer, 'removing all transactions after %#018x, to restore %s from %s',

@@ -1,9 +1,7 @@
 """Erasing a staging copy for a refresh, and removing its mark (docs/design/backups.md)."""
-from collections.abc import Collection
-
 from ....cluster.formatting import printable
 from ....cluster.nodes.node import Peer, handles, refused
-from ....cluster.nodes.roles import may_send_commands
+from ....cluster.nodes.roles import FOLLOWER, may_send_commands
 from ....cluster.table.blob_settings import overlap, url_of
 from ....cluster.table.collecting import SWEEPER, WORKER
 from ....cluster.table.incomplete import ACCEPT
@@ -60,16 +58,21 @@ def _check_users(registry: Registry, members: Members, sender: Peer) -> None:
     for entry in registry.dependents():
         raise refused('%s depends on it. If this cluster needs that no more, run `neoctl retire %s`'
                       ' there', entry.title, registry.argument(entry))
-    check_clients(members, sender, (ClientKind.BACKUP, ClientKind.STANDBY))
+    check_clients(members, sender, allows_second_site=False)
 
 
-def check_clients(members: Members, sender: Peer, copying: Collection[ClientKind]) -> None:
-    """Refuse to erase the data while another client may write, or is of a `copying` kind."""
+def check_clients(members: Members, sender: Peer, allows_second_site: bool) -> None:
+    """Refuse to erase the data while another client may write, or is copying it."""
     for client in members.clients.values():
         if client is sender or client.data.name in (WORKER, SWEEPER):
             continue
+        kind = client.data.client_kind
+        # The active site's own follower stays connected too, but writes only into a standby.
+        is_follower = kind == ClientKind.STANDBY or client.data.name.startswith(FOLLOWER)
+        if allows_second_site and is_follower:
+            continue
         name = members.describe(client.id)
-        if client.data.client_kind in copying:
+        if kind in (ClientKind.BACKUP, ClientKind.STANDBY):
             raise refused('%s is copying its data, for a backup, an export or a standby', name)
         if not client.data.read_only:
             raise refused('%s is connected, and may write: stop it first', name)
