@@ -70,8 +70,7 @@ class Recovery:
 
     def risks(self, has_other_site: bool) -> list[str]:
         """Return what the operator has to accept before a restore; raise UsageError."""
-        found, risks = self._found, []
-        other = found.site.other if found.site else None
+        found = self._found
         if self.table.follows:
             raise UsageError('this cluster is a standby, and gets its data from the other site')
         if self._continues_site and not self.table.restoring:
@@ -88,18 +87,25 @@ class Recovery:
                             if node.kind == NodeKind.CLIENT and node.name.startswith('pid ')]:
             raise UsageError('applications are connected (%s): stop them, and repeat this command'
                              % ', '.join(applications))
-        if other and other.last_tid:
-            risks.append('The other site, %s, has data up to %s. Unless that is unusable, make this'
-                         ' cluster its standby instead (docs/second-site.md)'
-                         % (other.cluster, tid_text(other.last_tid)))
-        elif has_other_site and not other:
-            risks.append('The other site does not answer. Unless it is lost too, it has later data'
-                         ' than the backup, and both sites could accept writes')
+        risks = risks_of_other_site(found, has_other_site)
         if self.must_be_emptied:
             risks.append('An application has committed to the new cluster, from %s to %s. The'
                          ' restore removes these transactions'
                          % (tid_text(self._first), tid_text(found.last_tid)))
         return risks
+
+
+def risks_of_other_site(found: DescribeCluster.Answer, has_other_site: bool) -> list[str]:
+    """Return why a new cluster should perhaps become a standby, instead of being restored."""
+    other = found.site.other if found.site else None
+    if other and other.last_tid:
+        return ['The other site, %s, has data up to %s. Unless that is unusable, make this cluster'
+                ' its standby instead (docs/second-site.md)'
+                % (other.cluster, tid_text(other.last_tid))]
+    if has_other_site and not other:
+        return ['The other site does not answer. Unless it is lost too, it has later data than the'
+                ' backup, and both sites could accept writes']
+    return []
 
 
 def to_restore(generations: Generations, named: str | None, key_file: str) -> Generation:

@@ -216,6 +216,16 @@ def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.release
+def test_the_other_site_does_not_follow_a_rebuilt_cluster(site: Installation) -> None:
+    have_a_bad_day(site)
+    site.replace()
+    site.conf.write_text(site.conf.read_text()
+                         + 'upstream-cluster = lyon\nupstream-masters = 127.0.0.1:1\n')
+    asked = question_in(site.restore_in_place(agrees=False))
+    assert 'both sites could accept writes' in asked and 'follows' not in asked
+
+
+@pytest.mark.release
 @pytest.mark.parametrize('packs', [False, True])
 def test_a_second_site_follows(site: Installation, packs: bool) -> None:
     def has_followed() -> bool:

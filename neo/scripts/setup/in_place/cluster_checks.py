@@ -8,7 +8,9 @@ from ....configuration import options as node_options
 from ....configuration.conf_syntax import UsageError
 from ....protocol.packets import DescribeCluster, DescribeHolds
 from ....protocol.types import ClusterState, HoldKind
+from ....setup.backups.recovery import risks_of_other_site
 from ..own_cluster import NO_CLUSTER, ask, run_neoctl
+from .question import SECOND_SITE
 
 
 def active_table(description: DescribeCluster.Answer) -> PartitionTable:
@@ -29,12 +31,13 @@ def refuse_applications(description: DescribeCluster.Answer) -> None:
                          % ', '.join(applications))
 
 
-def has_second_site(file: str) -> bool:
-    """It counts also while it does not answer, and if it was set up by hand."""
+def second_site_warnings(file: str, description: DescribeCluster.Answer) -> list[str]:
+    """A standby counts also while it does not answer, and if it was set up by hand.  The other
+    site of a cluster that was rebuilt does not follow it, and usually has later data."""
+    if any(holder.kind == HoldKind.STANDBY for holder in ask(file, DescribeHolds()).holders):
+        return [SECOND_SITE]
     admin = node_options.read('neoadmin', '', ['-f', file, '-s', 'admin'])
-    if admin.upstream_cluster:
-        return True
-    return any(holder.kind == HoldKind.STANDBY for holder in ask(file, DescribeHolds()).holders)
+    return risks_of_other_site(description, bool(admin.upstream_cluster))
 
 
 def seems_intact(file: str, description: DescribeCluster.Answer) -> bool:

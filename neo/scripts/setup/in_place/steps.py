@@ -75,9 +75,9 @@ class InPlaceRestore:
     def _open_cluster(self) -> None:
         self._description = own_cluster.ask(self._file, DescribeCluster())
         self._table = cluster_checks.active_table(self._description)
-        if cluster_checks.has_second_site(self._file):
-            say('warning: ' + question.SECOND_SITE)
-            self._first_lines.append(question.SECOND_SITE)
+        for warning in cluster_checks.second_site_warnings(self._file, self._description):
+            say('warning: ' + warning)
+            self._first_lines.append(warning)
         if not self._options.dry_run:
             cluster_checks.refuse_applications(self._description)
         entries = self._command.connect(read_only=False)
