@@ -1,7 +1,9 @@
 """`neoctl restore --in-place`, from the backup job on."""
 import os
+import shutil
+import sqlite3
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -72,6 +74,7 @@ def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
     words = advised(refusal, 'with bundles, run `neoctl restore --in-place`')
     said = site.restore_in_place(*job_options(words))
     assert '1 transaction would be removed' in question_in(said) and 'can be undone' in said
+    assert 'The backup now ends later, at ' + tid_text(today[0][0]) in question_in(said)
     assert site.contents() == last_night
     again = site.restore_in_place()
     assert 'already has that state' in again and undoing(again) == undoing(said)
@@ -129,6 +132,86 @@ def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installat
     assert not site.cluster.ctl(*advised(said, 'the site. Then run `neoctl resume`'), '-y')[1]
     site.restore_in_place(*undoing(said))
     assert site.contents() == today
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('change', ["UPDATE trans SET description = 'other'", 'DELETE FROM trans'])
+def test_damaged_metadata_of_a_later_commit(site: Installation, change: str) -> None:
+    last_night, _ = have_a_bad_day(site)
+    site.stop_applications()
+    storage, = site.cluster.storages
+    storage.stop()
+    with closing(sqlite3.connect(site.cluster.database(1))) as database, database:
+        database.execute(change + ' WHERE tid = (SELECT MAX(tid) FROM trans)')
+    storage.start()
+    site.cluster.wait_running()
+    loss = question_in(site.restore_in_place())
+    assert 'all transactions after' in loss and 'CANNOT BE UNDONE' in loss
+    assert site.contents() == last_night
+
+
+@pytest.mark.release
+def test_a_time_at_night_resumes(site: Installation) -> None:
+    site.commit(b'monday')
+    night = '--at=%#018x' % (site.commit(b'tuesday') + 1)
+    last_night = site.contents()
+    site.back_up()
+    site.commit(b'mistake')
+    site.application().pack()
+    blob = file_of(site, b'tuesday')
+    intact = blob.read_bytes()
+    site.restore_in_place(night, status=1, meanwhile=lambda: damage(blob))
+    blob.write_bytes(intact)
+    assert 'would continue' in question_in(site.restore_in_place(night))
+    assert site.contents() == last_night
+
+
+@pytest.mark.release
+def test_a_restore_resumes_after_its_own_backup_has_forked(site: Installation) -> None:
+    def restart(change_disk: Callable[[], object]) -> None:
+        site.stop_applications()
+        site.cluster.stop()
+        change_disk()
+        site.cluster.start()
+        site.cluster.wait_running()
+
+    database = site.cluster.database(1)
+    old_disk = site.directory / 'old'
+    site.commit(b'monday')
+    restart(lambda: shutil.copy(database, old_disk))
+    site.commit(b'tuesday')
+    last_night = site.contents()
+    site.back_up()
+    restart(lambda: shutil.copy(old_disk, database))
+    site.commit(b'on the old disk')
+    blob = file_of(site, b'tuesday')
+    intact = blob.read_bytes()
+    site.restore_in_place(at(last_night), status=1, meanwhile=lambda: damage(blob))
+    blob.write_bytes(intact)
+    assert 'would continue' in question_in(site.restore_in_place(at(last_night)))
+    assert site.contents() == last_night
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('backs_up', [False, True])
+def test_a_finished_restore_keeps_its_undo(site: Installation, backs_up: bool) -> None:
+    """The job finishes even if the operator's connection is lost, and its last lines with it."""
+    last_night, _ = have_a_bad_day(site, packs=True)
+    undo = undoing(site.restore_in_place(at(last_night)))
+    if backs_up:
+        site.back_up()
+    assert undoing(site.restore_in_place(at(last_night))) == undo
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('is_new', [False, True])
+def test_the_backup_directory_is_lost(site: Installation, is_new: bool) -> None:
+    last_night, _ = have_a_bad_day(site)
+    copy = site.folder.rename(site.directory / 'copy')
+    if is_new:
+        site.replace()
+    site.restore_in_place('--from', str(copy))
+    assert site.contents() == last_night
 
 
 def test_a_commit_during_the_question_is_kept(site: Installation) -> None:
@@ -210,7 +293,7 @@ def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:
         assert 'has room only for' in site.restore_in_place(status=1)
         assert site.contents() == present
 
-        disk.resize(FREE_SPACE_RESERVE + 60 * MiB)
+        disk.resize(FREE_SPACE_RESERVE + 70 * MiB)
         wait_for(lambda: QUESTION in attempt(), 'the storage has measured its disk')
         assert 'is restored and compared' in site.restore_in_place()
 
@@ -223,6 +306,18 @@ def test_the_other_site_does_not_follow_a_rebuilt_cluster(site: Installation) ->
                          + 'upstream-cluster = lyon\nupstream-masters = 127.0.0.1:1\n')
     asked = question_in(site.restore_in_place(agrees=False))
     assert 'both sites could accept writes' in asked and 'follows' not in asked
+
+
+@pytest.mark.release
+def test_a_restore_needs_room_for_its_open_transactions(tmp_path: Path) -> None:
+    with closing(SmallDisk(tmp_path / 'disk', FREE_SPACE_RESERVE + 32 * MiB)) as disk, \
+            ExitStack() as stack:
+        site = Installation(tmp_path, stack)
+        for _ in range(10):
+            site.application().commit({0: b'root'}, {1: os.urandom(3 * MiB)})
+        site.back_up()
+        site.replace(databases=[disk.folder + '/storage.sqlite'])
+        assert 'has room only for' in site.restore_in_place(status=1)
 
 
 @pytest.mark.release

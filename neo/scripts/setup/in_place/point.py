@@ -3,6 +3,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from ....backup.store.branches import Span
+from ....backup.store.commits import last_tid
 from ....backup.store.directory import Directory
 from ....backup.store.errors import AfterLastCommit, BackupError
 from ....cluster.ids import tid_text
@@ -28,6 +29,8 @@ class Chooser:
         """Raises UsageError, or AfterLastCommit if a later backup may have the point."""
         if self._at is None and (fixed := self._fixed_earlier()):
             return fixed
+        if repeated := self._repeated():
+            return repeated
         try:
             return choose_point(self._directory, self._at, self._branch)
         except AfterLastCommit:
@@ -41,6 +44,15 @@ class Chooser:
         """Return the same point, after the backup has changed."""
         branch, point = choice
         return choose_point(self._directory, (point, point), branch.number)
+
+    def later_end(self, choice: Choice) -> int:
+        """Return the backup's end if an earlier run has fixed a default before it, or else 0."""
+        if self._at is None and not self._cluster.is_unfinished:
+            with suppress(BackupError):
+                _, end = choose_point(self._directory, None, self._branch)
+                if end > choice[1]:
+                    return end
+        return 0
 
     def remember_default(self, choice: Choice | None) -> None:
         """Leave the default for the next run, also if this one goes to another point."""
@@ -76,6 +88,21 @@ class Chooser:
         if self._cluster.is_unfinished:
             raise UsageError('%s no longer has the state at %s, which was being restored: choose'
                              ' another with --at' % (self._location, tid_text(tid)))
+        return None
+
+    def _repeated(self) -> Choice | None:
+        """Return the point of the unfinished restore, if `at` stands for the same state.  The first
+        run's own backup may have added later points to the branch, or have forked."""
+        plan = self._cluster.plan
+        if plan is None or self._at is None or not self._cluster.is_unfinished:
+            return None
+        location, number, tid = plan.point
+        if location != self._location or self._branch not in (None, number):
+            return None
+        with suppress(BackupError):
+            branch, point = choose_point(self._directory, self._at, number)
+            if last_tid(self._directory, branch, point) == last_tid(self._directory, branch, tid):
+                return choose_point(self._directory, (tid, tid), number)
         return None
 
     def _newest_tid(self) -> int:

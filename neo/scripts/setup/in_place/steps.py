@@ -17,7 +17,7 @@ from ....cluster.formatting import size_text
 from ....cluster.ids import tid_text
 from ....cluster.table.blob_settings import SCHEME
 from ....cluster.table.incomplete import ACCEPT
-from ....commands.base.losses import bypassed_copy
+from ....commands.base.losses import bypassed_copy, unsaved_commits
 from ....configuration.conf_syntax import UsageError
 from ....copying.backup.choice import Choice
 from ....copying.backup.facts import facts_at
@@ -135,6 +135,7 @@ class InPlaceRestore:
     # -- the restore ------------------------------------------------------------------------------
     def _restore(self, was_set_aside: bool) -> None:
         cluster = self._cluster
+        earlier = cluster.plan          # the next steps replace it
         choice = self._fix_point()
         if was_set_aside and choice and cluster.is_fresh_copy(record_of(*choice)):
             self._conclude(cluster.plan)
@@ -151,14 +152,16 @@ class InPlaceRestore:
         kept = self._rollback_point(choice)
         if kept and kept == cluster.state.last:
             say('the cluster already has that state, and equals the backup: nothing was changed')
-            self._conclude(plan)
+            self._conclude(plan._replace(undo=self._earlier_undo(earlier, choice)))
             return
         if not kept:
             self._verify(branch, point)
         if cluster.has_data:
-            plan = plan._replace(undo=self._verified_undo(saved_in))
+            undo = self._earlier_undo(earlier, choice) or self._verified_undo(saved_in)
+            plan = plan._replace(undo=undo)
         self._ask(*self._loss(choice, plan, kept))
 
+        say('truncating the cluster, which briefly closes its connections')
         cluster.truncate(plan, kept)
         if kept:
             say('cluster %s is rolled back and compared, up to %s'
@@ -172,6 +175,8 @@ class InPlaceRestore:
         with suppress(AfterLastCommit):
             choice = self._chooser.choose()
             say('the point to restore is ' + title(self._chooser.plan_for(choice).point))
+            if end := self._chooser.later_end(choice):
+                self._first_lines.append(question.FIXED_EARLIER % tid_text(end))
             return choice
         return None
 
@@ -257,6 +262,13 @@ class InPlaceRestore:
             self._risks.append('the free space of storage %s is unknown. The restored database'
                                ' needs about %s' % (', '.join(unknown), size_text(needed)))
 
+    def _earlier_undo(self, earlier: RestorePlan | None, choice: Choice) -> BackupPoint | None:
+        """Return what undoes a finished restore, if this one only repeats it."""
+        last = self._cluster.state.last
+        if earlier is None or last > earlier.point.tid or last_tid(self._source, *choice) != last:
+            return None
+        return earlier.undo
+
     def _verified_undo(self, location: str | None) -> BackupPoint | None:
         """Return the point that has the present data, or else note its loss."""
         state = self._cluster.state
@@ -298,6 +310,8 @@ class InPlaceRestore:
                  question.removal(self._cluster, self._source, choice)]
         if plan.undo:
             lines.append('the present data is backed up, so this can be undone')
+        elif unsaved := unsaved_commits(self._description, plan.point.tid):
+            lines.append(unsaved)
         if bypassed := bypassed_copy(self._description):
             lines.append(bypassed)
         return lines
