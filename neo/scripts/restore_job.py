@@ -14,7 +14,7 @@ from ..backup.store.errors import AfterLastCommit, BackupError, Damaged, Damaged
 from ..backup.store.file_format import LOST_RECORD
 from ..backup.verifying import report
 from ..backup.verifying.referenced import ReferencedBlobs
-from ..cli.confirmation import guard
+from ..cli.confirmation import guard, is_terminal
 from ..cli.identity import outline
 from ..cli.progress import Progress
 from ..cluster.formatting import count, printable
@@ -86,12 +86,11 @@ class RestoreJob:
         try:
             branch, point = choose_point(directory, options.at, options.branch)
         except AfterLastCommit as offer:
-            if options.dry_run:
-                self.notify('%s. This preview is of that transaction' % offer)
-            else:
-                guard(options, offer.branch.files[-1].cluster, str(offer),
-                      'Restore that transaction instead?', unasked='refuse')
-                self.notify('restoring the last transaction of the backup instead')
+            # For a script, the refusal may be the only sign that the backup is stale.
+            if options.yes or options.dry_run or not is_terminal():
+                raise
+            guard(options, offer.branch.files[-1].cluster, str(offer),
+                  'Restore that transaction instead?')
             return offer.branch, offer.point
         except Undecided:
             for line in question(directory, options, self.advice_for):

@@ -49,8 +49,8 @@ def changing_machine() -> Iterator[str]:
         del os.environ[name]
     os.environ['PATH'] = os.environ.get('PATH', os.defpath) + ':/usr/sbin:/sbin'
     in_memory = '/run' if os.access('/run', os.W_OK) else None      # usable when disks are full
-    with (locked('/etc', 'another `neoctl deploy`, `install` or `uninstall` is running, or is'
-                 ' finishing its step after an interruption: try again later'),
+    with (locked('/etc', 'another `neoctl deploy`, `install`, `restore` or `uninstall` is running,'
+                 ' or is finishing its step after an interruption'),
           tempfile.TemporaryDirectory(prefix='neoctl-', dir=in_memory) as scratch):
         yield scratch
 

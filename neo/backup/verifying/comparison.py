@@ -34,11 +34,13 @@ class Transaction(NamedTuple):
 
 
 class Comparison:
-    """Compares in one pass over both.  For `share`, see Pace.  After `run`, `problems` has the
-    differences, and `result` says what was compared."""
+    """Compares in one pass over both.  For `share`, see Pace.  With `restored`, the cluster has the
+    branch up to that point from a restore.  After `run`, `problems` has the differences, and
+    `result` says what was compared."""
 
     def __init__(self, directory: Directory, branch: Branch, source: BackupClient,
-                 progress: Progress, share: float | None) -> None:
+                 progress: Progress, share: float | None, restored: int = 0) -> None:
+        self._restored = restored
         self._directory, self._branch, self._source = directory, branch, source
         self._progress, self._pace = progress, Pace(share, source.count_commits)
         self._state = source.read_state()
@@ -86,7 +88,7 @@ class Comparison:
         if branch.origin is None or branch.origin.cluster_id != state.cluster_id:
             raise BackupError('%s does not hold a backup of this cluster %s, so they cannot be'
                               ' compared' % (self._directory.path, self._source.name))
-        shared = shared_with(branch, state)
+        shared = self._restored or shared_with(branch, state)
         if not shared:
             raise BackupError('branch %d has no transaction of the current timeline of the cluster:'
                               ' make a backup' % branch.number)

@@ -26,9 +26,9 @@ DIVERGED = 'diverged backup'            # a job too
 AWAITED_RESTORE = 'awaited restore'     # and another
 WHY_DIVERGED = 'the cluster was emptied, cloned, force-started, or started from old disks'
 NEEDS_RESTORE = 'A cluster with the wrong data also needs a restore: no decision changes its data'
-DECIDE = ('Stop the backup job of any clone. Then run `neobackup --make-default` once, with this'
-          ' backup and either the cluster that has the right data, or a --branch from --list.'
-          ' %s.' % NEEDS_RESTORE)
+DECIDE = ('Stop the backup job of any clone. If the cluster has the wrong data, restore the right'
+          ' branch. Then run `neobackup --make-default` once, with this backup and that cluster, or'
+          ' with a --branch from --list.')
 
 OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'

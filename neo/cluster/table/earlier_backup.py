@@ -28,8 +28,8 @@ class EarlierBackup(NamedTuple):
 
     def how_to_keep(self, suffix: str) -> str:
         """Return how backups can begin without the loss of this one, whose name gets `suffix`."""
-        text = ("Do not delete %s: it has the earlier site's data. This cluster is not backed up"
-                ' until you ' % self.location)
+        text = ("Do not delete %s if it still has the earlier site's data. In that case, this"
+                ' cluster is not backed up until you ' % self.location)
         if self.location.startswith(SCHEME):
             return text + 'name another prefix with `neoctl init --backup URL`, and deploy'
         present = shlex.quote(self.location)

@@ -3,6 +3,7 @@ when this was opened."""
 from collections.abc import Callable
 from itertools import islice
 
+from ...backup.saving.restored_from import record_of
 from ...backup.source.source import BackupClient
 from ...backup.store.branches import Branch
 from ...backup.store.commits import last_tid
@@ -78,11 +79,13 @@ class ReplacedCluster:
             return 0
         try:
             kept = last_tid(directory, branch, point)
-            if not state.whole_from <= kept <= shared_with(branch, state) or not self.has(kept):
+            restored = self._restored_from(branch)
+            shared = restored or shared_with(branch, state)
+            if not state.whole_from <= kept <= shared or not self.has(kept):
                 return 0
             if branch.losses(point):    # the comparison would pass over them
                 return 0
-            comparison = Comparison(directory, branch, self.entries, progress, None)
+            comparison = Comparison(directory, branch, self.entries, progress, None, restored)
             comparison.run()
             problems = comparison.problems
         except (BackupError, NEOStorageError) as error:
@@ -91,6 +94,11 @@ class ReplacedCluster:
             notify('a rollback is not possible: %s' % problems[0])
             return 0
         return kept
+
+    def _restored_from(self, branch: Branch) -> int:
+        """Return the point of this branch to which the cluster was last restored, or 0."""
+        record = self.state.restored_from
+        return record.point if record and record == record_of(branch, record.point) else 0
 
     def check_room(self, size: int) -> list[str]:
         """Refuse a database that cannot fit.  Return the storages that cannot see their disk."""

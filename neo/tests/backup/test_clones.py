@@ -171,7 +171,7 @@ def test_a_check_before_the_first_backup_from_old_disks(single: Site, clone: Sit
     assert 'NOT the default. %s' % health.NEEDS_RESTORE in clone.back_up()
     assert 'compare --branch 2' in fails(*check, '--branch', 1)
     alert = dict(health.problems(described(clone.cluster)))[health.DIVERGED]
-    clone.back_up(*advised(alert, 'Decide with `neobackup --make-default`'))
+    clone.back_up(*advised(alert, 'its data with `neobackup --make-default`'))
     assert not has_alert(clone)
     succeeds(*check)
 

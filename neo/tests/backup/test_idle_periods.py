@@ -1,16 +1,23 @@
 """A restore of a time after the last commit (docs/design/backups.md, "After the last commit")."""
+import pty
+import subprocess
+import sys
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from ZODB.FileStorage import FileStorage
+from ZODB.utils import u64
 
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import AfterLastCommit, BackupError
 from neo.backup.store.idle_periods import NAME, IdlePeriod
 from neo.backup.store.sides import NEW_SIDE
-from neo.cluster.ids import tid_at, tid_text
+from neo.cluster.ids import tid_at
 from neo.copying.backup.choice import Undecided, choose_point
 
+from ..forkserver import ROOT
 from .handmade import add, begun, corrupt, path_of, summary
 from .media import on_both_media
 from .sites import Site, succeeds
@@ -101,12 +108,29 @@ def test_a_run_that_finds_nothing_new_proves_the_night(single: Site, tmp_path: P
     night = '--at', time.time(), *encrypted
 
     assert 'use --at %#018x' % last in single.refused(*night)
-    said = succeeds('--restore', single.folder, '--to-filestorage', tmp_path / 'a.fs', *night, '-y')
-    assert tid_text(last) in said and 'instead' in said
+    assert 'use --at' in single.refused(*night, '-y')       # a script must notice a stale backup
 
     assert '0 transactions added' in single.back_up(*encrypted)
     assert single.restored(*night) == single.contents()
     assert 'current until' in succeeds('--list', single.folder, *encrypted)
+
+
+def test_the_last_commit_is_offered_on_a_terminal(single: Site, tmp_path: Path) -> None:
+    def status_after(answer: bytes) -> int:
+        screen, device = pty.openpty()
+        with open(screen, 'wb', buffering=0) as keyboard, open(device, 'r+b', buffering=0) as tty:
+            keyboard.write(answer)
+            return subprocess.run(
+                [sys.executable, '-m', 'neo.scripts.neobackup', '--restore', single.folder,
+                 '--at', str(time.time()), '--to-filestorage', tmp_path / 'a.fs'],
+                stdin=tty, stdout=tty, stderr=tty, cwd=ROOT, timeout=60).returncode
+
+    last = single.commit({0: b'in the evening'})
+    single.back_up()
+    assert status_after(b'no\n') and not (tmp_path / 'a.fs').exists()
+    assert not status_after(b'yes\n')
+    with closing(FileStorage(str(tmp_path / 'a.fs'), read_only=True)) as restored:
+        assert u64(restored.lastTransaction()) == last
 
 
 def test_a_period_begins_again_after_a_truncation(single: Site) -> None:

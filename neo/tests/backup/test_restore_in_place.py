@@ -82,6 +82,7 @@ def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
     site.back_up()
     assert 'erased, and restored' in question_in(site.restore_in_place(*undoing(said)))
     assert site.contents() == today
+    assert 'already has that state' in site.restore_in_place(*undoing(said))
     assert 'diverged' not in site.back_up()
     assert site.cluster.ask(DescribeCluster()).staging is None
 
