@@ -66,6 +66,13 @@ def test_damage_is_never_taken_for_idleness(folder: Directory) -> None:
     assert not isinstance(raised.value, AfterLastCommit)
 
 
+def test_the_end_of_incomplete_data_is_not_offered(folder: Directory) -> None:
+    add(folder, summary(0, 20, incomplete_after=10))
+    with pytest.raises(BackupError) as raised:
+        chosen(folder, 30)
+    assert not isinstance(raised.value, AfterLastCommit)
+
+
 def test_a_time_before_a_rollback_selects_the_former_timeline(folder: Directory) -> None:
     add(folder, summary(0, 20), map(begun, [10, 20]))
     record(folder, 20, until=30)

@@ -1,5 +1,6 @@
 """`neoctl restore --in-place`, from the backup job on."""
 import os
+import shutil
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
@@ -7,16 +8,19 @@ from pathlib import Path
 
 import pytest
 
+from ...backup.store.directory import Directory
+from ...backup.store.file_format import LOST_RECORD, Loss
 from ...client.exception import ClusterUnavailable
 from ...cluster.ids import tid_text
 from ...cluster.monitoring import health
 from ...protocol.limits import FREE_SPACE_RESERVE, MiB
-from ...protocol.packets import DescribeCluster
+from ...protocol.packets import DescribeCluster, SetPolicy
 from ...scripts.setup.in_place import backups
 from ...setup.install.job_process import QUESTION
 from ..advice import advised
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
+from .handmade import add, corrupt, summary
 from .installation import Installation, job_options, question_in, undoing
 from .sites import Contents, Site, contents, fails, succeeds
 from .test_losses import standby_of
@@ -88,6 +92,7 @@ def test_a_later_backup_moves_the_default(site: Installation) -> None:
     tid, _, _ = last_night[0]
     site.restore_in_place('--at=%#018x' % (tid - 1), agrees=False)
     assert 'would restore ' + tid_text(tid) in site.restore_in_place('--dry-run')
+    assert 'no branch 2' in site.restore_in_place('--branch=2', '--dry-run', status=1)
     site.commit(b'wednesday')
     wednesday = site.contents()
     site.back_up()
@@ -135,6 +140,9 @@ def test_a_commit_during_the_question_is_kept(site: Installation) -> None:
     have_a_bad_day(site)
 
     def commit() -> None:
+        with pytest.raises(BlockingIOError), \
+                Directory(str(site.folder)).medium.coordination.removing():
+            pass                        # nothing can expire meanwhile
         site.commit(b'late')
         site.cluster.close_clients()
     assert 'has changed meanwhile' in site.restore_in_place(status=1, meanwhile=commit)
@@ -151,8 +159,9 @@ def test_the_loss_is_named_if_the_present_data_cannot_be_saved(
 
     site.back_up()
     damage(file_of(site, b'mistake'))
-    loss = question_in(site.restore_in_place(at(last_night), agrees=False))
-    assert 'CANNOT BE UNDONE' in loss and 'so this can be undone' not in loss
+    for options in (), ('--lost-blobs',):
+        loss = question_in(site.restore_in_place(at(last_night), *options, agrees=False))
+        assert 'CANNOT BE UNDONE' in loss and 'so this can be undone' not in loss
 
     (site.folder / 'lock').unlink()
     (site.folder / 'lock').mkdir()
@@ -192,6 +201,60 @@ def test_an_interrupted_move_of_the_old_backup_is_completed(site: Installation) 
     assert not undoing(site.restore_in_place())
     assert sorted(os.listdir(earlier)) == names and site.contents() == last_night
     site.back_up()
+
+
+def test_an_unfit_backup_is_refused_or_named_before_the_erasure(site: Installation) -> None:
+    def attempt(name: str, *options: str, status: int = 0) -> str:
+        source = '--from=%s' % (site.directory / name)
+        return site.restore_in_place(source, *options, agrees=False, status=status)
+
+    for name, file in [('foreign', summary(0, 10, cluster='other')),
+                       ('lossy', summary(0, 10, losses=(Loss(5, LOST_RECORD, 1),))),
+                       ('partial', summary(0, 10, incomplete_after=5)),
+                       ('damaged', summary(0, 10))]:
+        with Directory(str(site.directory / name)).writing() as folder:
+            add(folder, file)
+            if name == 'damaged':
+                corrupt(folder, file.name)
+    assert 'is a backup of cluster other' in attempt('foreign', status=1)
+    assert 'Use --lost-blobs' in attempt('lossy', status=1)
+    assert 'lost: object 0x1' in question_in(attempt('lossy', '--lost-blobs'))
+    assert 'cannot connect afterwards' in question_in(attempt('partial', '--at=0x6'))
+    assert 'nothing was changed' in attempt('damaged', '--at=0x6', status=1)
+    later = attempt('lossy', '--lost-blobs', '--at=0x20')
+    assert 'does not have the requested time' in question_in(later)
+
+
+def test_a_restore_resumes_from_its_own_source_and_point(site: Installation) -> None:
+    site.commit(b'monday')
+    wanted = site.contents()
+    site.back_up()
+    blob = file_of(site, b'monday').relative_to(site.folder)
+    mirror = site.folder.rename(site.directory / 'mirror')
+    site.folder.mkdir()
+    intact = (mirror / blob).read_bytes()
+    site.replace()
+    site.restore_in_place('--from=%s' % mirror, status=1, meanwhile=lambda: damage(mirror / blob))
+    (mirror / blob).write_bytes(intact)
+
+    kept = mirror.rename(site.directory / 'kept')
+    with Directory(str(mirror)).writing() as folder:
+        add(folder, summary(0, 10))
+    assert 'no longer has the state' in site.restore_in_place(status=1)
+    shutil.rmtree(mirror)
+    kept.rename(mirror)
+    site.restore_in_place()
+    assert site.contents() == wanted
+
+
+@pytest.mark.release
+def test_automatic_packs_wait_for_the_answer(site: Installation) -> None:
+    def allow_packs() -> None:
+        site.cluster.ask(SetPolicy('keep-history', 0))
+        wait_for(lambda: 'the import by' in site.cluster.ctl('print', 'summary')[0], 'the hold')
+
+    have_a_bad_day(site)
+    site.restore_in_place(agrees=False, meanwhile=allow_packs)
 
 
 def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:

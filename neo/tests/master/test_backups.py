@@ -5,12 +5,13 @@ from pytest import approx
 
 from neo.cluster.ids import time_of
 from neo.protocol.limits import HoldLimits
-from neo.protocol.packets import (BackupKept, DescribeIdle, DescribeIds, Error, Finish,
-                                  HoldHistory, KeepBackup, ReportBackup)
-from neo.protocol.types import MAX_ID, Backup, ErrorCode, HoldKind
+from neo.protocol.packets import (BackupKept, ConfirmTerm, DescribeIdle, DescribeIds, Error,
+                                  Finish, HoldHistory, KeepBackup, ReportBackup)
+from neo.protocol.types import MAX_ID, Backup, ErrorCode, HoldKind, Imported
 from neo.protocol.versions import NEO_2_2, NEO_2_3
 
 from .conversation import begin, finish, lock, running
+from .test_hand_over import primary
 
 
 def known(admin: Any) -> Any:
@@ -116,3 +117,20 @@ def test_an_idle_period_ends_before_a_commit_in_flight() -> None:
 def test_an_idle_period_does_not_trust_a_master_whose_clock_is_ahead() -> None:
     talk, _ = running(clock=-3600.0)
     assert time_of(idle(talk.client()).until) == approx(talk.now - 3600, abs=1)
+
+
+def test_no_idle_period_follows_an_import() -> None:
+    talk, (storage,) = running()
+    importer = talk.client()
+    finish(importer, begin(importer), [storage], imposed=(Imported(1 << 56, (0,)),))
+    lock(storage)
+    found = idle(talk.client())
+    assert (found.last, found.until) == (1 << 56, 0)
+
+
+def test_a_deposed_primary_reports_no_idle_period() -> None:
+    talk, storages, *_ = primary()
+    backup = talk.client()
+    backup.say(DescribeIdle())
+    storages[0].reply(ConfirmTerm, False)
+    assert not backup.hears(DescribeIdle.Answer)

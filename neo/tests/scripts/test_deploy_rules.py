@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,7 @@ from ...setup.bundles.config_files import CURRENT, RELEASES
 from ...setup.bundles.release import PACKAGE, Release
 from ...setup.changes import Changes
 from ...setup.install import checks, configuration, release_switch, restarts
+from ...setup.install.earlier_backup import BackupSearch
 from ..cluster.test_health import described
 from ..needs import need_program
 
@@ -81,6 +83,14 @@ def bundle(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bundle:
     monkeypatch.chdir(tmp_path)
     assert neoctl.main(['init', HOST]) == 0
     return read_bundle('neo-cluster/%s.tar' % HOST)
+
+
+def test_a_backup_that_was_set_aside_is_searched_for(bundle: Bundle, tmp_path: Path) -> None:
+    layout = replace(bundle.layout, backup_host=HOST, backup=str(tmp_path))
+    Path(layout.backup_directory, 'earlier-01234567').mkdir(parents=True)
+    changes = Changes('record', bundle)
+    BackupSearch(layout, HOST, changes).plan_search('python')
+    assert 'look for an earlier backup' in changes.steps()[-1]
 
 
 def test_a_machine_refuses_an_earlier_bundle(bundle: Bundle) -> None:

@@ -1,8 +1,10 @@
 """What `neoctl replace-zeo` keeps of earlier runs, and of the operator's choices."""
 import json
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+import ZODB
 
 from ...cluster.monitoring import summary
 from ...configuration.conf_syntax import UsageError
@@ -10,8 +12,9 @@ from ...protocol.packets import DescribeCluster, SetPolicy
 from ...scripts import neoctl
 from ...setup import zeo_record
 from ...setup.bundles.sites import read_site
-from ...setup.commands.replace_zeo import settings_to_make
+from ...setup.commands.replace_zeo import _copy, settings_to_make
 from ...simulation.simulation import Simulation
+from ..daemons import Cluster
 from ..simulation.clusters import Neoctl
 
 DEFAULTS = {'keep-history': '7d', 'collect-every': '1d'}
@@ -69,3 +72,22 @@ def test_a_run_from_elsewhere_finds_the_keys(tmp_path: Path,
         zeo_record.find_directory(default, etc)
     monkeypatch.setenv('HOME', str(first.parent))
     assert zeo_record.find_directory(default, etc) == first
+
+
+@pytest.mark.release
+def test_commits_after_a_final_copy_are_copied_too(tmp_path: Path) -> None:
+    data_fs = str(tmp_path / 'Data.fs')
+    record = zeo_record.Record()
+    with Cluster(admin=True) as cluster:
+        cluster.wait_running()
+        (tmp_path / 'neoctl.conf').write_text(
+            '[DEFAULT]\ncluster = test\nmasters = %s\n[admin]\nbind = %s\n'
+            % (cluster.masters, cluster.admin_port))
+        for text in 'before the move', 'ZEO was started again':
+            with closing(ZODB.DB(data_fs)) as db:
+                with db.transaction() as connection:
+                    connection.root.text = text
+                last = db.lastTransaction()
+            _copy(tmp_path, record, data_fs, ['-s', data_fs])
+            with closing(cluster.client(read_only=True)) as storage:
+                assert storage.lastTransaction() == last
