@@ -91,3 +91,22 @@ def test_commits_after_a_final_copy_are_copied_too(tmp_path: Path) -> None:
             _copy(tmp_path, record, data_fs, ['-s', data_fs])
             with closing(cluster.client(read_only=True)) as storage:
                 assert storage.lastTransaction() == last
+
+
+@pytest.mark.release
+def test_a_repetition_after_the_site_has_used_the_cluster(tmp_path: Path) -> None:
+    """A new run of cookiecutter makes zope.conf look as it did before the move."""
+    data_fs = str(tmp_path / 'Data.fs')
+    ZODB.DB(data_fs).close()
+    with Cluster(admin=True) as cluster:
+        (tmp_path / 'neoctl.conf').write_text(
+            '[DEFAULT]\ncluster = test\nmasters = %s\n[admin]\nbind = %s\n'
+            % (cluster.masters, cluster.admin_port))
+        record = zeo_record.Record()
+        _copy(tmp_path, record, data_fs, ['-s', data_fs])
+        record.save(tmp_path)
+        with ZODB.DB(cluster.client()).transaction() as connection:
+            connection.root.edit = 1
+        with pytest.raises(UsageError, match='Do not empty the cluster'):
+            _copy(tmp_path, zeo_record.read(tmp_path), data_fs, ['-s', data_fs])
+        assert zeo_record.read(tmp_path) == record
