@@ -1,5 +1,6 @@
 """What `neoctl replace-zeo` keeps of earlier runs, and of the operator's choices."""
 import json
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -71,6 +72,25 @@ def test_a_run_from_elsewhere_finds_the_keys(tmp_path: Path,
         zeo_record.find_directory(default, etc)
     monkeypatch.setenv('HOME', str(first.parent))
     assert zeo_record.find_directory(default, etc) == first
+
+
+@pytest.mark.release
+def test_commits_after_a_final_copy_are_copied_too(tmp_path: Path) -> None:
+    data_fs = str(tmp_path / 'Data.fs')
+    record = zeo_record.Record()
+    with Cluster(admin=True) as cluster:
+        cluster.wait_running()
+        (tmp_path / 'neoctl.conf').write_text(
+            '[DEFAULT]\ncluster = test\nmasters = %s\n[admin]\nbind = %s\n'
+            % (cluster.masters, cluster.admin_port))
+        for text in 'before the move', 'ZEO was started again':
+            with closing(ZODB.DB(data_fs)) as db:
+                with db.transaction() as connection:
+                    connection.root.text = text
+                last = db.lastTransaction()
+            _copy(tmp_path, record, data_fs, ['-s', data_fs])
+            with closing(cluster.client(read_only=True)) as storage:
+                assert storage.lastTransaction() == last
 
 
 @pytest.mark.release
