@@ -123,6 +123,7 @@ class BackupClient:
 
     def drill_upstream(self) -> str:
         """Return the name of the upstream if the cluster is in a drill, or ''."""
+        self._cluster.access.ready()    # a new client has no table yet
         role = self._cluster.access.call(lambda core: core.table and role_of(core.table))
         if role is not SiteRole.TRIAL:
             return ''

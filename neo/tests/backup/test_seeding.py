@@ -16,6 +16,7 @@ from neo.cluster.table.blob_settings import pin_of
 from neo.jobs.bucket_deletion import pins
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.packets import DescribeSite, Truncate
+from neo.scripts.setup import backup_job
 
 from ..advice import advised
 from ..buckets import use_bucket
@@ -75,6 +76,12 @@ def test_a_seeded_standby_follows_from_the_end_of_the_backup(site: Site, lyon: C
     assert 'current until' not in succeeds('--list', site.directory / 'lyon')   # it may lag
     assert lyon.ctl(*advised(said, 'To seed it again, run `neoctl drill`'))[1] == 0
     assert succeeds(*own_backup).count('cluster lyon is in a drill') == 1
+    conf = site.directory / 'lyon.conf'
+    conf.write_text('[DEFAULT]\ncluster = lyon\nmasters = %s\n[admin]\nbind = %s\n'
+                    % (lyon.masters, lyon.admin_port))
+    lyon.close_clients()
+    _, refusal = run(own_backup[0], '-f', conf, '--in-place', '--dry-run', main=backup_job.main)
+    assert 'a standby in a drill' in refusal
     assert lyon.ctl(*advised(said, 'run `neoctl drill` and `neoctl truncate 0x0`'))[1] == 0
     words = advised(seed(site, lyon), 'standby of cluster %s. `neoctl print summary`')
     wait_for(lambda: '0 transactions behind' in lyon.ctl(*words)[0], 'it catches up')

@@ -13,6 +13,7 @@ from .traffic import Traffic
 
 MOVE, RETURN = ('replace-zeo', 'Move the site'), ('replace-zeo', 'Return to ZEO')
 AFTER = 'replace-zeo', 'After the move'
+BACK_ON_ZEO = 'emergencies', 'Zope is back on ZEO'
 DATA_FS = '/srv/plone/var/filestorage/Data.fs'
 CHECK = 'neoctl -f /etc/neo/monitor.conf print summary --check'
 CONFIGURATION = '/srv/plone/buildout.cfg'
@@ -117,7 +118,7 @@ def _move(site: Site) -> None:
     site.traffic.check()
     wrapper = storage_wrapper(lab)
     with site.traffic.outage():
-        output = site.on('db1', stop, move)
+        output = site.on('db1', 'touch %s.returned' % DATA_FS, stop, move)      # a second move
         expect('The cluster has all data' in output and wrapper in output, output)
         site.expect('db1', SUMMARY, 'keep-history 90 days')
         _repeat_with_more_history(site, move)
@@ -137,7 +138,9 @@ def _commit_to_zeo(site: Site) -> None:
     site.on('db1', 'cp -p %s /root/' % DATA_FS, 'supervisorctl start zeo', CHECK,
             '/opt/zope/bin/python -c ' + shlex.quote(COMMIT_TO_ZEO), 'supervisorctl stop zeo')
     site.expect('db1', CHECK + ' || true', "WARNING.*ZEO's old file has new commits")
-    site.on('db1', 'mv %s %s.reverted' % (DATA_FS, DATA_FS))
+    site.follow(*BACK_ON_ZEO)
+    site.on('db1', 'mv %s %s.reverted' % (DATA_FS, DATA_FS),
+            site.lab.manual.quoted(*BACK_ON_ZEO, 'install'))
     site.expect_ok(['db1'])
     site.on('db1', 'mv /root/Data.fs ' + DATA_FS, site.lab.manual.quoted(*AFTER, 'chmod'))
 
