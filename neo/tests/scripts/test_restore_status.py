@@ -9,7 +9,8 @@ import pytest
 from ...cli.confirmation import Declined
 from ...configuration.conf_syntax import UsageError
 from ...setup.install import bucket_backup
-from ...setup.install.bucket_backup import COMMAND, NEEDS_OPERATOR, RESULT
+from ...setup.install.bucket_backup import COMMAND
+from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
 from ..ctl.prepared import command_of
 from ..needs import need_root
 
@@ -35,6 +36,19 @@ def test_it_fails_if_the_risk_has_changed_since_it_was_accepted() -> None:
     risks = ['1 transaction is removed', '2 transactions are removed']
     with pytest.raises(UsageError, match='has changed meanwhile'):
         restore(lambda _: risks.pop(0))
+
+
+def test_data_is_replaced_only_with_consent() -> None:
+    def ask(request: str, *arguments: object) -> list[str]:
+        requests.append(request)
+        return ['1 transaction is removed', 'Hosts: db1']
+
+    requests: list[str] = []
+    with pytest.raises(Declined, match='add -y'):
+        command_of('restore', '--in-place').replace_with_consent(ask, 'test')
+    assert requests == ['begin_in_place']
+    command_of('restore', '--in-place', '-y').replace_with_consent(ask, 'test')
+    assert requests[-1] == 'accept_in_place'
 
 
 @pytest.fixture
