@@ -1,6 +1,7 @@
 """Monitoring notices commits to the Data.fs that `neoctl replace-zeo` has copied."""
 import os
 import random
+import subprocess
 import time
 from contextlib import closing
 from pathlib import Path
@@ -15,6 +16,8 @@ from ...scripts.daemon.old_database_watch import INTERVAL, TIMER, OldDatabaseWat
 from ...setup import old_database
 from ...setup.zeo_record import Record
 from ..daemons import wait_for
+from ..pages import DOCS
+from ..rehearsal.manual import Manual
 
 
 def commit(path: Path, size: int = 10) -> int:
@@ -63,6 +66,20 @@ def test_the_size_decides_if_the_tid_is_unknown(tmp_path: Path) -> None:
     for size in database.size - 1, 4, 0:
         os.truncate(path, size)
         assert not database.has_new_commits()
+
+
+def test_the_guide_ends_the_warning_without_losing_the_file(tmp_path: Path) -> None:
+    path = tmp_path / 'Data.fs'
+    path.write_bytes(b'edits')
+    old = old_database.OldDatabase(str(path), 4, 1)
+    assert old.has_new_commits()
+    manual = Manual(lambda name: (DOCS.parent / name).read_text())
+    script = manual.scripts('emergencies', 'Zope is back on ZEO')[-1]
+    for _ in range(2):
+        subprocess.run(script.replace('/srv/plone/var/filestorage/', ''), shell=True, check=True,
+                       cwd=tmp_path)
+    assert (tmp_path / 'Data.fs.~1~').read_bytes() == b'edits'
+    assert path.exists() and not old.has_new_commits()
 
 
 def test_the_warning_begins_and_ends(tmp_path: Path) -> None:
