@@ -221,7 +221,8 @@ def test_a_finished_restore_keeps_its_undo(site: Installation, backs_up: bool) -
     undo = undoing(site.restore_in_place(at(last_night)))
     if backs_up:
         site.back_up()
-    assert undoing(site.restore_in_place(at(last_night))) == undo
+    for _ in range(2):
+        assert undoing(site.restore_in_place(at(last_night))) == undo
 
 
 @pytest.mark.release

@@ -74,13 +74,16 @@ class Chooser:
             self._cluster.remember(plan._replace(reported=self._reported()))
 
     def plan_for(self, choice: Choice) -> RestorePlan:
-        """An interrupted restore keeps the point that undoes it."""
+        """An interrupted or repeated restore keeps the point that undoes it."""
         branch, tid = choice
         point = BackupPoint(self._location, branch.number, tid)
         earlier = self._cluster.plan
         undo = None
-        if earlier and (self._cluster.is_unfinished or earlier.point == point):
-            undo = earlier.undo
+        if earlier:
+            # A backup after the restore has the same state in a new branch.
+            is_same_state = tid == self._cluster.state.last <= earlier.point.tid
+            if self._cluster.is_unfinished or earlier.point == point or is_same_state:
+                undo = earlier.undo
         newest = max(self._newest_tid(), self._cluster.state.last)
         return RestorePlan(point, undo, newest, self._reported())
 
