@@ -16,7 +16,7 @@ from ...scripts.setup.in_place.cluster_checks import seems_intact
 from .sites import Site
 from .test_losses import lose
 
-PLAN = RestorePlan(BackupPoint('/backup', 1, 5), None, 5)
+PLAN = RestorePlan(BackupPoint('/backup', 1, 5), None, 5, 0)
 
 
 def opened(site: Site) -> ReplacedCluster:

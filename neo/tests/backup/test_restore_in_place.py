@@ -358,7 +358,7 @@ def test_automatic_packs_wait_for_the_answer(site: Installation) -> None:
 
 
 def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:
-    def attempt() -> str:
+    def attempt(site: Installation) -> str:
         return site.restore_in_place(agrees=False, status=None)
 
     with closing(SmallDisk(tmp_path / 'disk', FREE_SPACE_RESERVE + 20 * MiB)) as disk, \
@@ -374,7 +374,7 @@ def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:
         assert site.contents() == present
 
         disk.resize(FREE_SPACE_RESERVE + 70 * MiB)
-        wait_for(lambda: QUESTION in attempt(), 'the storage has measured its disk')
+        wait_for(lambda: QUESTION in attempt(site), 'the storage has measured its disk')
         assert 'is restored and compared' in site.restore_in_place()
 
 
