@@ -35,12 +35,14 @@ class Transaction(NamedTuple):
 
 class Comparison:
     """Compares in one pass over both.  For `share`, see Pace.  With `restored`, the cluster has the
-    branch up to that point from a restore.  After `run`, `problems` has the differences, and
+    branch up to that point from a restore.  With `kept`, it is to be rolled back to that
+    transaction, which no pack has passed.  After `run`, `problems` has the differences, and
     `result` says what was compared."""
 
     def __init__(self, directory: Directory, branch: Branch, source: BackupClient,
-                 progress: Progress, share: float | None, restored: int = 0) -> None:
+                 progress: Progress, share: float | None, restored: int = 0, kept: int = 0) -> None:
         self._restored = restored
+        self._kept = kept
         self._directory, self._branch, self._source = directory, branch, source
         self._progress, self._pace = progress, Pace(share, source.count_commits)
         self._state = source.read_state()
@@ -72,6 +74,8 @@ class Comparison:
             self._compare(tid, {digested.side: digested for digested in found})
             if self._differences > before:
                 self._differing_transactions += 1
+            if tid == self._kept:
+                self._check_kept_state()
         later, oldest = self._read_later(shared)
         self._progress.clear()
         self._state = self._source.read_state()
@@ -152,6 +156,12 @@ class Comparison:
                     self._lacks[side].set(oid, is_lacking)
         self._transactions += saved is not None
         self._progress.update(self._transactions, self._transactions)
+
+    def _check_kept_state(self) -> None:
+        """Report the objects that the cluster lacks at this point.  A later revision is no excuse,
+        since the rollback removes it."""
+        for oid in self._lacks[CLUSTER]:
+            self._differ('the cluster lacks object %#x as of %s' % (oid, tid_text(self._kept)))
 
     def _has_reached(self, field: str, tid: int) -> bool:
         """Return whether packs have come so far.  One may have run since the comparison began."""

@@ -85,7 +85,7 @@ class ReplacedCluster:
                 return 0
             if branch.losses(point):    # the comparison would pass over them
                 return 0
-            comparison = Comparison(directory, branch, self.entries, progress, None, restored)
+            comparison = Comparison(directory, branch, self.entries, progress, None, restored, kept)
             comparison.run()
             problems = comparison.problems
         except (BackupError, NEOStorageError) as error:

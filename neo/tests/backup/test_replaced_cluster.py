@@ -71,6 +71,21 @@ def test_a_cluster_that_has_lost_a_record_is_not_rolled_back(single: Site) -> No
     assert rollback_point(single, first) == first
 
 
+@pytest.mark.parametrize('backs_up', [False, pytest.param(True, marks=pytest.mark.release)])
+def test_a_later_revision_does_not_hide_a_lost_one(single: Site, backs_up: bool) -> None:
+    """In the packed range, a record leaves no trace.  The rollback would remove its successor."""
+    wanted = single.commit({0: b'root 1', 1: b'page'})
+    single.back_up()
+    single.pack()
+    single.commit({1: b'mistake'})
+    if backs_up:
+        single.back_up()
+    assert rollback_point(single, wanted) == wanted
+    lose(single, 'oid = 1 AND tid = %d' % wanted)
+    assert not rollback_point(single, wanted)
+    assert 'the cluster lacks object 0x1' in single.said.pop()
+
+
 def test_damage_that_a_node_reports_rules_out_a_rollback(single: Site) -> None:
     description = single.cluster.ask(DescribeCluster())
     assert seems_intact('neo.conf', description)
