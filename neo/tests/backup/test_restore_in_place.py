@@ -221,7 +221,8 @@ def test_a_finished_restore_keeps_its_undo(site: Installation, backs_up: bool) -
     undo = undoing(site.restore_in_place(at(last_night)))
     if backs_up:
         site.back_up()
-    assert undoing(site.restore_in_place(at(last_night))) == undo
+    for _ in range(2):
+        assert undoing(site.restore_in_place(at(last_night))) == undo
 
 
 @pytest.mark.release
@@ -357,7 +358,7 @@ def test_automatic_packs_wait_for_the_answer(site: Installation) -> None:
 
 
 def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:
-    def attempt() -> str:
+    def attempt(site: Installation) -> str:
         return site.restore_in_place(agrees=False, status=None)
 
     with closing(SmallDisk(tmp_path / 'disk', FREE_SPACE_RESERVE + 20 * MiB)) as disk, \
@@ -373,7 +374,7 @@ def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:
         assert site.contents() == present
 
         disk.resize(FREE_SPACE_RESERVE + 70 * MiB)
-        wait_for(lambda: QUESTION in attempt(), 'the storage has measured its disk')
+        wait_for(lambda: QUESTION in attempt(site), 'the storage has measured its disk')
         assert 'is restored and compared' in site.restore_in_place()
 
 
