@@ -139,8 +139,7 @@ def _commit_to_zeo(site: Site) -> None:
             '/opt/zope/bin/python -c ' + shlex.quote(COMMIT_TO_ZEO), 'supervisorctl stop zeo')
     site.expect('db1', CHECK + ' || true', "WARNING.*ZEO's old file has new commits")
     site.follow(*BACK_ON_ZEO)
-    site.on('db1', 'mv %s %s.reverted' % (DATA_FS, DATA_FS),
-            site.lab.manual.quoted(*BACK_ON_ZEO, 'install'))
+    site.on('db1', *site.lab.manual.block(*BACK_ON_ZEO, 1) * 2, 'test -s %s.~1~' % DATA_FS)
     site.expect_ok(['db1'])
     site.on('db1', 'mv /root/Data.fs ' + DATA_FS, site.lab.manual.quoted(*AFTER, 'chmod'))
 

@@ -18,7 +18,8 @@ from ....protocol.types import BackupPoint
 from ....setup.install.job_process import CONSENT, QUESTION
 
 SECOND_SITE = ('the second site follows this restore: it removes the same data, and so cannot'
-               ' bring that back afterwards')
+               ' bring that back afterwards. Stop its applications too, or they may read partial'
+               ' data')
 NO_UNDO = ('THIS CANNOT BE UNDONE, and what it removes may be lost forever. The present data is not'
            ' backed up: %s')
 FIXED_EARLIER = ('an earlier run of this command has chosen the point. The backup now ends later,'

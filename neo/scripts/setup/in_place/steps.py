@@ -153,7 +153,8 @@ class InPlaceRestore:
 
         kept = self._rollback_point(choice)
         if kept and kept == cluster.state.last:
-            say('the cluster already has that state, and equals the backup: nothing was changed')
+            say('the cluster already has that state, and equals the backup: nothing was changed.'
+                ' For another state, give --at or --branch')
             self._conclude(plan._replace(undo=self._earlier_undo(earlier, choice)))
             return
         if not kept:
