@@ -1,11 +1,13 @@
-"""Reaches the backup's machine, which does the work of a restore."""
+"""Reaches the backup's machine, which does the work of a restore.
+
+That machine may lack cryptography, so the modules that read `neo-cluster` are imported only where
+that directory exists."""
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
 from ...configuration.conf_syntax import UsageError
-from ..bundles import sites, writing
 from ..bundles.layout import ADMIN
 from ..changes import changing_machine, read_json
 from ..grammar import OUT
@@ -24,7 +26,7 @@ Ask = Callable[..., Any]
 def backup_machine(directory: str | None, is_in_place: bool) -> Iterator[tuple[Ask, str]]:
     """Lock the machine, and yield the function that sends it requests, and the cluster's name."""
     out = Path(directory or OUT)
-    if (out / sites.LAYOUT).exists():
+    if out.exists() and _has_cluster(out):
         yield from _over_ssh(out, is_in_place)
     elif directory is None and _has_backup(is_in_place):
         with changing_machine() as scratch:
@@ -40,6 +42,11 @@ def backup_machine(directory: str | None, is_in_place: bool) -> Iterator[tuple[A
                          " this command on the backup's machine" % out)
 
 
+def _has_cluster(out: Path) -> bool:
+    from ..bundles import sites
+    return (out / sites.LAYOUT).exists()
+
+
 def _has_backup(is_in_place: bool) -> bool:
     record = read_json(RECORD)
     if is_in_place:
@@ -48,6 +55,7 @@ def _has_backup(is_in_place: bool) -> bool:
 
 
 def _over_ssh(out: Path, is_in_place: bool) -> Iterator[tuple[Ask, str]]:
+    from ..bundles import sites, writing
     layout = sites.read_site(out).layout
     if layout.backup_host is None:
         raise UsageError('%s has no backup. To restore one that was made by hand, see'

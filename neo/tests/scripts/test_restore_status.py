@@ -1,4 +1,6 @@
 """`neoctl restore` succeeds only if its job has.  For the job, see process/test_site_restore.py."""
+import subprocess
+import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -12,6 +14,7 @@ from ...setup.install import bucket_backup
 from ...setup.install.bucket_backup import COMMAND
 from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
 from ..ctl.prepared import command_of
+from ..forkserver import ROOT
 from ..needs import need_root
 
 
@@ -49,6 +52,13 @@ def test_data_is_replaced_only_with_consent() -> None:
     assert requests == ['begin_in_place']
     command_of('restore', '--in-place', '-y').replace_with_consent(ask, 'test')
     assert requests[-1] == 'accept_in_place'
+
+
+def test_the_machine_of_a_backup_directory_needs_no_extra() -> None:
+    script = ('import sys; sys.modules.update(cryptography=None, boto3=None, botocore=None);'
+              ' import neo.setup.deploy.restore, neo.scripts.setup.backup_job,'
+              ' neo.scripts.setup.find_backup')
+    subprocess.run([sys.executable, '-c', script], cwd=ROOT, check=True)
 
 
 @pytest.fixture
