@@ -113,8 +113,8 @@ def job_problems(backups: Backups, imports: Imports, last_tid: int | None,
         found.append(JobProblem(BACKUP_CHECK, failure))
     if directories := backups.diverged():
         found.append(JobProblem(DIVERGED, 'the backup in %s has diverged, or is unconfirmed, so a'
-                                ' restore may return other data: %s. If this cluster has the wrong'
-                                ' data, first restore the right branch. Then decide for its data'
+                                ' restore may return other data: %s. First restore this cluster if'
+                                ' it has the wrong data. Then decide for its data'
                                 ' with `neobackup --make-default`' % (directories, WHY_DIVERGED)))
     if incomplete is Incomplete.PROMOTED:
         found.append(JobProblem(COPY, '%s: restore a backup. %s' % (
