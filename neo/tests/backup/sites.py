@@ -141,6 +141,7 @@ class Site:
         self.storage.pack(seconds or time.time() + 1, references)
 
     def truncate(self, tid: int) -> None:
+        self.cluster.wait_running()     # a client may reach the primary before the admin node does
         self.cluster.ask(Truncate(tid))
         self.storage.close()
         self.storage = self.cluster.client(cache_size=0)

@@ -279,7 +279,7 @@ def test_another_site_names_the_same_prefix(machines: Machines) -> None:
         (machines.directory / 'other').mkdir()
         other = Machines(machines.directory / 'other', stack)
         (other.directory / 'backup.key').write_text('fedcba9876543210' * 4)
-        other.url = machines.url
+        other.location = machines.url
         other.application().commit({0: b'staging'})
         last = machines.application().commit({0: b'production'})
         machines.job()
