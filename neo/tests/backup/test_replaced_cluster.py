@@ -13,7 +13,7 @@ from ...history.facts import ClusterFacts
 from ...protocol.packets import DescribeCluster, Truncate
 from ...protocol.types import BackupPoint, RestorePlan
 from ...scripts.setup.in_place.cluster_checks import seems_intact
-from .sites import Site
+from .sites import Site, address, succeeds
 from .test_losses import lose
 
 PLAN = RestorePlan(BackupPoint('/backup', 1, 5), None, 5, 0)
@@ -42,7 +42,18 @@ def test_a_rollback_needs_all_data_of_that_point(single: Site) -> None:
 
     single.pack()
     assert not rollback_point(single, first)
+    assert not single.said              # that is no damage, and needs no comparison
     assert rollback_point(single, second) == second
+
+
+def test_a_restored_cluster_has_the_branch_up_to_the_restored_point(single: Site) -> None:
+    first = single.commit({0: b'first'})
+    second = single.commit({0: b'second'})
+    single.back_up()
+    single.truncate(0)
+    succeeds('--restore', single.folder, *address(single.cluster), '--at', '%#x' % first)
+    assert rollback_point(single, first) == first
+    assert not rollback_point(single, second)
 
 
 def test_a_lost_transaction_is_no_point_for_a_rollback(single: Site) -> None:
