@@ -63,12 +63,27 @@ class Site:
         self._request('manage_addProduct/OFSP/manage_addFolder', '-d id=folder%d' % self._edits)
         self._edits += 1
 
+    def forget_edit(self) -> None:
+        self._edits -= 1
+
     def follow(self, page: str, heading: str, number: int = 0) -> None:
         for command in self.lab.adapt(self.lab.manual.block(page, heading, number), SYSTEMCTL):
             self.guest.type(command)
 
     def configure(self, text: str) -> None:
         self.guest.run("cat > %s <<'TEXT'\n%sTEXT" % (CONFIGURATION, text))
+
+
+def _go_back(site: Site) -> None:
+    """The only edit after the backup is removed, and so can be made again."""
+    site.guest.type('systemctl start neobackup')
+    site.expect_serving()
+    site.guest.type('systemctl stop instance')
+    output = site.guest.type('neoctl restore --in-place -y')
+    expect('is rolled back and compared' in output, output)
+    site.forget_edit()
+    site.guest.type('systemctl start instance')
+    site.expect_serving()
 
 
 def rehearse(lab: Lab) -> None:
@@ -88,6 +103,8 @@ def rehearse(lab: Lab) -> None:
     site.expect_serving()
     summary = guest.type(SUMMARY)
     expect('keep-history 7 days, collect-every 1 day' in summary, summary)
+
+    _go_back(site)
 
     guest.type('systemctl start zeo')
     guest.wait_for('/srv/plone/parts/instance/bin/interpreter -c %s' % shlex.quote(COMMIT_TO_ZEO))
