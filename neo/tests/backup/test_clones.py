@@ -1,68 +1,32 @@
 """A clone of the disks, or an emptied cluster, forks the backup, and a person decides."""
 import os
-import shutil
 import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import Any
 
 import pytest
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import p64
 
-from neo.backup.saving.appending import Copying
-from neo.backup.source.source import BackupClient
 from neo.client.importing.other_storages import past
 from neo.cluster.ids import tid_text
 from neo.cluster.monitoring import health
 from neo.history.facts import ClusterFacts
-from neo.protocol.packets import RecordRestore
-from neo.protocol.types import Cut
 from neo.protocol.versions import NEO_2_4, NEO_2_5
 
 from .. import former
 from ..advice import advised
 from ..daemons import Cluster, wait_for
 from ..zodb import old_programs
+from .clones import copy_disks, is_undecided, night, restore_in_place, would_diverge
 from .media import on_both_media
 from .sites import Site, address, contents, fails, succeeds
 from .test_monitoring import advice, described
-
-
-def copy_disks(site: Site, cluster: Cluster, pattern: str) -> None:
-    """Start `cluster` with copies of these files of the site."""
-    site.storage.close()
-    site.cluster.stop()
-    for path in site.cluster.directory.glob(pattern):
-        copy = shutil.copytree if path.is_dir() else shutil.copy
-        copy(path, cluster.directory / path.name)
-    site.cluster.start()
-    site.storage = site.cluster.client(cache_size=0)
-    cluster.start()
-
-
-@pytest.fixture
-def clone(single: Site) -> Iterator[Site]:
-    """A copy of the disks of `single`, with the same destination for its backups."""
-    single.commit({0: b'shared'}, {1: b'blob'})
-    single.back_up()
-    with Cluster(admin=True, mysql=(), start=False) as cluster:
-        copy_disks(single, cluster, 'storage*.sqlite*')
-        site = Site(cluster, single.directory)
-        site.folder = single.folder
-        yield site
-
-
-def night(*sites: Site) -> None:
-    for site in sites:
-        site.commit({0: b'edited'}, {1: site.cluster.masters.encode()})
-        site.back_up_with(lambda: False, keep=0)
 
 
 def test_an_idle_clone_does_not_prove_that_production_was_idle(single: Site, clone: Site) -> None:
@@ -81,17 +45,6 @@ def has_alert(site: Site) -> bool:
     return health.DIVERGED in dict(health.problems(described(site.cluster)))
 
 
-def would_diverge(site: Site, forced_at: int = 0, **changes: Any) -> bool:
-    """Judge the site as if its state had these changes, or a forced start had cut its history."""
-    source = BackupClient('test', site.storage)
-    state = source.read_state()._replace(**changes)
-    if forced_at:
-        cut = Cut(state.history, b'forced', forced_at, state.last, (b'storage',))
-        state = state._replace(history=cut.history, cuts=(cut,))
-    with site.open().reading() as folder:
-        return Copying(folder, source, site.said.append, lambda: False).is_diverged(state)
-
-
 def decide_for(site: Site) -> None:
     words = advised(advice(site.cluster), 'Then run `neobackup --make-default`')
     succeeds(*words, site.folder, *address(site.cluster))
@@ -101,10 +54,6 @@ def decide_for(site: Site) -> None:
 def sides(site: Site) -> list[list[int]]:
     with site.open().reading() as folder:
         return [[branch.number for branch in side] for side in folder.sides]
-
-
-def is_undecided(site: Site, *options: object) -> bool:
-    return 'this restore depends on the branch' in site.refused(*options)
 
 
 @on_both_media
@@ -271,11 +220,6 @@ def test_a_restore_in_place_joins_its_side(single: Site, clone: Site,
     assert single.restored() == (clone if restores_rejected else single).contents()
 
 
-def restore_in_place(site: Site, *options: object) -> None:
-    site.truncate(0)
-    succeeds('--restore', site.folder, *address(site.cluster), *options)
-
-
 @pytest.mark.release
 @pytest.mark.parametrize('is_continued', [False, True])
 def test_production_goes_on_before_a_restored_clone_is_saved(single: Site, clone: Site,
@@ -301,133 +245,6 @@ def test_a_restore_of_a_common_point_leaves_the_rejected_side(single: Site, clon
     restore_in_place(clone, '--at', hex(shared))
     night(clone)
     assert not has_alert(clone) and clone.restored() == clone.contents()
-
-
-@pytest.fixture
-def good(single: Site) -> str:
-    """A point in time before the one at which `clone` is made.  Request this fixture first."""
-    return hex(single.commit({0: b'good'}))
-
-
-def decide_after_a_pack(chosen: Site, rejected: Site, folder: Path | None = None) -> None:
-    """Fork the backup, so that only its rejected side has the early points in time."""
-    folder = folder or chosen.folder
-    rejected.commit({0: b'rejected'})
-    succeeds(folder, *address(rejected.cluster))
-    chosen.commit({0: b'damaged 1'})
-    chosen.pack()
-    succeeds(folder, *address(chosen.cluster))
-    succeeds(folder, '--make-default', '--branch', 2)
-
-
-@on_both_media
-def test_a_restore_of_a_packed_point_stays_the_default(good: str, single: Site, clone: Site,
-                                                       monkeypatch: pytest.MonkeyPatch) -> None:
-    decide_after_a_pack(clone, single)
-    restore_in_place(clone, '--at', good)
-    clone.commit({0: b'new work'})
-    # The record does not count if the cluster has more than it names, or runs elsewhere.
-    record = BackupClient('test', clone.storage).read_state().restored_from
-    assert would_diverge(clone, restored_from=record._replace(point=record.point - 1))
-    # Nor in a clone with the same addresses, which has never been on that side's timeline.
-    cut = BackupClient('test', clone.storage).read_state().cuts[-1]
-    assert would_diverge(clone, cuts=(cut._replace(former=bytes(16)),))
-    with monkeypatch.context() as elsewhere:
-        elsewhere.setattr(socket, 'gethostname', lambda: 'elsewhere')
-        assert would_diverge(clone)
-    assert 'rejected' not in clone.back_up()
-    assert single.restored() == clone.contents()
-
-
-@pytest.mark.release
-def test_production_that_is_restored_from_a_rejected_branch_asks_again(single: Site,
-                                                                       clone: Site) -> None:
-    decide_after_a_pack(clone, single)
-    restore_in_place(clone, '--branch', 1)
-    clone.commit({0: b'new work'})
-    assert would_diverge(clone)
-    clone.back_up()
-    assert 'choose one of those above' in single.refused()
-    clone.back_up('--make-default')
-    assert single.restored() == clone.contents()
-
-
-@pytest.mark.release
-def test_production_that_is_restored_on_old_disks_asks_again(good: str, single: Site,
-                                                             clone: Site) -> None:
-    decide_after_a_pack(clone, single)
-    clone.storage.close()
-    clone.cluster.stop()
-    snapshot = clone.directory / 'snapshot'
-    shutil.copytree(clone.cluster.directory, snapshot)
-    clone.cluster.start()
-    clone.storage = clone.cluster.client(cache_size=0)
-    clone.commit({0: b'damaged 2'})
-    clone.back_up()
-
-    clone.storage.close()
-    clone.cluster.stop()
-    shutil.rmtree(clone.cluster.directory)
-    shutil.copytree(snapshot, clone.cluster.directory)
-    clone.cluster.start()
-    clone.storage = clone.cluster.client(cache_size=0)
-    wait_for(lambda: not ClusterFacts(clone.storage).is_packing(), 'the pack is over')
-    restore_in_place(clone, '--at', good)
-    clone.commit({0: b'new work'})
-    clone.back_up()
-    assert is_undecided(single)
-
-
-@pytest.mark.release
-@pytest.mark.parametrize('case', ['resumed', 'without history', 'restarted', 'second backup'])
-def test_the_record_of_a_restore_lasts(good: str, single: Site, clone: Site, case: str) -> None:
-    second = clone.directory / 'second'
-    if case == 'second backup':
-        decide_after_a_pack(clone, single, second)
-    decide_after_a_pack(clone, single)
-    restore_in_place(clone, '--at', good, *['--no-history'] * (case == 'without history'))
-    if case == 'resumed':
-        record = BackupClient('test', clone.storage).read_state().restored_from
-        ClusterFacts(clone.storage).mark_restore(True)      # as a killed restore leaves it
-        clone.storage.internals.ask(RecordRestore(record))
-        assert 'marked as incomplete' in clone.back_up()
-        succeeds('--restore', clone.folder, *address(clone.cluster), '--at', good, '--branch', 1)
-    elif case == 'restarted':
-        clone.storage.close()
-        clone.cluster.stop()
-        clone.cluster.start()
-        clone.storage = clone.cluster.client(cache_size=0)
-    elif case == 'second backup':
-        clone.folder = second
-    clone.commit({0: b'new work'})
-    assert 'rejected' not in clone.back_up()
-    assert clone.restored() == clone.contents()
-
-
-@pytest.mark.release
-@pytest.mark.parametrize('is_continued', [False, True])
-def test_the_record_of_a_restore_does_not_make_a_clone_the_default(
-        good: str, single: Site, clone: Site, is_continued: bool) -> None:
-    decide_after_a_pack(single, clone)
-    restore_in_place(clone, '--at', good)
-    if is_continued:
-        single.commit({0: b'production'})
-        single.back_up()
-    clone.commit({0: b'a trial'})
-    assert 'NOT the default' in clone.back_up()
-    if is_continued:
-        assert single.restored() == single.contents()
-    else:
-        assert is_undecided(single)
-
-
-@pytest.mark.release
-def test_the_record_of_a_restore_counts_only_until_the_next_backup(single: Site) -> None:
-    night(single)
-    restore_in_place(single)
-    restored = single.contents()[0][0]
-    night(single)
-    assert would_diverge(single, last=restored)     # as if it were started from old disks
 
 
 @pytest.mark.release

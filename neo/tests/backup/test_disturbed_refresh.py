@@ -18,13 +18,13 @@ from ..buckets import server
 from ..daemons import Cluster, sync_with_primary, wait_for
 from ..former import Releases
 from ..process.test_masters import primary
-from . import test_clones, test_refresh
+from . import test_refresh
 from .media import in_bucket
 from .sites import Site, address, fails, run, succeeds
 from .test_refresh import Staging, uri_of
 
 pytestmark = pytest.mark.release
-clone, staging = test_clones.clone, test_refresh.staging
+staging = test_refresh.staging
 
 
 def test_a_refreshed_clone_does_not_become_the_default(single: Site, clone: Site) -> None:
