@@ -39,6 +39,8 @@ LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|s3//|[a-z][a-z0-9]*://', re.IGNORECASE)
 # The options that people type as commands.  Others, such as `full`, are likely directory names.
 JOB_WORDS = 'list', 'check', 'restore', 'expire', 'refresh', 'help', 'version'
+# `tids` cannot replace this.  As for repozo, the minute is optional here, which is too ambiguous
+# for `truncate`, and such a date means the latest state if the whole backup is older.
 REPOZO_DATE = re.compile(r'(\d{4}-\d\d-\d\d)-(\d\d)(?:-(\d\d))?(?:-(\d\d))?')
 # The options of each job, in addition to the common ones.
 TAKES = {
