@@ -10,6 +10,7 @@
 # make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
 # make release-check    all that a release must pass, as root; it takes hours, and resumes
 # make bench-applications    small applications on this checkout, the previous release and ZEO
+# make bench-release    the rows of docs/speed.md on this checkout and the previous release, as root
 # make docs   the manual as a site with search: open build/docs/index.html
 # make dist   a wheel and an sdist in dist/
 # make image  the container image `neo`; ENGINE=docker builds it without Podman
@@ -37,7 +38,7 @@ export PIP_NO_CACHE_DIR = 1
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: run test test-all test-long test-python rehearsal release-check check lint types \
-    bench-applications test-posix check-workflows install docs dist image clean
+    bench-applications bench-release test-posix check-workflows install docs dist image clean
 
 run: $(VENV)/.installed
 	@exec $(VENV)/bin/python -m neo.scripts.neosimple --storages 2 --replicas 1 \
@@ -68,6 +69,11 @@ release-check:
 
 bench-applications: $(VENV)/.installed-applications
 	$(VENV)/bin/python tools/bench --applications $(ARGS)
+
+# zodb-pgjsonb needs a newer Python, which `test-python` installs.
+bench-release: $(VENV)/.installed-test
+	EXTRA=suites,sources tools/test-python newest --version
+	$(VENV)/bin/python tools/bench --release --resume .release-check/speed.json $(ARGS)
 
 check: $(VENV)/.installed-check
 	$(VENV)/bin/python tools/check

@@ -1,4 +1,6 @@
 """Finds the source tree that an option of tools/bench names: a directory or a commit."""
+import compileall
+import re
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -19,6 +21,11 @@ def checkout(name: str) -> Iterator[Path]:
         directory = Path(parent, name.replace('/', '-'))
         _unpack(name, directory)
         yield _with_neo(directory.resolve(), name)
+
+
+def compile_modules(root: Path) -> None:
+    """Otherwise a new checkout may compile them in each process that is measured."""
+    compileall.compile_dir(root / 'neo', rx=re.compile('/neo/tests/'), quiet=2)
 
 
 def _with_neo(directory: Path, name: str) -> Path:

@@ -27,9 +27,11 @@ from .workloads import WORKLOADS, Workload
 from neo.local.process import ClusterError
 
 PART = 5                    # a round here is this many times shorter
+MINUTES = 12
 Kind = type[Peer]
 PG = RelStoragePostgreSQL
-RIVALS = {ZEO: 'ZEO', PG: 'PG', InProcess: 'FileStorage', backups.Repozo: 'repozo'}
+RIVALS = {ZEO: 'ZEO', PG: 'PG', InProcess: 'FileStorage', backups.Repozo: 'repozo',
+          backups.CompressingRepozo: 'repozo -z'}
 
 
 class Shape(NamedTuple):
@@ -98,8 +100,8 @@ ROWS = {
     'plone-pages': on_plone(plone.PAGES, InProcess),
     'plone-edits': on_plone(plone.EDITS),
     'plone-files': on_plone(plone.FILES),
-    'plone-backup': Row(backups.BACKUP, ONE, (backups.Repozo,), backups.WithHistory,
-                        prepare=plone.ZOPE.history, limit=600)}
+    'plone-backup': Row(backups.BACKUP, ONE, (backups.Repozo, backups.CompressingRepozo),
+                        backups.WithHistory, prepare=plone.ZOPE.history, limit=600)}
 GROUPS = {
     'basics': ['pages', 'consecutive', 'random', 'commit', 'commit100', 'concurrent', 'counter'],
     'blobs': ['blobs-1m', 'beside-blobs'],
@@ -175,14 +177,14 @@ def cell(unit: str, column: int, ours: dict[int, Medians], theirs: dict[int, Med
                               if len(ratios) > 1 else '')
 
 
-def setting(passes: int) -> str:
+def setting() -> str:
     """Describe what was measured."""
     pgo = any(flag in (sysconfig.get_config_var(name) or '') for name, flag in (
         ('CONFIG_ARGS', '--enable-optimizations'), ('PY_CORE_CFLAGS', '-fprofile-use')))
     trips = [1e3 * seconds for seconds in Distant.round_trips]
-    return 'Python %s %s PGO, %d cores, ZEO %s uvloop, passes: %d.%s' % (
+    return 'Python %s %s PGO, %d cores, ZEO %s uvloop.%s' % (
         platform.python_version(), 'with' if pgo else 'without', len(os.sched_getaffinity(0)),
-        'with' if find_spec('uvloop') else 'without', passes,
+        'with' if find_spec('uvloop') else 'without',
         ' Measured round-trip time of the links: %.2f ms (%.2f–%.2f).' % (
             median(trips), min(trips), max(trips)) if trips else '')
 
@@ -195,7 +197,7 @@ def report(results: Results, passes: int, options: Any) -> None:
              for column, (title, unit) in enumerate(ROWS[name].workload.figures)
              for shape in ROWS[name].shapes]
     if options.json:
-        print(json.dumps({'setting': setting(passes), 'rows': [
+        print(json.dumps({'setting': setting(), 'rows': [
             {'row': name, 'title': title, 'unit': unit, **shape._asdict(), 'passes': {
                 peer: [figures[column] for figures in of.values()] for peer, of in found.items()}}
             for name, shape, column, title, unit, found in lines]}, indent=2))
@@ -203,8 +205,9 @@ def report(results: Results, passes: int, options: Any) -> None:
     peers = [peer for peer in ('NEO', 'against', *RIVALS.values())
              if any(peer in line[-1] for line in lines)]
     titles = [options.against.name if peer == 'against' else peer for peer in peers]
-    print('%s\n× 2 means that NEO is twice as fast; medians and ranges are those of the passes.\n'
-          % setting(passes))
+    print(setting())
+    print('× 2 means that NEO is twice as fast; medians and ranges are those of %d passes.\n'
+          % passes)
     print('| | Storages | %s |\n|%s' % (' | '.join(titles), '---|' * (len(peers) + 2)))
     for _, shape, column, title, unit, found in lines:
         print('| %s, %s | %s | %s |' % (title[0].upper() + title[1:], unit, shape, ' | '.join(
@@ -220,12 +223,13 @@ def scaling(options: Any, servers: Servers) -> None:
     if options.peers and any(PG in row.rivals for row in rows) and not find_spec('psycopg2'):
         print('PostgreSQL is left out: run tools/install-postgresql', file=sys.stderr)
     results: Results = {}
+    seconds = 60 * (options.minutes or MINUTES)
     start, passes = time.monotonic(), 0
     try:
         while passes < options.clusters:
             passes += 1
             run_pass(passes - 1, results, options, servers)
-            if (time.monotonic() - start) / passes * (passes + 1) > 60 * options.minutes:
+            if (time.monotonic() - start) / passes * (passes + 1) > seconds:
                 break
     finally:
         report(results, passes, options)

@@ -6,8 +6,10 @@ references.  The last entries of each folder are garbage.
 """
 import os
 import struct
+import tempfile
 from array import array
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 from string import ascii_lowercase
@@ -127,3 +129,11 @@ def write(path: Path, records: int) -> Contents:
         file.flush()
         os.fsync(file.fileno())         # or the next step would pay for these writes
     return Contents(written, len(latest), transactions * GARBAGE, samples)
+
+
+@contextmanager
+def written(records: int) -> Iterator[tuple[Path, Contents]]:
+    """Yield a temporary Data.fs, in a directory of its own."""
+    with tempfile.TemporaryDirectory(prefix='bench-') as directory:
+        path = Path(directory, 'Data.fs')
+        yield path, write(path, records)

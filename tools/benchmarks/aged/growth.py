@@ -52,21 +52,23 @@ class Run:
         self.failed: list[str] = []
         self._output = sys.stderr if options.json else sys.stdout
 
-    def run(self, folder: Path) -> None:
+    def run(self, path: Path, contents: Contents) -> None:
         options = self._options
-        path = folder / 'Data.fs'
-        contents = database.write(path, self.records)
         self._say('%s: %d records of %d objects' % (self.title, contents.records, contents.objects))
-        self._run_neo(ROOT, '', path, contents)
+        self.run_neo(ROOT, '', path, contents)
         if options.against:
-            self._run_neo(options.against, options.against.name, path, contents)
+            self.run_neo(options.against, options.against.name, path, contents)
         if 'relstorage-mysql' in options.peers:
             self._run_relstorage(path, contents)
+        self.run_file(path)
+
+    def run_file(self, path: Path) -> None:
+        """Run ZODB's own tools, which pack the file."""
         self._step(None, 'fsrefs', 'dangling', lambda: check_file(path))
         if self._step(None, 'FileStorage', 'pack', lambda: pack_file(path)):
             self._step(None, 'fsrefs', 'dangling' + PACKED, lambda: check_file(path))
 
-    def _run_neo(self, root: Path, peer: str, path: Path, contents: Contents) -> None:
+    def run_neo(self, root: Path, peer: str, path: Path, contents: Contents) -> None:
         pool = self._options.buffer_pool if 'neo-mysql' in self._options.peers else None
         with tempfile.TemporaryDirectory(dir=path.parent) as folder:
             backup = Path(folder, 'backup')
@@ -169,8 +171,8 @@ def growth(options: Namespace) -> None:
             tempfile.gettempdir(), needed / 1e9))
     try:
         for run in runs:
-            with tempfile.TemporaryDirectory(prefix='bench-') as folder:
-                run.run(Path(folder))
+            with database.written(run.records) as (path, contents):
+                run.run(path, contents)
             if run.failed:
                 raise BenchError('failed at %s: %s' % (run.title, ', '.join(run.failed)))
     finally:

@@ -43,6 +43,12 @@ class Report:
         values = ', '.join('%s: %g' % (name, round(value, 2)) for name, value in figures.items())
         self.say('%s | %s | %s' % (peer.name, title, values))
 
+    def verify(self) -> None:
+        wrong = [name for name, rows in self.rows.items() if rows['comparison']['differences']]
+        if wrong:
+            raise BenchError('the site differs from what its editors were told: %s'
+                             % '; '.join(wrong))
+
 
 def run_scenario(name: str, run: Run, report: Report) -> None:
     before = run.site.counters()
@@ -110,6 +116,4 @@ def editors(options: Namespace) -> None:
                     keep_logs(peer, options.logs)
     if options.json:
         print(json.dumps(report.rows, indent=2))
-    wrong = [name for name, rows in report.rows.items() if rows['comparison']['differences']]
-    if wrong:
-        raise BenchError('the site differs from what its editors were told: ' + '; '.join(wrong))
+    report.verify()

@@ -17,6 +17,7 @@ from .content import EDITORS, PUBLIC_PAGES, RENAMED_FOLDER
 from .users import Editor, Result, Site
 
 PAUSE = 0.5         # mean seconds before each request of a user
+NORMAL_PAUSE = 10   # with which the editors use about a third of two cores
 UPLOADS = 8
 VISITORS = 4
 PAGES = 20          # per round
@@ -43,8 +44,10 @@ def summarize(results: list[Result]) -> Figures:
 class Load:
     """Users who repeat requests in threads, until the block ends or they have sent `limit`."""
 
-    def __init__(self, users: Sequence[Callable[[], Result]], limit: int) -> None:
+    def __init__(self, users: Sequence[Callable[[], Result]], limit: int,
+                 pause: float = PAUSE) -> None:
         self._users = users
+        self._pause = pause
         self._budget = threading.Semaphore(limit)
         self._stopped = threading.Event()
         self._pool = ThreadPoolExecutor(len(users))
@@ -63,7 +66,7 @@ class Load:
         self._raise_errors()
 
     def _repeat(self, user: Callable[[], Result], random: Random) -> None:
-        while not self._stopped.wait(random.expovariate(1 / PAUSE)):
+        while not self._stopped.wait(random.expovariate(1 / self._pause)):
             if not self._budget.acquire(blocking=False):
                 return
             self._results.append(user())
@@ -84,8 +87,9 @@ class Load:
         return found
 
 
-def editing(site: Site, seed: str, editors: int = EDITORS, limit: int = sys.maxsize) -> Load:
-    return Load([Editor(site, number, seed).act for number in range(editors)], limit)
+def editing(site: Site, seed: str, editors: int = EDITORS, limit: int = sys.maxsize,
+            pause: float = PAUSE) -> Load:
+    return Load([Editor(site, number, seed).act for number in range(editors)], limit, pause)
 
 
 def browse(site: Site, pages: int) -> Figures:
@@ -102,6 +106,13 @@ def warm_up(site: Site) -> None:
         list(pool.map(site.visit, PUBLIC_PAGES[:2 * threads]))
     with editing(site, 'warm-up', limit=3 * threads) as load:
         load.wait_for(3 * threads)
+
+
+def normal(run: Run) -> Rows:
+    requests = max(1, run.requests // 5)
+    with editing(run.site, 'normal', limit=requests, pause=NORMAL_PAUSE) as load:
+        load.wait_for(requests)
+    yield 'editors', load.figures()
 
 
 def edits(run: Run) -> Rows:
@@ -169,5 +180,5 @@ def failover(run: Run) -> Rows:
     cluster.wait_complete()
 
 
-SCENARIOS = {'edits': edits, 'visitors': visitors, 'renames': renames, 'uploads': uploads,
-             'import': batches, 'failover': failover}
+SCENARIOS = {'normal': normal, 'edits': edits, 'visitors': visitors, 'renames': renames,
+             'uploads': uploads, 'import': batches, 'failover': failover}

@@ -1,0 +1,114 @@
+"""How `tools/bench --release` judges figures, and that it covers docs/speed.md."""
+import math
+import sys
+from random import Random
+
+import pytest
+
+from .bench import BENCH
+
+sys.path.insert(0, str(BENCH.parent))
+try:
+    from benchmarks.release.judging import STUDENT, Verdict, is_explained, judge
+    from benchmarks.release.results import NOW, PREVIOUS, Results, fingerprint
+    from benchmarks.release.tables import FAILURES, RATE, TABLES, TIME
+    from benchmarks.release.trials import BENCHMARKS
+    from benchmarks.release.verdicts import findings, report
+finally:
+    sys.path.remove(str(BENCH.parent))
+
+ROWS = [row for table in TABLES for row in table.rows]
+CHANGES = '''Changes
+=======
+
+3.1 (unreleased)
+----------------
+
+- "From a FileStorage with
+  blobs" takes longer, because each blob is verified.
+- "From another cluster" takes longer.
+- Imports are faster, because they are batched.
+
+3.0 (2030-01-01, commit 12345678)
+---------------------------------
+
+- "From a FileStorage" takes longer, because it is verified.
+'''
+
+
+def final_verdict(random, slowdown, noise, most):
+    """Add noisy pairs for as long as a run would."""
+    costs = []
+    while True:
+        costs.append(slowdown * math.exp(random.gauss(0, noise)))
+        verdict = judge(costs, TIME, most)
+        if verdict is not Verdict.SUSPECT:
+            return verdict
+
+
+def share_found_worse(slowdown, noise, most, runs):
+    random = Random(1)
+    verdicts = [final_verdict(random, slowdown, noise, most) for _ in range(runs)]
+    return verdicts.count(Verdict.WORSE) / runs
+
+
+@pytest.mark.parametrize('most', STUDENT)
+@pytest.mark.parametrize('noise', [0.05, 0.3])
+def test_noise_alone_rarely_fails(noise, most):
+    assert share_found_worse(1, noise, most, 1500) < 0.004
+
+
+@pytest.mark.parametrize('most, slowdown', [(10, 1.4), (5, 1.6)])
+def test_a_slowdown_is_found_among_noise(most, slowdown):
+    assert share_found_worse(slowdown, 0.1, most, 100) > 0.9
+
+
+def test_costs_follow_the_direction_of_a_figure():
+    assert TIME.cost(now=3, previous=2) == RATE.cost(now=2, previous=3) == 1.5
+    assert FAILURES.cost(now=0, previous=0) == 1
+    assert judge([FAILURES.cost(now=2, previous=0)] * 5, FAILURES, 5) is Verdict.WORSE
+
+
+@pytest.mark.parametrize('title, expected', [
+    ('From a FileStorage with blobs', True),
+    ('From another cluster', False),            # no reason
+    ('From a FileStorage', False)])             # of an earlier release, or a part of another title
+def test_changes_must_give_the_title_and_a_reason(title, expected):
+    assert is_explained(title, CHANGES) == expected
+
+
+def measured_moves(name, seconds, pairs):
+    results = Results(None, 'code')
+    for number in range(pairs):
+        results.add(name, 'one', {NOW: {'time': seconds + number / 100}, PREVIOUS: {'time': 1.0}})
+    return results
+
+
+@pytest.mark.parametrize('name, seconds, pairs, status, message', [
+    ('move-cluster', 0.5, 1, 0, 'release: nothing'),
+    ('move-cluster', 2.0, 10, 1, 'release: "From another cluster"'),
+    ('move-cluster', 2.0, 9, 1, 'before these were decided: "From another cluster"'),
+    ('move-file-path-blobs', 2.0, 1, 0, 'named in CHANGES')])
+def test_the_exit_status(name, seconds, pairs, status, message, capsys):
+    results = measured_moves(name, seconds, pairs)
+    assert report(findings([name], results, CHANGES)) == status
+    assert message in capsys.readouterr().out
+
+
+def test_a_run_continues_only_for_the_same_product(tmp_path):
+    def opened():
+        return Results(tmp_path / 'speed.json', fingerprint(tmp_path))
+
+    (tmp_path / 'neo' / 'tests').mkdir(parents=True)
+    opened().add('commit', 'one', {NOW: {'ms': 1}})
+    (tmp_path / 'CHANGES').write_text('more')
+    (tmp_path / 'neo' / 'tests' / 'test_new.py').write_text('pass')
+    assert opened().turns('commit', 'one') == [{NOW: {'ms': 1}}]
+    (tmp_path / 'neo' / 'new.py').write_text('pass')
+    assert opened().turns('commit', 'one') == []
+
+
+def test_each_benchmark_has_rows_with_titles_of_their_own():
+    assert {row.benchmark for row in ROWS} == set(BENCHMARKS)
+    assert len({row.title for row in ROWS}) == len(ROWS)
+    assert {benchmark.most for benchmark in BENCHMARKS.values()} <= set(STUDENT)

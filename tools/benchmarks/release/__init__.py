@@ -1,0 +1,1 @@
+"""`tools/bench --release`: measures docs/speed.md, and compares it with the previous release."""
