@@ -53,6 +53,9 @@ def pytest_addoption(parser):
                      help='run the tests of .ci/run: leave out those of `make release-check`')
     parser.addoption('--after-quick', action='store_true',
                      help='leave out the tests that have passed in the last run with --quick')
+    parser.addoption('--after-gate', action='store_true',
+                     help='leave out those too that have passed in the last run with --gate,'
+                          ' unless they are marked `sampled`')
 
 
 @pytest.hookimpl(tryfirst=True)

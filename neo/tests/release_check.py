@@ -12,10 +12,13 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-ALL_CASES = 'NEO_TEST_CASES=all make test-all ARGS="%s"'
-# Shell commands, the short ones first.  $RESULTS is a directory that belongs to the commit.
+# Unless the gate has passed for this commit, these parts include its tests.
+AFTER_GATE = '$(test -e $RESULTS/gate && echo --after-gate)'
+ALL_CASES = 'NEO_TEST_CASES=all make test-all ARGS="' + AFTER_GATE + ' %s"'
+# Shell commands, the short ones first, and the gate before the tests.
+# $RESULTS is a directory that belongs to the commit.
 PARTS = {
-    'lint': 'make lint types check-workflows',
+    'workflows': 'make check-workflows',
     'conda': 'tools/test-conda',
     'oldest-zodb': 'PATH=/usr/bin:$PATH LOWEST=yes tools/test-python 3.11 -k "not MariaDB"'
                    ' neo/tests/zodb/test_{suites,nested,retries,btree_merges}.py'
@@ -23,8 +26,8 @@ PARTS = {
     'newest-python': 'EXTRA=suites tools/test-python newest -k "not (MariaDB or MinIO or Garage)"'
                      ' neo/tests/{protocol,cluster,client,storage,ctl,runtime}'
                      ' neo/tests/scripts/test_options.py neo/tests/zodb/test_suites.py',
-    'sources': 'EXTRA=suites,sources tools/test-python newest'
-               ' neo/tests/migrate/test_{matrix,real_sources}.py',
+    'sources': 'EXTRA=suites,sources tools/test-python newest -k pgjsonb'
+               ' neo/tests/migrate/test_{matrix,real_sources,sql_readers}.py',
     'mariadb-11.8': 'make test-all ARGS=neo/tests/engine/test_mysql_costs.py &&'
                     ' tools/mariadb-11.8 .venv/bin/python -m pytest -q'
                     ' neo/tests/engine/test_{mysql_costs,mysql_releases,snapshot_reads,packs}.py'
@@ -33,7 +36,9 @@ PARTS = {
                     ' -k "mysql and not (keep_their_engine or remote_server)"',
     'posix': 'make test-posix',
     'plone-downloads': 'tools/test-plone-downloads',
-    'applications': 'make bench-applications',
+    'applications': 'make bench-applications ARGS=--peers',
+    'speed': 'make bench-release',
+    'gate': '.ci/run',
     'simulation': ALL_CASES % 'neo/tests/simulation',
     'processes': ALL_CASES % 'neo/tests/process',
     'other-tests': ALL_CASES % '--ignore=neo/tests/simulation --ignore=neo/tests/process',

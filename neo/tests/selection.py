@@ -22,7 +22,7 @@ PACKAGES = {
 # Layers whose clusters do not all come from a helper that declares the need.
 WHOLE_CLUSTERS = 'advice', 'process', 'simulation'
 LEFT_OUT = 'left to a longer run: '
-PASSED = 'neo/passed_quick'             # a key of pytest's cache
+PASSED_QUICK, PASSED_GATE = 'neo/passed_quick', 'neo/passed_gate'       # keys of pytest's cache
 
 
 def reason_of(report):
@@ -92,8 +92,15 @@ class Selection:
 
     def pytest_collection_modifyitems(self, items):
         if self._config.getoption('after_quick'):
-            passed = set(self._config.cache.get(PASSED, ()))
+            passed = self._passed(PASSED_QUICK)
             items[:] = [item for item in items if item.nodeid not in passed]
+        if self._config.getoption('after_gate'):
+            passed = self._passed(PASSED_QUICK) | self._passed(PASSED_GATE)
+            items[:] = [item for item in items
+                        if item.nodeid not in passed or item.get_closest_marker('sampled')]
+
+    def _passed(self, key):
+        return set(self._config.cache.get(key, ()))
 
     # -- skips that are failures ------------------------------------------------------------------
     def _refuse_skip(self, report, is_essential):
@@ -143,8 +150,9 @@ class Selection:
             stats.setdefault('deselected', []).append(report)
         if not stats.get('skipped'):
             stats.pop('skipped', None)
-        if self._is_quick and hasattr(self._config, 'cache'):
-            self._config.cache.set(PASSED, [report.nodeid for report in stats.get('passed', ())])
+        if (self._is_quick or self._is_gate) and hasattr(self._config, 'cache'):
+            passed = [report.nodeid for report in stats.get('passed', ())]
+            self._config.cache.set(PASSED_QUICK if self._is_quick else PASSED_GATE, passed)
         return (yield)
 
     def pytest_unconfigure(self, config):

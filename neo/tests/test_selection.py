@@ -80,6 +80,15 @@ def test_the_gate_leaves_out_only_what_belongs_to_the_release_check(run, tmp_pat
     assert (status, named('PASSED', output)) == (0, {'release', 'format', 'old', 'store'})
 
 
+def test_the_release_check_repeats_only_the_sampled_tests_of_the_gate(run, tmp_path):
+    (tmp_path / 'test_slow.py').write_text(SLOW_TESTS)
+    sampled = 'import pytest\n@pytest.mark.sampled\ndef test_few(): pass'
+    (tmp_path / 'test_few.py').write_text(sampled)
+    run('--quick')
+    run('--gate', '--after-quick')
+    assert named('PASSED', run('--after-gate')[1]) == {'few', 'release', 'old', 'store'}
+
+
 def test_a_layer_of_clusters_has_only_its_essential_tests_in_a_quick_run(run, tmp_path):
     layer = tmp_path / 'process'
     layer.mkdir()

@@ -32,7 +32,7 @@ SAMPLES = {
                            'delete expired in backup'],
     'off-site-referenced': ['truncate current in bucket', 'delete file 1 in backup']}
 KINDS = list(SAMPLES)
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.sampled]
 
 
 @pytest.fixture

@@ -33,6 +33,8 @@ from ..daemons import DEADLINE, Cluster
 from .handmade import entries_of
 from .sites import STRIDE, Site
 
+pytestmark = pytest.mark.sampled
+
 KEEP = 1e-6                     # seconds
 ALL = 10 ** 6                   # requests
 JOBS = 'backup', 'expiry', 'reader'

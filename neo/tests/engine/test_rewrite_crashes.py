@@ -29,6 +29,8 @@ from ..needs import ALL_CASES
 from ..servers.mariadb import in_memory
 from .rewriting import NAME, ORDER, check, commit_next, create
 
+pytestmark = pytest.mark.sampled
+
 DONE, FAILED = 0, 8
 
 
