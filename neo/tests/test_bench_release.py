@@ -2,6 +2,7 @@
 import math
 import sys
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,6 +10,7 @@ from .bench import BENCH
 
 sys.path.insert(0, str(BENCH.parent))
 try:
+    from benchmarks.release.command import Comparison
     from benchmarks.release.judging import STUDENT, Verdict, is_explained, judge
     from benchmarks.release.results import NOW, PREVIOUS, Results, fingerprint
     from benchmarks.release.tables import FAILURES, RATE, TABLES, TIME
@@ -112,3 +114,49 @@ def test_each_benchmark_has_rows_with_titles_of_their_own():
     assert {row.benchmark for row in ROWS} == set(BENCHMARKS)
     assert len({row.title for row in ROWS}) == len(ROWS)
     assert {benchmark.most for benchmark in BENCHMARKS.values()} <= set(STUDENT)
+
+
+def test_the_previous_release_is_a_part_of_the_fingerprint(tmp_path):
+    now, previous = tmp_path / 'now', tmp_path / 'previous'
+    (previous / 'neo').mkdir(parents=True)
+    before = fingerprint(now, previous)
+    (previous / 'neo' / 'other.py').write_text('pass')
+    assert fingerprint(now, previous) != before
+
+
+def test_more_pairs_show_a_smaller_slowdown():
+    assert judge([1.15], TIME, 10) is Verdict.FINE
+    assert judge([1.15] * 10, TIME, 10) is Verdict.WORSE
+    assert judge([1.05, 1.4] * 5, TIME, 10) is Verdict.WORSE        # t is 4
+
+
+class RecordingServers:
+    """Only the single storage of the checkout `slow` has half the usual rate."""
+
+    def __init__(self, slow):
+        self._slow = slow
+        self._starts = 0
+        self.turns = []         # of single storages: the checkout, and which servers it had
+
+    def keep(self, kinds):
+        self._starts += not kinds
+
+    def round(self, workload, kind, scale, seconds):
+        if getattr(kind, 'storages', None) != 1:
+            return [100.0]
+        self.turns.append((kind.root, self._starts))
+        return [50.0 if kind.root == self._slow else 100.0]
+
+
+@pytest.mark.parametrize('minutes, pairs, verdict', [
+    (10, 10, Verdict.WORSE), (0, 3, Verdict.SUSPECT)])
+def test_a_suspect_gets_alternating_pairs_on_new_servers(minutes, pairs, verdict, tmp_path):
+    now, previous = tmp_path / 'now', tmp_path / 'previous'
+    servers = RecordingServers(slow=now)
+    comparison = Comparison(['commit100'], {NOW: now, PREVIOUS: previous}, Results(None, 'code'),
+                            SimpleNamespace(servers=servers))
+    comparison.run(minutes)
+    found = {it.cell.setup: (len(it.pairs), it.verdict) for it in comparison.findings()}
+    assert found == {'one': (pairs, verdict), 'three': (3, Verdict.FINE)}
+    assert [root for root, _ in servers.turns[:4]] == [now, previous, previous, now]
+    assert len(set(servers.turns)) == 2 * pairs

@@ -86,7 +86,8 @@ def test_the_release_check_repeats_only_the_sampled_tests_of_the_gate(run, tmp_p
     (tmp_path / 'test_few.py').write_text(sampled)
     run('--quick')
     run('--gate', '--after-quick')
-    assert named('PASSED', run('--after-gate')[1]) == {'few', 'release', 'old', 'store'}
+    for _ in range(2):          # a part's own results must not replace those of the gate
+        assert named('PASSED', run('--after-gate')[1]) == {'few', 'release', 'old', 'store'}
 
 
 def test_a_layer_of_clusters_has_only_its_essential_tests_in_a_quick_run(run, tmp_path):
