@@ -10,10 +10,11 @@ from .bench import BENCH
 
 sys.path.insert(0, str(BENCH.parent))
 try:
+    from benchmarks.peers import BenchError
     from benchmarks.release.command import Comparison
     from benchmarks.release.judging import STUDENT, Verdict, is_explained, judge
     from benchmarks.release.results import NOW, PREVIOUS, Results, fingerprint
-    from benchmarks.release.tables import FAILURES, RATE, TABLES, TIME
+    from benchmarks.release.tables import FAILURES, FEW_SAMPLES, RATE, TABLES, TIME
     from benchmarks.release.trials import BENCHMARKS
     from benchmarks.release.verdicts import findings, report
 finally:
@@ -38,26 +39,32 @@ CHANGES = '''Changes
 '''
 
 
-def final_verdict(random, slowdown, noise, most):
+def final_verdict(random, slowdown, noise, most, scale):
     """Add noisy pairs for as long as a run would."""
     costs = []
     while True:
         costs.append(slowdown * math.exp(random.gauss(0, noise)))
-        verdict = judge(costs, TIME, most)
+        verdict = judge(costs, scale, most)
         if verdict is not Verdict.SUSPECT:
             return verdict
 
 
-def share_found_worse(slowdown, noise, most, runs):
+def share_found_worse(slowdown, noise, most, runs, scale=TIME):
     random = Random(1)
-    verdicts = [final_verdict(random, slowdown, noise, most) for _ in range(runs)]
+    verdicts = [final_verdict(random, slowdown, noise, most, scale) for _ in range(runs)]
     return verdicts.count(Verdict.WORSE) / runs
 
 
 @pytest.mark.parametrize('most', STUDENT)
-@pytest.mark.parametrize('noise', [0.05, 0.3])
-def test_noise_alone_rarely_fails(noise, most):
-    assert share_found_worse(1, noise, most, 1500) < 0.004
+@pytest.mark.parametrize('scale, noise', [(TIME, 0.05), (TIME, 0.2), (FEW_SAMPLES, 0.45)])
+def test_noise_alone_rarely_fails(scale, noise, most):
+    assert share_found_worse(1, noise, most, 1000, scale) < 0.005
+
+
+@pytest.mark.parametrize('costs, scale', [
+    ([3, 10, 2, 30, 5], FEW_SAMPLES), ([2, 2, 2, 2, 8], TIME), ([1.3, 1.1, 2, 1.2, 2], TIME)])
+def test_an_uneven_regression_is_not_its_own_noise(costs, scale):
+    assert judge(costs, scale, 5) is Verdict.WORSE
 
 
 @pytest.mark.parametrize('most, slowdown', [(10, 1.4), (5, 1.6)])
@@ -108,6 +115,14 @@ def test_a_run_continues_only_for_the_same_product(tmp_path):
     assert opened().turns('commit', 'one') == [{NOW: {'ms': 1}}]
     (tmp_path / 'neo' / 'new.py').write_text('pass')
     assert opened().turns('commit', 'one') == []
+
+
+def test_a_second_try_does_not_clear_a_failed_turn(tmp_path):
+    path = tmp_path / 'speed.json'
+    Results(path, 'code').save(failure='the restored history differs')
+    with pytest.raises(BenchError, match='the restored history differs'):
+        Results(path, 'code')
+    assert Results(path, 'corrected code').turns('commit', 'one') == []
 
 
 def test_each_benchmark_has_rows_with_titles_of_their_own():

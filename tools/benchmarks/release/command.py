@@ -96,7 +96,12 @@ class Comparison:
         figures = {}
         for side, kind in sides:
             os.sync()               # or its fsyncs would wait for the writes of the other side
-            figures[side] = BENCHMARKS[name].measure(kind, self._shared)
+            try:
+                figures[side] = BENCHMARKS[name].measure(kind, self._shared)
+            except BenchError as error:
+                if side == NOW and is_neo(setup):
+                    self._results.save(failure='%s, %s: %s' % (name, setup, error))
+                raise
         self._results.add(name, setup, figures)
 
 
@@ -120,7 +125,7 @@ def release(options: Namespace) -> int:
     results = Results(options.resume, fingerprint(*roots.values()))
     with Shared() as shared:
         comparison = Comparison(names, roots, results, shared)
-        comparison.run(options.minutes or MINUTES)
+        comparison.run(MINUTES if options.minutes is None else options.minutes)
     print(setting())
     status = report(comparison.findings())
     if options.update:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 # because more than a hundred figures are judged.
 STUDENT = {5: 5.95, 10: 3.83}
 SMALLEST = 1.05             # factor that counts as a difference
+LARGEST = 2                 # and one that no noise excuses
 
 
 class Scale(NamedTuple):
@@ -45,6 +46,9 @@ def judge(costs: list[float], scale: Scale, most: int) -> Verdict:
         return Verdict.FINE
     if len(costs) < most:
         return Verdict.SUSPECT
+    # An uneven regression, such as a stall that is sometimes long, would count as its own noise.
+    if mean_cost(costs) >= min(LARGEST, scale.noise ** 2):
+        return Verdict.WORSE
     logs = [math.log(cost) for cost in costs]
     standard_error = stdev(logs) / math.sqrt(len(logs))
     if mean(logs) > STUDENT[most] * standard_error:

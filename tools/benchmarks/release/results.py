@@ -1,26 +1,28 @@
 """The figures of each turn so far, and the file that lets a run continue."""
 import hashlib
 import json
+import platform
 import sys
 from pathlib import Path
 
+from ..peers import ROOT, BenchError
 from .trials import Figures
 
 NOW, PREVIOUS = 'now', 'previous'
 
 
 def fingerprint(*roots: Path) -> str:
-    """Identify the code that the figures depend on: the products and the benchmarks.
+    """Identify what the figures depend on: the machine, the products and the benchmarks.
 
     The manual, CHANGES and the rules for judging may change after a run.
     """
     here = Path(__file__).parent
     paths = [path for path in sorted(here.parent.rglob('*.py')) if path.parent != here]
-    paths.append(here / 'trials.py')
+    paths += [here / 'trials.py', ROOT / 'neo' / 'setup' / 'files' / 'tested.txt']
     for root in roots:
         paths += [path for path in sorted(root.glob('neo/**/*.py'))
                   if not path.is_relative_to(root / 'neo' / 'tests')]
-    digest = hashlib.sha256()
+    digest = hashlib.sha256((platform.node() + sys.version).encode())
     for path in paths:
         digest.update(path.read_bytes())
     return digest.hexdigest()
@@ -36,10 +38,13 @@ class Results:
         if path is None or not path.exists():
             return
         saved = json.loads(path.read_text())
-        if saved['code'] == code:
-            self._turns = saved['turns']
+        if saved['code'] != code:
+            print('%s is of other code or another machine: starting again' % path, file=sys.stderr)
+        elif saved['failure']:
+            raise BenchError('an earlier run of this code failed. Find the cause, and then remove'
+                             ' %s\n%s' % (path, saved['failure']))
         else:
-            print('%s has the figures of other code: starting again' % path, file=sys.stderr)
+            self._turns = saved['turns']
 
     def turns(self, benchmark: str, setup: str) -> list[dict[str, Figures]]:
         """Return the figures of each turn, by side.  Only NEO has the side PREVIOUS."""
@@ -47,9 +52,14 @@ class Results:
 
     def add(self, benchmark: str, setup: str, sides: dict[str, Figures]) -> None:
         self._turns.setdefault('%s, %s' % (benchmark, setup), []).append(sides)
+        self.save()
+
+    def save(self, failure: str = '') -> None:
+        """With a `failure`, no run continues: a rare loss of data would not show again."""
         if self._path is None:
             return
         self._path.parent.mkdir(parents=True, exist_ok=True)
         new = self._path.with_name(self._path.name + '.new')
-        new.write_text(json.dumps({'code': self._code, 'turns': self._turns}, indent=1))
+        content = {'code': self._code, 'failure': failure, 'turns': self._turns}
+        new.write_text(json.dumps(content, indent=1))
         new.replace(self._path)

@@ -12,6 +12,9 @@ TIME = Scale(lower_is_better=True)
 RATE = Scale(lower_is_better=False)
 FEW_SAMPLES = Scale(lower_is_better=True, noise=1.5)        # tails, and medians of a few requests
 FAILURES = Scale(lower_is_better=True, noise=1.5, floor=2)
+FAILURES_OF_TWO = FAILURES._replace(floor=1)
+SIZE = Scale(lower_is_better=True, noise=1.05)
+SHORT_COMMAND = Scale(lower_is_better=True, floor=0.5)      # its end is polled
 PAUSE_IN_MS = Scale(lower_is_better=True, noise=1.5, floor=50)
 PAUSE = Scale(lower_is_better=True, noise=1.5, floor=0.05)
 
@@ -98,8 +101,9 @@ OVERLOAD = Table([THREE, *OTHERS], [
     Row("A visitor's page meanwhile, 95th percentile, s", 'beside-editors',
         'visitors: pages: p95 (s)', FEW_SAMPLES),
     Row('Failed renames of a folder of 30 items, of 2', 'beside-editors',
-        'renames: renames: failed', FAILURES),
-    Row('Failed batches of an import, of 2', 'beside-editors', 'import: batches: failed', FAILURES),
+        'renames: renames: failed', FAILURES_OF_TWO),
+    Row('Failed batches of an import, of 2', 'beside-editors', 'import: batches: failed',
+        FAILURES_OF_TWO),
     Row('Eight uploads into one folder, the slowest, s', 'beside-editors',
         'uploads: uploads: longest (s)', FEW_SAMPLES)])
 
@@ -145,8 +149,8 @@ MAINTENANCE = Table(COSTS, [*copying_jobs('maintenance', '200 MB in SQLite'),
                             *copying_jobs('maintenance-mariadb', '100 MB in MariaDB')])
 
 INVESTIGATIONS = Table([Column('NEO', 'one'), Column('FileStorage', 'file')], [
-    Row('`neoctl log`, s', 'maintenance', 'log'),
-    Row('`neoctl inspect 0xf0d`, s', 'maintenance', 'inspect'),
+    Row('`neoctl log`, s', 'maintenance', 'log', SHORT_COMMAND),
+    Row('`neoctl inspect 0xf0d`, s', 'maintenance', 'inspect', SHORT_COMMAND),
     Row('`--path`, never packed, s', 'maintenance', 'path'),
     Row('`--dangling` or `fsrefs`, never packed, s', 'maintenance', 'dangling'),
     Row('A pack, s', 'maintenance', 'pack'),
@@ -171,7 +175,7 @@ MIGRATIONS = Table([Column('Time, s')], [
 BACKUPS = Table(
     [Column('`neobackup`', 'one'), Column('`repozo -z`', 'repozo-z'), Column('`repozo`', 'repozo')],
     [Row('Full backup, MB/s', 'plone-backup', 'backup of Plone data', RATE),
-     Row('Its size, relative to the site', 'plone-backup', 'size of that backup per byte'),
+     Row('Its size, relative to the site', 'plone-backup', 'size of that backup per byte', SIZE),
      Row('Its restore, MB/s', 'plone-backup', 'restore of Plone data', RATE)])
 
 OTHER_BACKUPS = Table([Column('Time, s')], [

@@ -53,7 +53,8 @@ def report(found: list[Finding]) -> int:
         print(str(finding).rstrip())
     worse = titles(found, Verdict.WORSE)
     undecided = titles(found, Verdict.SUSPECT)
-    print('\nWorse than the previous release: %s' % (worse or 'nothing'))
+    print('\nSlower, but within its noise: %s' % (titles(found, Verdict.NOISY) or 'nothing'))
+    print('Worse than the previous release: %s' % (worse or 'nothing'))
     if worse:
         print('Fix that, or give each row an entry in CHANGES that quotes its title and gives the'
               ' reason, with "because".')
