@@ -74,11 +74,12 @@ def win_a_retry(database: ZODB.DB) -> None:
         rival = threading.Thread(target=count, args=(database,))
         rivals.append(rival)
         rival.start()
-        rivals[0].join(30)
+        if len(rivals) <= 2:            # the third attempt has a reservation
+            rival.join(30)
         wait_for(lambda: not rival.is_alive() or any(it.is_ranked for it in transactions.values()),
                  'the vote of the rival')
-    manager.run(edit, 2)
-    rivals[1].join(30)
+    manager.run(edit, 3)
+    rivals[2].join(30)
     connection.close()
 
 
@@ -174,7 +175,7 @@ def main() -> None:
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
         count(database)
     with database.transaction() as connection:
-        assert connection.root()['n'] == 34
+        assert connection.root()['n'] == 35
     if order == 'first':                # others leave it to the end of the process
         database.close()
         transfer_blobs()
