@@ -4,6 +4,7 @@ import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 
 import pytest
@@ -11,7 +12,7 @@ import transaction
 import ZODB
 from BTrees.Length import Length
 from persistent.mapping import PersistentMapping
-from transaction.interfaces import TransientError
+from transaction.interfaces import NoTransaction, TransientError
 from ZODB.POSException import ConflictError
 from ZODB.utils import load_current, p64, u64, z64
 
@@ -60,9 +61,15 @@ def test_many_interrupts(cluster, alarm):
         tm = transaction.TransactionManager(explicit=True)
         connection = db.open(tm)
         while not stopping.is_set():
-            for attempt in tm.attempts(10):
-                with attempt:
-                    connection.root()['other']['count'] += 1
+            try:
+                for attempt in tm.attempts(10):
+                    with attempt:
+                        connection.root()['other']['count'] += 1
+            except ClientReplaced:
+                # After several interrupts in a row, `begin` raises it, which `attempts` lets pass.
+                with suppress(NoTransaction):
+                    tm.abort()
+                continue
             counted[0] += 1
         connection.close()
 
@@ -115,7 +122,7 @@ def test_many_interrupts(cluster, alarm):
     tm.abort()
     with db.transaction() as connection:
         assert acknowledged <= connection.root()['mine']['count'] <= tried
-        assert counted[0] <= connection.root()['other']['count']
+        assert 0 < counted[0] <= connection.root()['other']['count']
     db.close()
 
 
