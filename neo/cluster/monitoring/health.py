@@ -68,6 +68,13 @@ def bypassed(description: DescribeCluster.Answer) -> list[str]:
             if any(problem.kind == kinds.BYPASSED.name for problem in node.problems)]
 
 
+def slow_storages(description: DescribeCluster.Answer) -> list[str]:
+    """Return the ids of the storages that are slow or flap, whether or not they are bypassed."""
+    names = kinds.SLOW.name, kinds.BYPASSED.name
+    return [node.id for node in description.nodes
+            if node.kind == STORAGE and any(problem.kind in names for problem in node.problems)]
+
+
 def catching_up(description: DescribeCluster.Answer) -> list[Data]:
     """Return the entries of `filling` for the storages that will become readable by themselves."""
     held = bypassed(description)

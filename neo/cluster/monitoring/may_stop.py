@@ -5,7 +5,7 @@ from ..formatting import rows_text
 from ..ids import node_order
 from ..nodes.quorum import agree, half, majority
 from ..table.partition_table import PartitionTable
-from .health import MASTER, STORAGE, bypassed, is_serving, why_not_serving
+from .health import MASTER, STORAGE, bypassed, is_serving, slow_storages, why_not_serving
 from .summary import is_damaged
 
 
@@ -62,9 +62,13 @@ def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id
     the bypass under an older primary, which reports nothing as `set_aside`."""
     for node in description.nodes:
         has_copy = any(node.id in table.rows[partition] for partition in partitions)
-        if has_copy and node.id in description.set_aside and node.state == NodeState.RUNNING:
+        if not has_copy or node.state != NodeState.RUNNING:
+            continue
+        if node.id in description.set_aside:
             if node.id not in bypassed(description):
                 return '. %s was bypassed, and is catching up' % node.id
             return '. %s is bypassed: to let it catch up, run `neoctl maintenance %s`' % (
                 node.id, id)
+        if node.id in slow_storages(description) and node.id not in bypassed(description):
+            return '. %s is slow, and is catching up' % node.id
     return ''

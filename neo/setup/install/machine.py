@@ -26,6 +26,7 @@ from ..changes import (Changes, check_identity, identity, is_owner, is_renamed, 
 from ..grammar import OUT
 from ..own_machine import RECORD
 from . import bucket_backup, checks, half_loaded, release_switch, restarts, revocations
+from .bypasses import Bypasses
 from .checks import USER
 from .configuration import Configuration, options_of
 from .earlier_backup import BackupSearch
@@ -80,6 +81,7 @@ class Machine:
         self._check_leftovers()
         self._manager = service_manager()
         self._peers = Peers(bundle, tls_paths(ETC, 'node'), scratch)
+        self.bypasses = Bypasses(self._peers.admins(), self._peers.certificates, scratch)
         # In the order of stopping.  An operator may have added storages.
         further = self._manager.further_storages()
         self._services = [*self._nodes[:-1], *further, ADMIN, *(JOBS if self._has_backup else ())]
@@ -380,7 +382,9 @@ class Machine:
 
     def _why_nodes_stay(self, found: restarts.Description, nodes: list[NodeInfo],
                         may_pause: bool) -> str | None:
-        return self._peers.prepare_stop(nodes) or restarts.obstacle(found, nodes, may_pause)
+        if why := self.bypasses.prepare_stop(found, nodes):
+            return why
+        return restarts.obstacle(found, nodes, may_pause)
 
     def _switch(self, new: Programs) -> None:
         self._manager.stop(self._stopped)
@@ -566,8 +570,12 @@ def install(bundle: Bundle, mode: Mode, options: Flags, scratch: str) -> None:
         machine.changes.apply(dry_run=True)
         return
     machine.prepare()
-    restarts.wait(lambda: machine.obstacle(pause) or Machine(bundle, mode, scratch).apply(pause),
-                  mode.timeout or STOP_TIMEOUT, print)
+    try:
+        restarts.wait(
+            lambda: machine.obstacle(pause) or Machine(bundle, mode, scratch).apply(pause),
+            mode.timeout or STOP_TIMEOUT, print)
+    finally:
+        machine.bypasses.resume()
     assert bundle.host is not None
     print('running on %s: %s' % (bundle.host, ', '.join(bundle.layout.nodes(bundle.host))),
           flush=True)

@@ -12,9 +12,9 @@ from ...cluster.addresses import is_loopback, parse_list, readable
 from ...cluster.formatting import duration
 from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
 from ...protocol.limits import CLOCK_TOLERANCE
-from ...protocol.packets import DescribeCluster, PrepareStop
-from ...protocol.types import ClusterState, NodeInfo, NodeKind
-from ...runtime.ask import NoAnswer, Unsupported, ask
+from ...protocol.packets import DescribeCluster
+from ...protocol.types import ClusterState, NodeKind
+from ...runtime.ask import NoAnswer, ask
 from ...runtime.network.host_addresses import Address
 from ...runtime.security.tls import Certificates, Session
 from ..bundles.bundle import Bundle
@@ -127,21 +127,6 @@ class Peers:
             found.nodes = tuple(node._replace(refused=node.refused or node in removed)
                                 for node in found.nodes)
         return found
-
-    def prepare_stop(self, nodes: list[NodeInfo]) -> str:
-        """Have the primary end the bypass of any other machine.  Return what the storages among
-        these nodes have to wait for, or ''.  Older releases do neither."""
-        ids = tuple(node.id for node in nodes if node.kind == NodeKind.STORAGE)
-        if not ids:
-            return ''
-        for admin in self.admins():
-            try:
-                return str(ask(admin, PrepareStop(ids), TIMEOUT, self.certificates).obstacle)
-            except Unsupported:
-                break
-            except NoAnswer:
-                continue
-        return ''
 
     def master_on(self, host: str) -> str | None:
         """Return the id of this host's master in the cluster, or None.  Raises UsageError."""

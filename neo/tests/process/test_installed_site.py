@@ -20,6 +20,7 @@ from ...setup.bundles.bundle import read_bundle
 from ...setup.bundles.changeover import Changeover
 from ...setup.bundles.config_files import ETC, tls_paths
 from ...setup.deploy import target, withdrawal
+from ...setup.install.bypasses import Bypasses
 from ...setup.install.peers import Peers
 from ...setup.install.restarts import nodes_of, obstacle
 from ..daemons import wait_for
@@ -87,8 +88,9 @@ def test_a_restart_ends_the_bypass_of_another_machine(machines: list[Machine]) -
         # `install --restart` would build an environment, which needs a package index.
         peers = Peers(read_bundle(str(bundle(OUT, restarted))), tls_paths(ETC, 'node'), '.')
         nodes = nodes_of(peers.describe(), restarted.host)
-        assert 'was bypassed, and has not caught up' in peers.prepare_stop(nodes)
-        wait_for(lambda: not peers.prepare_stop(nodes), 'it has caught up', 60)
+        prepare_stop = Bypasses(peers.admins(), peers.certificates, '.').prepare_stop
+        assert 'was bypassed, and has not caught up' in prepare_stop(peers.describe(), nodes)
+        wait_for(lambda: not prepare_stop(peers.describe(), nodes), 'it has caught up', 60)
         assert obstacle(peers.describe(), nodes, may_pause=False) is None
 
 
