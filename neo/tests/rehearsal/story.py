@@ -3,12 +3,14 @@ import shlex
 
 from ..advice import advised
 from ..releases import PREVIOUS_COMMIT, PREVIOUS_RELEASE
+from . import slow_disk
 from .cache import Failure
 from .lab import Lab
 from .mishaps import neoctl
 from .steps import BACKUP, HOSTS, INSTALLATION, Site, open_site
 
 LYON = 'ly1', 'ly2', 'ly3'
+SICK = 'db2'
 SUMMARY = 'neoctl print summary'
 SETTINGS = 'neo-cluster/settings/neo.conf'
 OLDER_APPLICATIONS = 'applications still run an older release'
@@ -86,11 +88,13 @@ def machines(lab: Lab) -> None:
 
 
 def upgrade(lab: Lab) -> None:
-    """Upgrade the previous release and return to it, both before and after finalizing."""
+    """Upgrade the previous release and return to it, both before and after finalizing.  The
+    first upgrade takes place during a bypass."""
     with open_site(lab) as site:
         _install_previous_release(site)
         lab.publish(lab.commit)
-        site.follow('upgrades', 'Upgrade')
+        with slow_disk.bypassed(site, SICK):
+            site.follow('upgrades', 'Upgrade')
         release = site.zope.run('neoctl --version').split()[-1]
         if release == PREVIOUS_RELEASE:
             raise Failure('tools/install has kept NEO ' + release)
@@ -174,6 +178,7 @@ def _install_previous_release(site: Site) -> None:
     manual = site.lab.manual_of(PREVIOUS_COMMIT)
     site.lab.publish(PREVIOUS_COMMIT)
     site.create(HOSTS)
+    slow_disk.prepare(site.lab.machines[SICK])
     *prepare, deploy = manual.block(*INSTALLATION)
     site.type(prepare)
     site.lab.substitute('cluster-version leaves a new cluster unfinalized, instead of an upgrade')
