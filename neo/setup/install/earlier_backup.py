@@ -8,23 +8,25 @@ from ...configuration.conf_syntax import UsageError, one_line
 from ...disk import fsync_path
 from ..bundles.config_files import ETC, NEO_CONF
 from ..bundles.layout import Layout
+from ..bundles.release import order
 from ..changes import Changes, write_file
 from .job_process import as_job
 from .services import call
 
 FILE = Path(NEO_CONF).with_suffix(SUFFIX)
 READER = 'neo.scripts.setup.find_backup'
+SINCE = '2.7.dev0'              # earlier releases have no READER, and their storages ignore FILE
 FOUND, NOT_FOUND = 'found', 'not found'         # its last line
 TIMEOUT = 30.0                  # seconds: an outage of the store must not hold the nodes up
 
 
 class BackupSearch:
-    """The two steps for a machine whose storage has no database yet."""
+    """The two steps for a machine whose storage has no database yet, and will run `version`."""
 
-    def __init__(self, layout: Layout, host: str, changes: Changes) -> None:
+    def __init__(self, layout: Layout, host: str, version: str, changes: Changes) -> None:
         self._changes = changes
         self._backup = EarlierBackup(host, layout.backup_directory)
-        self._is_possible = host == layout.backup_host and (
+        self._is_possible = host == layout.backup_host and order(version) >= order(SINCE) and (
             layout.backs_up_to_bucket or _may_have_backup(layout.backup_directory))
 
     def plan_file(self) -> None:

@@ -92,7 +92,7 @@ class Machine:
         self._choose_programs()
         self._check_surroundings()
         revocations.check(bundle, self._peers, Path(mode.out))
-        self._search = BackupSearch(self._layout, self._host, self.changes)
+        self._search = BackupSearch(self._layout, self._host, self._next_version, self.changes)
         self._may_create_cluster = self._has_new_storage()
         if self._may_create_cluster:
             self._search.plan_file()
@@ -161,6 +161,13 @@ class Machine:
                                       ' nodes (%s): `neoctl deploy` or --restart installs it'
                                       % (release.version, found.version))
 
+    @property
+    def _next_version(self) -> str:
+        """The version that the nodes will run."""
+        if self._new_programs:
+            return self._new_programs.release.version
+        return self._version
+
     def _check_surroundings(self) -> None:
         notes, files = self.changes.notes, self._peers.files
         others = [host for host in self._layout.hosts if host != self._host]
@@ -219,9 +226,7 @@ class Machine:
 
     def _check_half_loaded(self) -> int:
         """Refuse a table of NEO 2.5 that cannot be finished.  Return the seconds for the others."""
-        new = self._new_programs
-        version = new.release.version if new else self._version
-        if self.changes.is_first or order(version) < order('2.6.dev0'):
+        if self.changes.is_first or order(self._next_version) < order('2.6.dev0'):
             return 0
         downtime = 0
         for name in self._starting:

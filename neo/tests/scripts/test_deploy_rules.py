@@ -89,7 +89,9 @@ def test_a_backup_that_was_set_aside_is_searched_for(bundle: Bundle, tmp_path: P
     layout = replace(bundle.layout, backup_host=HOST, backup=str(tmp_path))
     Path(layout.backup_directory, 'earlier-01234567').mkdir(parents=True)
     changes = Changes('record', bundle)
-    BackupSearch(layout, HOST, changes).plan_search('python')
+    BackupSearch(layout, HOST, '2.6', changes).plan_search('python')
+    assert not changes.steps()          # a downgrade: that release cannot search
+    BackupSearch(layout, HOST, '2.7', changes).plan_search('python')
     assert 'look for an earlier backup' in changes.steps()[-1]
 
 
