@@ -94,6 +94,7 @@ def test_an_announced_stop_is_over_once_the_storage_has_restarted() -> None:
     site = Machines()
     obstacle(site, 'S2')
     site.storages[1].say(packets.StorageStops())
+    assert work_beside_s1(site) == 'S2 is about to stop'        # it is still connected
     site.restart_behind(1)
     assert not work_beside_s1(site)
 

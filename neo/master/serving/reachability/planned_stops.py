@@ -62,7 +62,11 @@ class PlannedStops:
         return [id for id in ids if id in elsewhere or id in partners]
 
     def _stopping(self) -> list[str]:
-        return [id for id, until in self._expected.items() if self._node.now < until]
+        expected = [id for id, until in self._expected.items() if self._node.now < until]
+        # Until its connection closes, a storage that exits still seems to have a healthy copy.
+        exiting = [id for id, peer in self._stopped.items()
+                   if self._members.storages.get(id) is peer]
+        return expected + exiting
 
     def prepare(self, ids: Collection[str]) -> str:
         """Expect these storages to stop.  Return what they should wait for, or ''."""
