@@ -26,6 +26,7 @@ from ..changes import (Changes, check_identity, identity, is_owner, is_renamed, 
 from ..grammar import OUT
 from ..own_machine import RECORD
 from . import bucket_backup, checks, half_loaded, release_switch, restarts, revocations
+from .bypasses import Bypasses
 from .checks import USER
 from .configuration import Configuration, options_of
 from .earlier_backup import BackupSearch
@@ -80,6 +81,7 @@ class Machine:
         self._check_leftovers()
         self._manager = service_manager()
         self._peers = Peers(bundle, tls_paths(ETC, 'node'), scratch)
+        self.bypasses = Bypasses(self._peers.admins(), self._peers.certificates, scratch)
         # In the order of stopping.  An operator may have added storages.
         further = self._manager.further_storages()
         self._services = [*self._nodes[:-1], *further, ADMIN, *(JOBS if self._has_backup else ())]
@@ -90,7 +92,7 @@ class Machine:
         self._choose_programs()
         self._check_surroundings()
         revocations.check(bundle, self._peers, Path(mode.out))
-        self._search = BackupSearch(self._layout, self._host, self.changes)
+        self._search = BackupSearch(self._layout, self._host, self._next_version, self.changes)
         self._may_create_cluster = self._has_new_storage()
         if self._may_create_cluster:
             self._search.plan_file()
@@ -159,6 +161,13 @@ class Machine:
                                       ' nodes (%s): `neoctl deploy` or --restart installs it'
                                       % (release.version, found.version))
 
+    @property
+    def _next_version(self) -> str:
+        """The version that the nodes will run."""
+        if self._new_programs:
+            return self._new_programs.release.version
+        return self._version
+
     def _check_surroundings(self) -> None:
         notes, files = self.changes.notes, self._peers.files
         others = [host for host in self._layout.hosts if host != self._host]
@@ -217,9 +226,7 @@ class Machine:
 
     def _check_half_loaded(self) -> int:
         """Refuse a table of NEO 2.5 that cannot be finished.  Return the seconds for the others."""
-        new = self._new_programs
-        version = new.release.version if new else self._version
-        if self.changes.is_first or order(version) < order('2.6.dev0'):
+        if self.changes.is_first or order(self._next_version) < order('2.6.dev0'):
             return 0
         downtime = 0
         for name in self._starting:
@@ -380,7 +387,9 @@ class Machine:
 
     def _why_nodes_stay(self, found: restarts.Description, nodes: list[NodeInfo],
                         may_pause: bool) -> str | None:
-        return self._peers.prepare_stop(nodes) or restarts.obstacle(found, nodes, may_pause)
+        if why := self.bypasses.prepare_stop(found, nodes):
+            return why
+        return restarts.obstacle(found, nodes, may_pause)
 
     def _switch(self, new: Programs) -> None:
         self._manager.stop(self._stopped)
@@ -566,8 +575,12 @@ def install(bundle: Bundle, mode: Mode, options: Flags, scratch: str) -> None:
         machine.changes.apply(dry_run=True)
         return
     machine.prepare()
-    restarts.wait(lambda: machine.obstacle(pause) or Machine(bundle, mode, scratch).apply(pause),
-                  mode.timeout or STOP_TIMEOUT, print)
+    try:
+        restarts.wait(
+            lambda: machine.obstacle(pause) or Machine(bundle, mode, scratch).apply(pause),
+            mode.timeout or STOP_TIMEOUT, print)
+    finally:
+        machine.bypasses.resume()
     assert bundle.host is not None
     print('running on %s: %s' % (bundle.host, ', '.join(bundle.layout.nodes(bundle.host))),
           flush=True)
