@@ -62,7 +62,7 @@ def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id
     the bypass under an older primary, which reports nothing as `set_aside`."""
     for node in description.nodes:
         has_copy = any(node.id in table.rows[partition] for partition in partitions)
-        if not has_copy or node.state != NodeState.RUNNING:
+        if node.id == id or not has_copy or node.state != NodeState.RUNNING:
             continue
         if node.id in description.set_aside:
             if node.id not in bypassed(description):

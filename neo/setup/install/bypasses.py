@@ -15,7 +15,7 @@ from ...runtime.security.tls import Certificates
 from ..bundles.config_files import ETC
 from ..changes import write_file
 from .peers import TIMEOUT
-from .restarts import Description
+from .restarts import Description, obstacle
 
 # Exists from before `bypass-slow` is turned off until it is on again, so it survives a crash.
 MARKER = Path(ETC, 'bypass-slow.suspended')
@@ -36,20 +36,20 @@ class Bypasses:
         # By id.  The restart causes a failover, and the next primary needs time for its verdict.
         self._slow: set[str] = set()
 
-    def prepare_stop(self, description: Description, nodes: list[NodeInfo]) -> str:
-        """Have the primary end the bypass of any other machine.  Return what the storages among
-        these nodes have to wait for, or ''."""
+    def prepare_stop(self, description: Description, nodes: list[NodeInfo], may_pause: bool) -> str:
+        """Have the primary end the bypass of any other machine.  Return what these nodes
+        have to wait for, or ''."""
         ids = tuple(node.id for node in nodes if node.kind == NodeKind.STORAGE)
         if not ids:
             return ''
         self._slow.update(health.slow_storages(description))
-        if not _primary_knows_stops(description):
-            return self._suspend(description, sorted(self._slow.difference(ids)))
-        obstacle = self._announce(ids)
-        # While the policy is off, this primary lets no client wait for a storage that an older one
-        # has bypassed, so that storage might never catch up.
-        self._try_to_resume()
-        return obstacle
+        # The end of a bypass slows the site down, which is in vain while the master must stay.
+        masters = [node for node in nodes if node.kind == NodeKind.MASTER]
+        if why := obstacle(description, masters, may_pause):
+            return why
+        if _primary_knows_stops(description):
+            return self._announce(ids)
+        return self._suspend(description, sorted(self._slow.difference(ids)))
 
     def resume(self) -> None:
         """Turn `bypass-slow` on again, if this or an interrupted command has turned it off."""
@@ -57,7 +57,7 @@ class Bypasses:
         while not self._try_to_resume():
             if time.monotonic() > until:
                 print('warning: bypass-slow may still be false: when the cluster is running, repeat'
-                      ' this command, or run `neoctl set bypass-slow true`', flush=True)
+                      ' this command', flush=True)
                 return
             time.sleep(.3)
 

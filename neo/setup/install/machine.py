@@ -140,7 +140,8 @@ class Machine:
         return STORAGE not in self.running and not os.path.exists(database)
 
     def _choose_programs(self) -> None:
-        """Find the directory and the oldest version of the nodes' programs, and any new release."""
+        """Find the directory of the nodes' programs, their oldest version and the one that will
+        run, and any new release."""
         release, mode = self._bundle.release, self._mode
         is_sandboxed = not isinstance(self._manager, Supervisor)
         self._new_programs: Programs | None = None
@@ -149,24 +150,18 @@ class Machine:
             wanted.check(not self.changes.is_first, is_sandboxed)
             self._new_programs = None if wanted.is_current else wanted
             self._directory, self._version = PROGRAMS, min(wanted.versions(), key=order)
+            self._next_version = release.version
             self._build = '%s %s' % (wanted.directory, release.digest)
             return
         self._directory = PROGRAMS if mode.has_programs else checks.programs_directory()
         checks.check_programs(self._directory, is_sandboxed)
         found = release_switch.inspect(os.path.dirname(self._directory))
-        self._version = found.version if found else __version__
+        self._version = self._next_version = found.version if found else __version__
         self._build = '%s %s' % (found.directory, found.digest) if found else self._directory
         if found and release and found.digest != release.digest:
             self.changes.notes.append('the bundle has another release or build of NEO (%s) than the'
                                       ' nodes (%s): `neoctl deploy` or --restart installs it'
                                       % (release.version, found.version))
-
-    @property
-    def _next_version(self) -> str:
-        """The version that the nodes will run."""
-        if self._new_programs:
-            return self._new_programs.release.version
-        return self._version
 
     def _check_surroundings(self) -> None:
         notes, files = self.changes.notes, self._peers.files
@@ -387,7 +382,7 @@ class Machine:
 
     def _why_nodes_stay(self, found: restarts.Description, nodes: list[NodeInfo],
                         may_pause: bool) -> str | None:
-        if why := self.bypasses.prepare_stop(found, nodes):
+        if why := self.bypasses.prepare_stop(found, nodes, may_pause):
             return why
         return restarts.obstacle(found, nodes, may_pause)
 

@@ -6,6 +6,7 @@ import pytest
 from neo.cluster.ids import tid_at
 from neo.cluster.monitoring import health
 from neo.cluster.monitoring.may_stop import why_not_stop
+from neo.cluster.monitoring.problems import SLOW
 from neo.protocol.packets import DescribeCluster
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, NodeInfo, NodeKind,
                                 NodeState, Table)
@@ -55,6 +56,15 @@ def described(rows: str = 'S1 S2,S2 S3,S3 S1', masters: str = 'M1 M2 M3', down: 
 def test_who_can_be_stopped(id: str, why: str | None, options: dict[str, Any]) -> None:
     found = why_not_stop(described(**options), id)
     assert found is None if why is None else found is not None and why in found
+
+
+@pytest.mark.parametrize('slow, is_named', [('S1', False), ('S2', True)])
+def test_only_another_slow_storage_is_worth_waiting_for(slow: str, is_named: bool) -> None:
+    found = described(behind='S2')
+    problems = (SLOW.problem(text='slow'),)
+    found.nodes = tuple(node._replace(problems=problems) if node.id == slow else node
+                        for node in found.nodes)
+    assert ('is slow, and is catching up' in str(why_not_stop(found, 'S1'))) == is_named
 
 
 def test_who_was_drained_may_be_down() -> None:

@@ -159,6 +159,18 @@ def test_without_the_policy_clients_wait_only_for_what_a_bypass_has_left_behind(
     assert not site.awaited
 
 
+def test_without_the_policy_clients_wait_for_a_slow_storage_that_a_planned_stop_needs() -> None:
+    site = Machines()
+    site.order(SetBypassSlow(False))
+    site.restart_behind(0)
+    site.make_slow('S1')
+    site.run(1)
+    assert not site.awaited
+    site.order(packets.PrepareStop(('S2',)))
+    site.run(1)
+    assert site.awaited == {'S1'}
+
+
 def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> None:
     site = Machines()
     site.bypass_s1()

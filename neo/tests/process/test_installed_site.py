@@ -88,7 +88,8 @@ def test_a_restart_ends_the_bypass_of_another_machine(machines: list[Machine]) -
         # `install --restart` would build an environment, which needs a package index.
         peers = Peers(read_bundle(str(bundle(OUT, restarted))), tls_paths(ETC, 'node'), '.')
         nodes = nodes_of(peers.describe(), restarted.host)
-        prepare_stop = Bypasses(peers.admins(), peers.certificates, '.').prepare_stop
+        bypasses = Bypasses(peers.admins(), peers.certificates, '.')
+        prepare_stop = partial(bypasses.prepare_stop, may_pause=False)
         assert 'was bypassed, and has not caught up' in prepare_stop(peers.describe(), nodes)
         wait_for(lambda: not prepare_stop(peers.describe(), nodes), 'it has caught up', 60)
         assert obstacle(peers.describe(), nodes, may_pause=False) is None

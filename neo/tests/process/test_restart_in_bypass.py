@@ -10,7 +10,6 @@ from ...protocol.packets import SetBypassSlow
 from ...protocol.versions import NEO_2_6
 from ...setup.install import bypasses
 from ...setup.install.bypasses import Bypasses
-from ..advice import advised
 from ..daemons import Cluster, wait_for
 from ..former import Releases
 from .copies import wait_complete
@@ -29,13 +28,14 @@ class Site:
         admin = self.cluster.admin_port.host, self.cluster.admin_port.number
         return Bypasses([admin], None, mkdtemp(dir=self._directory), self._directory / 'marker')
 
-    def prepare_stop(self, command: Bypasses, slow: str = 'S2') -> str:
+    def prepare_stop(self, command: Bypasses, slow: str = 'S2', stopping: str = 'S1') -> str:
         """Describe the cluster as the primary does after its verdict, which would take seconds."""
         found = self.cluster.describe()
         problems = SLOW.problem(text='slow'),
         found.nodes = tuple(node._replace(problems=problems) if node.id == slow else node
                             for node in found.nodes)
-        return command.prepare_stop(found, [node for node in found.nodes if node.id == 'S1'])
+        nodes = [node for node in found.nodes if node.id in stopping.split()]
+        return command.prepare_stop(found, nodes, may_pause=False)
 
     def policy(self) -> bool | None:
         policy: bool | None = self.cluster.describe().bypass_slow
@@ -53,6 +53,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 def test_the_policy_is_off_only_while_it_must_be(site: Site, monkeypatch: pytest.MonkeyPatch,
                                                  capsys: pytest.CaptureFixture[str]) -> None:
     check_the_slow_machine_itself(site)
+    check_a_master_that_must_stay(site)
     check_a_restart(site)
     check_a_killed_command(site)
     check_the_choice_of_the_operator(site)
@@ -63,6 +64,11 @@ def test_the_policy_is_off_only_while_it_must_be(site: Site, monkeypatch: pytest
 
 def check_the_slow_machine_itself(site: Site) -> None:
     assert not site.prepare_stop(site.command(), slow='S1')
+    assert site.policy() is True
+
+
+def check_a_master_that_must_stay(site: Site) -> None:
+    assert 'the only running master' in site.prepare_stop(site.command(), stopping='M1 S1')
     assert site.policy() is True
 
 
@@ -103,8 +109,8 @@ def check_an_outage(site: Site, capsys: pytest.CaptureFixture[str]) -> None:
     site.releases.upgraded.add(site.cluster.admin.name)
     site.cluster.admin.start()
     wait_complete(site.cluster)
-    advice = advised(capsys.readouterr().out, 'this command, or run `neoctl set bypass-slow true`')
-    assert site.cluster.ctl(*advice)[1] == 0
+    assert 'repeat this command' in capsys.readouterr().out
+    site.command().resume()
     assert site.policy() is True
 
 
@@ -117,4 +123,5 @@ def check_a_failover_to_this_release(site: Site) -> None:
     wait_for(lambda: site.policy() is False, 'the new primary has the policy')
     wait_complete(site.cluster)
     assert not site.prepare_stop(command)
+    command.resume()
     assert site.policy() is True

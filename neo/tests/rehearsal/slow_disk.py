@@ -4,7 +4,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from . import cache
-from .cache import call
+from .cache import Failure, call
 from .machine import Machine
 from .steps import Site
 
@@ -32,5 +32,6 @@ def bypassed(site: Site, host: str) -> Iterator[None]:
     site.expect(host, SUMMARY, 'bypassed: it gets no commits')
     site.lab.say(host + ' is bypassed')
     yield
-    site.on(host, '! %s | grep "bypass-slow false$"' % SUMMARY)
+    if 'bypass-slow false' in site.on(host, SUMMARY + ' | grep ^policies'):
+        raise Failure('bypass-slow has stayed false')
     machine.path(SETTINGS).unlink()

@@ -141,9 +141,11 @@ class Bypass:
             return frozenset()
         ids = set(self._tables.newest.out_of_date)
         if not self._storages.is_allowed():
-            # Commits then pay only for what a bypass has left, and only if that can succeed.
-            ids = {id for id in self._times.set_aside()
-                   if id in ids and not self._probes.of(id).is_flapping(self._node.now)}
+            # Commits then pay only for what a bypass has left or planned work needs, and only if
+            # that can succeed.
+            ids = {id for id in ids
+                   if (id in self._times.set_aside() or self._stops.work_beside([id]))
+                   and not self._probes.of(id).is_flapping(self._node.now)}
         return frozenset(id for id in ids
                          if self._probes.of(id).is_slow(self._node.now)
                          and self._exclusions.held(id) is None)
