@@ -1,5 +1,6 @@
 """How `tools/bench --release` judges figures, and that it covers docs/speed.md."""
 import math
+import re
 import sys
 from random import Random
 from types import SimpleNamespace
@@ -11,6 +12,7 @@ from .bench import BENCH
 sys.path.insert(0, str(BENCH.parent))
 try:
     from benchmarks.peers import BenchError
+    from benchmarks.release import page
     from benchmarks.release.command import Comparison
     from benchmarks.release.judging import STUDENT, Verdict, is_explained, judge
     from benchmarks.release.results import NOW, PREVIOUS, Results, fingerprint
@@ -175,3 +177,11 @@ def test_a_suspect_gets_alternating_pairs_on_new_servers(minutes, pairs, verdict
     assert found == {'one': (pairs, verdict), 'three': (3, Verdict.FINE)}
     assert [root for root, _ in servers.turns[:4]] == [now, previous, previous, now]
     assert len(set(servers.turns)) == 2 * pairs
+
+
+def test_the_page_has_exactly_the_rows_that_are_compared():
+    text = (BENCH.parents[1] / 'docs' / 'speed.md').read_text()
+    tables = ''.join(page.MEASURED_TABLE.findall(text))
+    assert re.findall(r'^\| ([^|]+) \|', tables, re.M) == [row.title for row in ROWS]
+    other_tables = re.findall(r'^\|.*', page.MEASURED_TABLE.sub('', text), re.M)
+    assert not [line for line in other_tables if re.search(r'\| [\d.,]+ \|', line)]
