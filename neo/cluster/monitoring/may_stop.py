@@ -70,5 +70,5 @@ def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id
             return '. %s is bypassed: to let it catch up, run `neoctl maintenance %s`' % (
                 node.id, id)
         if node.id in slow_storages(description) and node.id not in bypassed(description):
-            return '. %s is slow, and is catching up' % node.id
+            return '. %s is slow, and has not caught up' % node.id
     return ''

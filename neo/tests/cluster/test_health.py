@@ -64,7 +64,7 @@ def test_only_another_slow_storage_is_worth_waiting_for(slow: str, is_named: boo
     problems = (SLOW.problem(text='slow'),)
     found.nodes = tuple(node._replace(problems=problems) if node.id == slow else node
                         for node in found.nodes)
-    assert ('is slow, and is catching up' in str(why_not_stop(found, 'S1'))) == is_named
+    assert ('is slow, and has not caught up' in str(why_not_stop(found, 'S1'))) == is_named
 
 
 def test_who_was_drained_may_be_down() -> None:
