@@ -135,7 +135,7 @@ class Serving:
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
         self.replication = Replication(node, tables, transactions, self.oids, self.checking,
                                self.departures, self.kept_cells, self.reachability.bars,
-                               exclusions.is_bypassed)
+                               exclusions.is_bypassed, bypass.is_lagging)
 
         # Commands.
         self.commands = PendingCommands(node, tables)

@@ -4,6 +4,7 @@ from neo.protocol import packets
 from neo.protocol.packets import ConditionChanged, SetBypassSlow
 from neo.protocol.types import ClusterState
 
+from .conversation import begin, finish
 from .machines import Machines
 
 LACKS_FILES = ConditionChanged('files are missing', lacks_files=True)
@@ -171,6 +172,25 @@ def test_without_the_policy_clients_wait_for_a_slow_storage_that_a_planned_stop_
     assert site.awaited == {'S1'}
 
 
+def test_without_the_policy_a_slow_storage_gets_one_request_for_all_that_it_misses() -> None:
+    site = Machines()
+    site.order(SetBypassSlow(False))
+    site.restart_behind(0)
+    slow, other = site.storages
+    slow.take(packets.Fill)
+    site.make_slow('S1')
+    site.run(1)
+    tids = []
+    for oid in 0, 1, 0:
+        finish(site.client, begin(site.client), [other], oids=(oid,))
+        site.answer_all()
+        tids.append(site.client.take(packets.Finish.Answer)[0].tid)
+    site.run(4)
+    request = slow.take(packets.Fill)[0]
+    assert (request.rows, request.since, request.upto) == ((0, 1), tids[0], tids[-1])
+    assert not slow.hears(packets.Fill)
+
+
 def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> None:
     site = Machines()
     site.bypass_s1()
@@ -180,6 +200,6 @@ def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> Non
     assert site.awaited == {'S1'}
     site.withheld.clear()
     site.delay(packets.WriteTable)      # the table that makes it readable stays pending
-    site.run(1)
+    site.run(2)
     assert (site.table.letters('S1'), site.tables.newest.letters('S1')) == ('OO', 'UU')
     assert not site.awaited

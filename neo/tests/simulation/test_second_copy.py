@@ -323,3 +323,40 @@ def test_applications_that_cannot_reach_the_successor_get_another_primary() -> N
     site.sim.run_for(70)
     assert 'slow: handing over to M2' in site.logged('handing over')[0]
     assert site.sim.primary().id != 'M2' and site.rate() > 0
+
+
+def left_behind_without_the_policy(seconds: float) -> Site:
+    """Return a site whose slow storage has restarted, and has missed commits ever since."""
+    site = Site().start()
+    site.neoctl.ask(SetBypassSlow(False))
+    site.sickness.slow_disk('S2', seconds)
+    site.sim.run_for(12)
+    site.sim.kill('S2')
+    site.sim.run_for(2)
+    site.sim.restart('S2')
+    site.sim.run_for(30)
+    return site
+
+
+@pytest.mark.release
+def test_without_the_policy_a_stop_lets_the_slow_storage_catch_up() -> None:
+    site = left_behind_without_the_policy(.5)
+    stop(site, 'S3')
+    assert site.rate(20) > 0
+
+
+@pytest.mark.release
+def test_without_the_policy_many_missed_commits_do_not_prolong_the_catching_up() -> None:
+    site = left_behind_without_the_policy(3)
+    Simulated(site.sim)('maintenance', 'S3')
+    assert may_stop(site, 'S3', 90)
+
+
+@pytest.mark.release
+def test_without_the_policy_may_stop_says_how_the_slow_storage_catches_up() -> None:
+    site = left_behind_without_the_policy(.5)
+    neoctl = Simulated(site.sim)
+    neoctl(*advised(neoctl.refused('may-stop', 'S3'),
+                    'for commits to wait for it, run `neoctl maintenance %s`'))
+    assert 'maintenance' not in neoctl.refused('may-stop', 'S3')
+    assert may_stop(site, 'S3')

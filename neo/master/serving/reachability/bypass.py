@@ -39,6 +39,7 @@ class Bypass:
         self._storages, self._primary, self._may_act = storages, primary, may_act
         self._times, self._stops, self._positions = times, stops, positions
         self._obstacle = ''             # why the slow storages are not bypassed
+        self._lagging: list[str] = []
         self._announced: dict[str, tuple[Slowness, float]] = {}     # by node id, with the time
         if probes.is_enabled():
             exclusions.inherit(tables.readers())
@@ -60,6 +61,10 @@ class Bypass:
 
     def has_recovered(self, storage: Peer) -> bool:
         return not self._probes.of(storage.id).stalls(self._node.now)
+
+    def is_lagging(self, id: str) -> bool:
+        """Return whether this storage is slow and out of date, and may not be bypassed."""
+        return id in self._lagging
 
     def give_up(self) -> None:
         self._probes.bypassed = self._announcements.bypassed = frozenset()
@@ -83,7 +88,9 @@ class Bypass:
         # The notes leave before the table that outdates the newcomers, and are synced with it.
         self.exclusions_changed()
         self._times.advance(self._exclusions.bypassed(), self._storages.stalling())
-        self._stops.warn_storages(self._storages.suspects() if is_allowed else ())
+        self._lagging = [id for id in self._storages.stalling()
+                         if not is_allowed and id in self._tables.newest.out_of_date]
+        self._stops.warn_storages(self._storages.suspects() if is_allowed else self._lagging)
         self._positions.poll(self._times.set_aside(), is_allowed)
         self._announcements.set_awaited(self._awaited())
         self._report(machines)
