@@ -166,7 +166,7 @@ class RecordingServers:
 
 
 @pytest.mark.parametrize('minutes, pairs, verdict', [
-    (10, 10, Verdict.WORSE), (0, 3, Verdict.SUSPECT)])
+    (10, 10, Verdict.WORSE), (0, 2, Verdict.SUSPECT)])
 def test_a_suspect_gets_alternating_pairs_on_new_servers(minutes, pairs, verdict, tmp_path):
     now, previous = tmp_path / 'now', tmp_path / 'previous'
     servers = RecordingServers(slow=now)
@@ -174,7 +174,7 @@ def test_a_suspect_gets_alternating_pairs_on_new_servers(minutes, pairs, verdict
                             SimpleNamespace(servers=servers))
     comparison.run(minutes)
     found = {it.cell.setup: (len(it.pairs), it.verdict) for it in comparison.findings()}
-    assert found == {'one': (pairs, verdict), 'three': (3, Verdict.FINE)}
+    assert found == {'one': (pairs, verdict), 'three': (2, Verdict.FINE)}
     assert [root for root, _ in servers.turns[:4]] == [now, previous, previous, now]
     assert len(set(servers.turns)) == 2 * pairs
 

@@ -16,7 +16,7 @@ from ..workloads import Scale, Workload, made_once
 from .installation import PYTHON, VENV, install
 from .meter import Meter, Titles
 
-SITES = VENV / 'bench-sites-1'      # count up when sites.py generates something else
+SITES = VENV / 'bench-sites-2'      # count up when sites.py generates something else
 FILE = 30_000_000                   # bytes
 Sample = dict[str, float]
 

@@ -20,7 +20,7 @@ from .publisher import SITE, USER, file_form, request, rest, serving, upload
 from .texts import Texts, document
 
 DOCUMENTS = 100
-HISTORY = 200_000_000       # bytes of its Data.fs
+HISTORY = 100_000_000       # bytes of its Data.fs
 PICTURE = 640, 480
 PROFILES = ('plone.app.contenttypes:default', 'plonetheme.barceloneta:default',
             'plone.restapi:default')

@@ -18,6 +18,7 @@ from .users import Editor, Result, Site
 
 PAUSE = 0.5         # mean seconds before each request of a user
 NORMAL_PAUSE = 10   # with which the editors use about a third of two cores
+NORMAL_REQUESTS = 40
 UPLOADS = 8
 VISITORS = 4
 PAGES = 20          # per round
@@ -109,7 +110,7 @@ def warm_up(site: Site) -> None:
 
 
 def normal(run: Run) -> Rows:
-    requests = max(1, run.requests // 5)
+    requests = min(run.requests, NORMAL_REQUESTS)
     with editing(run.site, 'normal', limit=requests, pause=NORMAL_PAUSE) as load:
         load.wait_for(requests)
     yield 'editors', load.figures()

@@ -18,7 +18,7 @@ from .verdicts import Finding, findings, report
 
 PAGE = ROOT / 'docs' / 'speed.md'
 CHANGES = ROOT / 'CHANGES'
-MINUTES = 50                # with the applications, an hour
+MINUTES = 55                # the last pair then ends within an hour
 Pass = dict[str, list[str]]         # setups, by benchmark
 
 

@@ -91,7 +91,7 @@ NORMAL_LOAD = Table([THREE, *OTHERS], [
     Row('A request, 95th percentile, s', 'editors', 'normal: editors: p95 (s)', FEW_SAMPLES)])
 
 OVERLOAD = Table([THREE, *OTHERS], [
-    Row('Failed requests, of 200', 'editors', 'edits: editors: failed', FAILURES),
+    Row('Failed requests, of 100', 'editors', 'edits: editors: failed', FAILURES),
     Row('Successful edits per second', 'editors', 'edits: editors: successes/s', RATE),
     Row("An editor's request, median, s", 'editors', 'edits: editors: median (s)'),
     Row("An editor's request, 95th percentile, s", 'editors', 'edits: editors: p95 (s)',
@@ -145,8 +145,8 @@ CAPACITY = Table(
         Row('Primary: commits of 16 writers, with 100 listening clients', 'primary',
             'primary with 16 writers and 100 listeners', RATE)])
 
-MAINTENANCE = Table(COSTS, [*copying_jobs('maintenance', '200 MB in SQLite'),
-                            *copying_jobs('maintenance-mariadb', '100 MB in MariaDB')])
+MAINTENANCE = Table(COSTS, [*copying_jobs('maintenance', '100 MB in SQLite'),
+                            *copying_jobs('maintenance-mariadb', '50 MB in MariaDB')])
 
 INVESTIGATIONS = Table([Column('NEO', 'one'), Column('FileStorage', 'file')], [
     Row('`neoctl log`, s', 'maintenance', 'log', SHORT_COMMAND),

@@ -23,10 +23,10 @@ from ..rounds import Servers
 T = TypeVar('T')
 Kind = type[Peer]
 Figures = dict[str, float]
-SQLITE_RECORDS = 400_000            # of 500 bytes
-MARIADB_RECORDS = 200_000
-BUFFER_POOL = 128                   # MiB
-EDITS = 200                         # requests on the busy site
+SQLITE_RECORDS = 200_000            # of 500 bytes
+MARIADB_RECORDS = 100_000
+BUFFER_POOL = 64                    # MiB
+EDITS = 100                         # requests on the busy site
 ROUNDS = 2                          # of its renames, uploads and import batches
 
 SETUPS: dict[str, Kind] = {
@@ -81,7 +81,7 @@ def run_row(name: str, kind: Kind, shared: Shared) -> Figures:
     return {title: value for (title, _), value in zip(row.workload.figures, values, strict=True)}
 
 
-def scaling_row(name: str, *setups: str, pairs: int = 3, most: int = 10) -> Benchmark:
+def scaling_row(name: str, *setups: str, pairs: int = 2, most: int = 10) -> Benchmark:
     return Benchmark(partial(run_row, name), setups, pairs, most, scaling.ROWS[name].surroundings)
 
 
@@ -177,13 +177,13 @@ BENCHMARKS = {
     'commit': scaling_row('commit', *ALL, 'tls', 'mariadb'),
     **{name: scaling_row(name, *ALL) for name in (
         'random', 'commit100', 'concurrent', 'counter', 'blobs-1m', 'beside-blobs')},
-    **{name: scaling_row(name, *ALL, pairs=2) for name in scaling.GROUPS['links']},
+    **{name: scaling_row(name, *ALL, pairs=1) for name in scaling.GROUPS['links']},
     'primary': scaling_row('primary', 'one', pairs=1),
     'capacity': scaling_row('capacity', 'three', 'twelve', pairs=1),
     'scattered': scaling_row('scattered', 'three', 'twelve', pairs=1),
-    'plone-pages': scaling_row('plone-pages', *ALL, 'file', pairs=2),
-    'plone-edits': scaling_row('plone-edits', *ALL, pairs=2),
-    'plone-files': scaling_row('plone-files', *ALL, pairs=2),
+    'plone-pages': scaling_row('plone-pages', *ALL, 'file', pairs=1),
+    'plone-edits': scaling_row('plone-edits', *ALL, pairs=1),
+    'plone-files': scaling_row('plone-files', *ALL, pairs=1),
     'plone-backup': scaling_row('plone-backup', 'one', 'repozo', 'repozo-z', pairs=1, most=5),
     'other-backups': Benchmark(run_other_backups, ('one',), 1, 5, backups.WithHistory),
     'editors': Benchmark(partial(run_editors, ['normal', 'edits']), BUSY, 1, 5),
