@@ -107,7 +107,8 @@ def _start_and_stop(cluster: Cluster) -> None:
         type_command('systemctl restart')
     type_command('journalctl')
     cluster.expect_serving()
-    type_command('systemctl start neobackup')
+    cluster.guest.type(cluster.lab.manual.quoted('backups', 'Back up and restore',
+                                                 'systemctl start neobackup'))
     type_command('systemctl stop')
     cluster.guest.type('! pgrep -a -u neo -f "neo(master|storage|admin)"')
     cluster.guest.type('! systemctl is-failed ' + ' '.join(NODES))
