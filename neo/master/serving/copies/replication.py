@@ -230,6 +230,9 @@ class Replication:
         cells = {partition: cell for partition, cell in self._cells[peer].items()
                  if partition in behind and (partition, peer.id) not in self._new
                  and cell.busy_until <= self._node.now}
+        if not self._is_barred(peer):
+            # The others may become readable at any time, by a report that is already on its way.
+            cells = {partition: cell for partition, cell in cells.items() if cell.since is not None}
         told = self._transactions.last_told
         starts = [min(cell.since, told) for cell in cells.values() if cell.since is not None]
         if starts:
