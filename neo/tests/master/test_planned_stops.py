@@ -252,3 +252,13 @@ def test_a_stop_waits_for_a_slow_storage_that_lags_without_a_bypass() -> None:
     site.run(1)
     assert warnings(site.storages[1]) == [True]
     assert obstacle(site, 'S2').endswith('is slow, and has not caught up on partitions 0-1')
+
+
+def test_a_slow_storage_with_the_only_readable_copy_is_warned_too() -> None:
+    site = listening()
+    site.order(packets.SetBypassSlow(False))
+    site.restart_behind(0)
+    site.make_slow('S1')
+    site.make_slow('S2')
+    site.run(1)
+    assert warnings(site.storages[1]) == [True]
