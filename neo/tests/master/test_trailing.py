@@ -78,3 +78,30 @@ def test_a_storage_that_becomes_prompt_gets_its_request_without_another_commit()
     site.slow.clear()
     site.run(3.5)
     assert site.storages[0].take(Fill)[0].rows == (0,)
+
+
+def test_only_a_storage_with_a_readable_cell_gets_its_next_request_at_once() -> None:
+    """Commits need its vote, which false conflicts in the other cell would delay."""
+    site, first = lagging()
+    slow = site.storages[0]
+    commit_without_s1(site)
+    slow.say(Filled((0,), first.upto))
+    assert not slow.hears(Fill)
+    site.run(3.5)
+    second = slow.take(Fill)[0]
+    slow.say(Filled((1,), first.upto))
+    site.answer_all()
+    assert site.table.letters('S1') == 'OU'
+    commit_without_s1(site)
+    slow.say(Filled(second.rows, second.upto))
+    assert slow.take(Fill)[0].rows == (0,)
+
+
+def test_a_missed_commit_is_not_requested_again_and_again_before_it_is_acknowledged() -> None:
+    site, first = lagging()
+    slow = site.storages[0]
+    site.delay(packets.Lock)
+    commit_without_s1(site)
+    slow.say(Filled(first.rows, first.upto))
+    assert site.tables.newest.letters('S1') == 'OU'
+    assert not slow.hears(Fill)

@@ -218,13 +218,15 @@ class Replication:
         for peer in self.storages():
             if not self._trails(peer):
                 self._order(peer)       # in case it has just become prompt
-            elif peer.data.holds(self._tables.in_force):
+            else:
                 self._order_all(peer)
 
     def _order_all(self, peer: Peer) -> None:
         """Request one range for all cells of a trailing storage.  It misses every commit, and could
         not keep up with a transfer for each commit and partition.  Nor may requests pile up: each
         takes a slow disk several fsyncs, however little it asks for."""
+        if not peer.data.holds(self._tables.in_force):
+            return
         # A pending table may be making some of them readable.
         behind = set(self._tables.newest.out_of_date.get(peer.id, ()))
         cells = {partition: cell for partition, cell in self._cells[peer].items()
@@ -306,13 +308,24 @@ class Replication:
     # -- their end --------------------------------------------------------------------------------
     def filled(self, peer: Peer, partitions: Collection[int], upto: int) -> None:
         cells = self._cells.get(peer, {})
+        is_stale = False
         for partition in partitions:
             cell = cells.get(partition)
             if cell is not None and cell.upto == upto:
                 cell.busy_until = 0.0
                 if cell.missed <= upto:
                     self._ready[partition, peer.id] = None
+                elif cell.since is not None and cell.since <= self._transactions.last_told:
+                    is_stale = True
         self._write()
+        # Until its next request, the storage checks writes against the stale cell, and withholds
+        # its vote because of false conflicts.
+        if is_stale and self._trails(peer) and self._is_needed(peer):
+            self._order_all(peer)
+
+    def _is_needed(self, peer: Peer) -> bool:
+        """Return whether some commits have to wait for this storage."""
+        return peer.id in self._tables.newest.readers()
 
     def settle(self) -> None:
         """Review the kept cells: their partitions may have been compared or repaired."""
