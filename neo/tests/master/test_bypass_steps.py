@@ -203,3 +203,17 @@ def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> Non
     site.run(2)
     assert (site.table.letters('S1'), site.tables.newest.letters('S1')) == ('OO', 'UU')
     assert not site.awaited
+
+
+def test_a_cell_does_not_become_readable_during_a_request_from_its_bypass() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.run(3.5)                       # both cells have caught up
+    site.hold_replication(0)
+    ttid = begin(site.client)
+    finish(site.client, ttid, site.storages[1:], oids=(ttid % 2,))      # only one partition
+    site.run(3.5)
+    assert site.storages[0].take(packets.Fill)[0].rows == (0, 1)
+    site.order(SetBypassSlow(False))
+    site.run(1)
+    assert not site.bypassed and site.table.letters('S1') == 'OO'
