@@ -110,7 +110,8 @@ class Serving:
             SlowStorages(node, members, tables, storages, master.notes, master.delays,
                          self.planned_stops),
             SlowPrimary(node, members, master.notes, master.delays, master.hand_over),
-            self.bypass_times, self.planned_stops, positions, self._is_steady)
+            self.bypass_times, self.planned_stops, positions, self._is_steady,
+            is_pack_ordered=lambda: self.packing.is_manual())
         self.reachability = Reachability(
             node, members, tables, storages, announcements, master.cluster.name,
             master.verifies_addresses, exclusions, bypass, self._is_steady,

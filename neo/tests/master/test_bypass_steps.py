@@ -172,6 +172,20 @@ def test_without_the_policy_clients_wait_for_a_slow_storage_that_a_planned_stop_
     assert site.awaited == {'S1'}
 
 
+def test_without_the_policy_clients_wait_for_a_slow_storage_that_holds_up_a_manual_pack() -> None:
+    site = Machines()
+    site.order(SetBypassSlow(False))
+    tid = site.commit()
+    site.restart_behind(0)
+    site.make_slow('S1')
+    site.serving.packing.start_automatic(tid)
+    site.run(1)
+    assert not site.awaited
+    site.client.say(packets.OrderPack(site.table.packed, 0))
+    site.run(1)
+    assert site.awaited == {'S1'}
+
+
 def test_without_the_policy_a_slow_storage_gets_one_request_for_all_that_it_misses() -> None:
     site = Machines()
     site.order(SetBypassSlow(False))

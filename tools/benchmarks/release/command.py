@@ -72,11 +72,11 @@ class Comparison:
         # Clusters of the same code differ for their whole life, so each pair needs new ones.
         self._shared.servers.keep(())
         for name, setups in setups_of.items():
-            if time.monotonic() > deadline:
-                return
             self._shared.servers.keep(
                 [kind for setup in setups for kind in self._sides(name, setup).values()])
             for setup in setups:
+                if time.monotonic() > deadline:
+                    return
                 self._run_turn(name, setup)
 
     def _sides(self, name: str, setup: str) -> dict[str, Kind]:

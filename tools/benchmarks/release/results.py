@@ -18,7 +18,8 @@ def fingerprint(*roots: Path) -> str:
     """
     here = Path(__file__).parent
     paths = [path for path in sorted(here.parent.rglob('*.py')) if path.parent != here]
-    paths += [here / 'trials.py', ROOT / 'neo' / 'setup' / 'files' / 'tested.txt']
+    paths += [here / 'trials.py', here / 'command.py',
+              ROOT / 'neo' / 'setup' / 'files' / 'tested.txt']
     for root in roots:
         paths += [path for path in sorted(root.glob('neo/**/*.py'))
                   if not path.is_relative_to(root / 'neo' / 'tests')]

@@ -33,11 +33,13 @@ class Bypass:
     def __init__(self, node: Node, members: Members, tables: Tables, announcements: Announcements,
                  probes: DelayProbes, exclusions: Exclusions, storages: SlowStorages,
                  primary: SlowPrimary, times: BypassTimes, stops: PlannedStops,
-                 positions: Positions, may_act: Callable[[], bool]) -> None:
+                 positions: Positions, may_act: Callable[[], bool],
+                 is_pack_ordered: Callable[[], bool]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._announcements, self._probes, self._exclusions = announcements, probes, exclusions
         self._storages, self._primary, self._may_act = storages, primary, may_act
         self._times, self._stops, self._positions = times, stops, positions
+        self._is_pack_ordered = is_pack_ordered     # by a command
         self._obstacle = ''             # why the slow storages are not bypassed
         self._lagging: list[str] = []
         self._announced: dict[str, tuple[Slowness, float]] = {}     # by node id, with the time
@@ -148,14 +150,18 @@ class Bypass:
             return frozenset()
         ids = set(self._tables.newest.out_of_date)
         if not self._storages.is_allowed():
-            # Commits then pay only for what a bypass has left or planned work needs, and only if
-            # that can succeed.
+            # Commits then pay only if the copy is needed, and only if that can succeed.
             ids = {id for id in ids
-                   if (id in self._times.set_aside() or self._stops.work_beside([id]))
-                   and not self._probes.of(id).is_flapping(self._node.now)}
+                   if self._is_needed(id) and not self._probes.of(id).is_flapping(self._node.now)}
         return frozenset(id for id in ids
                          if self._probes.of(id).is_slow(self._node.now)
                          and self._exclusions.held(id) is None)
+
+    def _is_needed(self, id: str) -> bool:
+        """Return whether a bypass has left this storage behind, or an operator's work waits."""
+        if id in self._times.set_aside() or self._is_pack_ordered():
+            return True
+        return bool(self._stops.work_beside([id]))
 
     def exclusions_changed(self) -> None:
         """Hide the bypassed storages from clients, and show those that may return."""
