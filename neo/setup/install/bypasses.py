@@ -9,7 +9,7 @@ from ...cluster.monitoring import health
 from ...protocol.packets import PrepareStop, SetBypassSlow
 from ...protocol.types import NodeInfo, NodeKind
 from ...protocol.versions import NEO_2_7
-from ...runtime.ask import NoAnswer, ask
+from ...runtime.ask import NoAnswer, ask, choose
 from ...runtime.network.host_addresses import Address
 from ...runtime.security.tls import Certificates
 from ..bundles.config_files import ETC
@@ -97,11 +97,13 @@ class Bypasses:
 
     def _set_policy(self, is_on: bool) -> bool:
         """Return whether the primary has confirmed it.  That waits for the slow disk too."""
-        for admin in self._admins:
-            with suppress(NoAnswer):
-                ask(admin, SetBypassSlow(is_on), certificates=self._certificates)
-                return True
-        return False
+        try:
+            # The long wait for the disk must not be spent on each admin node that hangs.
+            admin = choose(self._admins, TIMEOUT, self._certificates)
+            ask(admin, SetBypassSlow(is_on), certificates=self._certificates)
+        except NoAnswer:
+            return False
+        return True
 
 
 def _primary_knows_stops(description: Description) -> bool:

@@ -1,4 +1,6 @@
 """What the installer does to `bypass-slow` so that a machine can restart beside a slow one."""
+import socket
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import mkdtemp
@@ -8,6 +10,7 @@ import pytest
 from ...cluster.monitoring.problems import SLOW
 from ...protocol.packets import SetBypassSlow
 from ...protocol.versions import NEO_2_6
+from ...runtime.network.host_addresses import Address
 from ...setup.install import bypasses
 from ...setup.install.bypasses import Bypasses
 from ..daemons import Cluster, wait_for
@@ -23,10 +26,12 @@ class Site:
         self.releases = releases
         self._directory = directory
 
-    def command(self) -> Bypasses:
-        """Begin another run of the installer on the same machine."""
+    def command(self, *others: Address) -> Bypasses:
+        """Begin another run of the installer on the same machine.  `others` are listed before the
+        cluster's admin node."""
         admin = self.cluster.admin_port.host, self.cluster.admin_port.number
-        return Bypasses([admin], None, mkdtemp(dir=self._directory), self._directory / 'marker')
+        return Bypasses([*others, admin], None, mkdtemp(dir=self._directory),
+                        self._directory / 'marker')
 
     def prepare_stop(self, command: Bypasses, slow: str = 'S2', stopping: str = 'S1') -> str:
         """Describe the cluster as the primary does after its verdict, which would take seconds."""
@@ -56,6 +61,7 @@ def test_the_policy_is_off_only_while_it_must_be(site: Site, monkeypatch: pytest
     check_a_master_that_must_stay(site)
     check_a_restart(site)
     check_a_killed_command(site)
+    check_an_admin_node_that_hangs(site)
     check_the_choice_of_the_operator(site)
     monkeypatch.setattr(bypasses, 'FAILOVER', 0)
     check_an_outage(site, capsys)
@@ -84,6 +90,15 @@ def check_a_restart(site: Site) -> None:
 def check_a_killed_command(site: Site) -> None:
     site.prepare_stop(site.command())
     site.command().resume()
+    assert site.policy() is True
+
+
+def check_an_admin_node_that_hangs(site: Site) -> None:
+    site.prepare_stop(site.command())
+    began = time.monotonic()
+    with socket.create_server(('127.0.0.1', 0)) as silent:
+        site.command(silent.getsockname()).resume()
+    assert time.monotonic() - began < bypasses.FAILOVER
     assert site.policy() is True
 
 
