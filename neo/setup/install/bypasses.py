@@ -80,8 +80,9 @@ class Bypasses:
         write_file(str(self._marker), EXPLANATION, 0o644)
         if self._set_policy(is_on=False):
             self._has_suspended.touch()
-            print('bypass-slow is false until this machine has restarted: commits wait for %s'
-                  % ', '.join(slow), flush=True)
+            # After Ctrl-C, nobody reads the agent's warning that `resume` has failed.
+            print('bypass-slow is false until this machine has restarted: commits wait for %s. If'
+                  ' this command is interrupted, repeat it' % ', '.join(slow), flush=True)
         # In any case an obstacle: a bypass may have begun since the description was made.
         return '%s is slow, and must be up to date first' % ', '.join(slow)
 

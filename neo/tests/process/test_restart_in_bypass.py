@@ -60,7 +60,7 @@ def test_the_policy_is_off_only_while_it_must_be(site: Site, monkeypatch: pytest
     check_the_slow_machine_itself(site)
     check_a_master_that_must_stay(site)
     check_a_restart(site)
-    check_a_killed_command(site)
+    check_a_killed_command(site, capsys)
     check_an_admin_node_that_hangs(site)
     check_the_choice_of_the_operator(site)
     monkeypatch.setattr(bypasses, 'FAILOVER', 0)
@@ -87,8 +87,9 @@ def check_a_restart(site: Site) -> None:
     assert site.policy() is True
 
 
-def check_a_killed_command(site: Site) -> None:
+def check_a_killed_command(site: Site, capsys: pytest.CaptureFixture[str]) -> None:
     site.prepare_stop(site.command())
+    assert 'is interrupted, repeat it' in capsys.readouterr().out
     site.command().resume()
     assert site.policy() is True
 
