@@ -1,0 +1,64 @@
+"""With `bypass-slow false`, a slow storage that is out of date holds up no other work
+(docs/design/slow-machines.md, "The policy")."""
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from neo.protocol.packets import SetBypassSlow
+
+from ..advice.following import Simulated
+from .clusters import letters, poll
+from .sick_sites import Site
+
+pytestmark = pytest.mark.release
+
+
+def after_a_restart_of_the_slow_storage() -> Site:
+    site = Site().start()
+    site.neoctl.ask(SetBypassSlow(False))
+    site.sickness.slow_disk('S2', .5)
+    site.sim.run_for(12)
+    site.sim.kill('S2')
+    site.sim.run_for(2)
+    site.sim.restart('S2')
+    site.sim.run_for(15)
+    return site
+
+
+def test_a_pack_runs_under_load() -> None:
+    site = after_a_restart_of_the_slow_storage()
+    sim = site.sim
+    tid = sim.primary().serving.transactions.last_told
+
+    def pack() -> Iterator[Any]:
+        yield sim.applications['C1'].client.order_pack(tid, 0)
+    sim.do('C1', pack())
+    assert poll(sim, 45, lambda: sim.primary().tables.in_force.last_pack.tid == tid)
+
+
+def test_the_site_survives_an_orderly_stop_of_the_primarys_machine() -> None:
+    site = after_a_restart_of_the_slow_storage()
+    world = site.sim.world
+    for name in 'M1', 'S1':
+        world.machines[name].process.stop()
+    assert site.sim.run_for(60, lambda: not (world.node('M1') or world.node('S1')))
+    assert site.rate(20) > 0
+
+
+def test_a_slow_disk_replaces_a_lost_storage_under_load() -> None:
+    site = Site(storages=4, autostart=3, partitions=4)
+    sim = site.sim
+    sim.world.machines['S4'].permanent = False
+    site.sickness.slow_disk('S4', .5)
+    site.start()
+    site.neoctl.ask(SetBypassSlow(False))
+    sim.world.start('S4')
+    sim.kill('S3')
+    sim.run_for(10)
+    neoctl = Simulated(sim)
+    neoctl('drop', 'S3')
+    neoctl('add', 'S4')
+    neoctl('tweak')
+    sim.run_for(2)
+    assert poll(sim, 45, lambda: 'O' not in letters(sim))
