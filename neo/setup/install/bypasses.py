@@ -9,7 +9,7 @@ from ...cluster.monitoring import health
 from ...protocol.packets import PrepareStop, SetBypassSlow
 from ...protocol.types import NodeInfo, NodeKind
 from ...protocol.versions import NEO_2_7
-from ...runtime.ask import NoAnswer, ask
+from ...runtime.ask import NoAnswer, ask, choose
 from ...runtime.network.host_addresses import Address
 from ...runtime.security.tls import Certificates
 from ..bundles.config_files import ETC
@@ -80,8 +80,9 @@ class Bypasses:
         write_file(str(self._marker), EXPLANATION, 0o644)
         if self._set_policy(is_on=False):
             self._has_suspended.touch()
-            print('bypass-slow is false until this machine has restarted: commits wait for %s'
-                  % ', '.join(slow), flush=True)
+            # After Ctrl-C, nobody reads the agent's warning that `resume` has failed.
+            print('bypass-slow is false until this machine has restarted: commits wait for %s. If'
+                  ' this command is interrupted, repeat it' % ', '.join(slow), flush=True)
         # In any case an obstacle: a bypass may have begun since the description was made.
         return '%s is slow, and must be up to date first' % ', '.join(slow)
 
@@ -97,11 +98,13 @@ class Bypasses:
 
     def _set_policy(self, is_on: bool) -> bool:
         """Return whether the primary has confirmed it.  That waits for the slow disk too."""
-        for admin in self._admins:
-            with suppress(NoAnswer):
-                ask(admin, SetBypassSlow(is_on), certificates=self._certificates)
-                return True
-        return False
+        try:
+            # The long wait for the disk must not be spent on each admin node that hangs.
+            admin = choose(self._admins, TIMEOUT, self._certificates)
+            ask(admin, SetBypassSlow(is_on), certificates=self._certificates)
+        except NoAnswer:
+            return False
+        return True
 
 
 def _primary_knows_stops(description: Description) -> bool:
