@@ -58,7 +58,7 @@ def _why_needed(description: DescribeCluster.Answer, id: str, running: set[str])
 
 def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id: str,
                   partitions: list[int]) -> str:
-    """Return how to get a slow copy of these partitions back, or ''.  Maintenance does not end
+    """Return how to get a bypassed copy of these partitions back, or ''.  Maintenance does not end
     the bypass under an older primary, which reports nothing as `set_aside`."""
     for node in description.nodes:
         has_copy = any(node.id in table.rows[partition] for partition in partitions)
@@ -70,8 +70,5 @@ def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id
             return '. %s is bypassed: to let it catch up, run `neoctl maintenance %s`' % (
                 node.id, id)
         if node.id in slow_storages(description) and node.id not in bypassed(description):
-            if description.bypass_slow is False and not table.maintenance:
-                return '. %s is slow: for commits to wait for it, run `neoctl maintenance %s`' % (
-                    node.id, id)
             return '. %s is slow, and has not caught up' % node.id
     return ''

@@ -110,8 +110,7 @@ class Serving:
             SlowStorages(node, members, tables, storages, master.notes, master.delays,
                          self.planned_stops),
             SlowPrimary(node, members, master.notes, master.delays, master.hand_over),
-            self.bypass_times, self.planned_stops, positions, self._is_steady,
-            is_pack_ordered=lambda: self.packing.is_manual())
+            self.bypass_times, self.planned_stops, positions, self._is_steady)
         self.reachability = Reachability(
             node, members, tables, storages, announcements, master.cluster.name,
             master.verifies_addresses, exclusions, bypass, self._is_steady,
@@ -136,7 +135,7 @@ class Serving:
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
         self.replication = Replication(node, tables, transactions, self.oids, self.checking,
                                self.departures, self.kept_cells, self.reachability.bars,
-                               exclusions.is_bypassed, bypass.is_lagging)
+                               exclusions.is_bypassed)
 
         # Commands.
         self.commands = PendingCommands(node, tables)

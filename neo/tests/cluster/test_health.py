@@ -8,8 +8,8 @@ from neo.cluster.monitoring import health
 from neo.cluster.monitoring.may_stop import why_not_stop
 from neo.cluster.monitoring.problems import SLOW
 from neo.protocol.packets import DescribeCluster
-from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, Maintenance, NodeInfo,
-                                NodeKind, NodeState, Table)
+from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, NodeInfo, NodeKind,
+                                NodeState, Table)
 
 KINDS = {'M': NodeKind.MASTER, 'S': NodeKind.STORAGE, 'A': NodeKind.ADMIN, 'C': NodeKind.CLIENT}
 O = int(CellState.OUT_OF_DATE)                      # noqa: E741
@@ -65,16 +65,6 @@ def test_only_another_slow_storage_is_worth_waiting_for(slow: str, is_named: boo
     found.nodes = tuple(node._replace(problems=problems) if node.id == slow else node
                         for node in found.nodes)
     assert ('is slow, and has not caught up' in str(why_not_stop(found, 'S1'))) == is_named
-
-
-def test_maintenance_is_advised_for_a_slow_copy_only_until_it_has_begun() -> None:
-    found = described(behind='S2', bypass_slow=False)
-    problems = (SLOW.problem(text='slow'),)
-    found.nodes = tuple(node._replace(problems=problems) if node.id == 'S2' else node
-                        for node in found.nodes)
-    assert '`neoctl maintenance S1`' in str(why_not_stop(found, 'S1'))
-    found.table = found.table._replace(maintenance=(Maintenance('S1', 1, 3600),))
-    assert 'maintenance' not in str(why_not_stop(found, 'S1'))
 
 
 def test_who_was_drained_may_be_down() -> None:

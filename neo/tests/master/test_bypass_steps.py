@@ -4,7 +4,6 @@ from neo.protocol import packets
 from neo.protocol.packets import ConditionChanged, SetBypassSlow
 from neo.protocol.types import ClusterState
 
-from .conversation import begin, finish
 from .machines import Machines
 
 LACKS_FILES = ConditionChanged('files are missing', lacks_files=True)
@@ -145,64 +144,17 @@ def test_clients_do_not_wait_for_a_bypassed_storage_when_another_cannot_be_bypas
     assert site.bypassed == {'S1'} and site.awaited == {'S3'}
 
 
-def test_without_the_policy_clients_wait_only_for_what_a_bypass_has_left_behind() -> None:
-    site = Machines('db1', 'db2', 'db3')
-    site.bypass_s1()
-    site.hold_replication(0)
+def test_without_the_policy_clients_wait_for_a_slow_storage_unless_it_flaps() -> None:
+    site = Machines()
     site.order(SetBypassSlow(False))
-    site.restart_behind(1)
-    site.make_slow('S2')
+    site.restart_behind(0)
+    site.make_slow('S1')
     site.run(1)
     assert site.awaited == {'S1'}
-    for _ in range(2):                  # it keeps falling silent, and would never catch up
+    for _ in range(2):
         site.talk.node.delays.of('S1').lost(site.talk.now, 5, is_planned=False)
     site.run(1)
     assert not site.awaited
-
-
-def test_without_the_policy_clients_wait_for_a_slow_storage_that_a_planned_stop_needs() -> None:
-    site = Machines()
-    site.order(SetBypassSlow(False))
-    site.restart_behind(0)
-    site.make_slow('S1')
-    site.run(1)
-    assert not site.awaited
-    site.order(packets.PrepareStop(('S2',)))
-    site.run(1)
-    assert site.awaited == {'S1'}
-
-
-def test_without_the_policy_clients_wait_for_a_slow_storage_that_holds_up_a_manual_pack() -> None:
-    site = Machines()
-    site.order(SetBypassSlow(False))
-    tid = site.commit()
-    site.restart_behind(0)
-    site.make_slow('S1')
-    site.serving.packing.start_automatic(tid)
-    site.run(1)
-    assert not site.awaited
-    site.client.say(packets.OrderPack(site.table.packed, 0))
-    site.run(1)
-    assert site.awaited == {'S1'}
-
-
-def test_without_the_policy_a_slow_storage_gets_one_request_for_all_that_it_misses() -> None:
-    site = Machines()
-    site.order(SetBypassSlow(False))
-    site.restart_behind(0)
-    slow, other = site.storages
-    slow.take(packets.Fill)
-    site.make_slow('S1')
-    site.run(1)
-    tids = []
-    for oid in 0, 1, 0:
-        finish(site.client, begin(site.client), [other], oids=(oid,))
-        site.answer_all()
-        tids.append(site.client.take(packets.Finish.Answer)[0].tid)
-    site.run(4)
-    request = slow.take(packets.Fill)[0]
-    assert (request.rows, request.since, request.upto) == ((0, 1), tids[0], tids[-1])
-    assert not slow.hears(packets.Fill)
 
 
 def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> None:
@@ -214,20 +166,6 @@ def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> Non
     assert site.awaited == {'S1'}
     site.withheld.clear()
     site.delay(packets.WriteTable)      # the table that makes it readable stays pending
-    site.run(2)
+    site.run(1)
     assert (site.table.letters('S1'), site.tables.newest.letters('S1')) == ('OO', 'UU')
     assert not site.awaited
-
-
-def test_a_cell_does_not_become_readable_during_a_request_from_its_bypass() -> None:
-    site = Machines()
-    site.bypass_s1()
-    site.run(3.5)                       # both cells have caught up
-    site.hold_replication(0)
-    ttid = begin(site.client)
-    finish(site.client, ttid, site.storages[1:], oids=(ttid % 2,))      # only one partition
-    site.run(3.5)
-    assert site.storages[0].take(packets.Fill)[0].rows == (0, 1)
-    site.order(SetBypassSlow(False))
-    site.run(1)
-    assert not site.bypassed and site.table.letters('S1') == 'OO'

@@ -239,26 +239,3 @@ def test_a_storage_is_warned_once_it_has_joined_if_it_knows_the_packet(is_older:
     site.withheld.remove((storage, packets.WriteTable))
     site.run(1)
     assert warnings(storage) == ([] if is_older else [True])
-
-
-# -- without the policy ---------------------------------------------------------------------------
-def test_a_stop_waits_for_a_slow_storage_that_lags_without_a_bypass() -> None:
-    site = listening()
-    site.order(packets.SetBypassSlow(False))
-    site.restart_behind(0)
-    site.run(1)
-    assert not obstacle(site, 'S2')
-    site.make_slow('S1')
-    site.run(1)
-    assert warnings(site.storages[1]) == [True]
-    assert obstacle(site, 'S2').endswith('is slow, and has not caught up on partitions 0-1')
-
-
-def test_a_slow_storage_with_the_only_readable_copy_is_warned_too() -> None:
-    site = listening()
-    site.order(packets.SetBypassSlow(False))
-    site.restart_behind(0)
-    site.make_slow('S1')
-    site.make_slow('S2')
-    site.run(1)
-    assert warnings(site.storages[1]) == [True]

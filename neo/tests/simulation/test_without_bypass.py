@@ -1,4 +1,4 @@
-"""With `bypass-slow false`, a slow storage that is out of date holds up no other work
+"""With `bypass-slow false`, a slow storage that is out of date catches up, and so holds up no work
 (docs/design/slow-machines.md, "The policy")."""
 from collections.abc import Iterator
 from typing import Any

@@ -33,11 +33,11 @@ REVIEW = 'review kept cells'    # timer
 # What the others commit is replicated afterwards.
 ROUTING_GRACE = 2.0
 TRAIL = 'trail'                 # timer
-TRAIL_INTERVAL = 3.0            # seconds between two requests to a trailing storage …
+TRAIL_INTERVAL = 3.0            # seconds between two requests to a bypassed storage …
 TRAIL_TIMEOUT = 60.0            # … or so many, if it has not finished the last one
 RETURN = 'return'               # timer
 RETURN_QUIET = 1.0              # seconds without a missed commit: clients write to it again …
-RETURN_TIMEOUT = 10.0           # … or so many after it has trailed
+RETURN_TIMEOUT = 10.0           # … or so many after its bypass
 
 
 class Cell:
@@ -49,23 +49,21 @@ class Cell:
         self.upto: int | None = None    # replication was requested up to this tid; None: not yet
         self.since: int | None = 0      # it must still be requested from this tid; None: it was
         self.missed = missed            # the last transaction that was committed without it
-        self.busy_until = 0.0           # while it trails, it gets no further request before
+        self.busy_until = 0.0           # if bypassed, it gets no further request before
 
 
 class Replication:
 
     def __init__(self, node: Node, tables: Tables, transactions: Transactions, oids: Oids,
                  checking: Checking, departures: Departures, kept_cells: KeptCells,
-                 is_barred: Callable[[Peer], bool], is_bypassed: Callable[[str], bool],
-                 is_lagging: Callable[[str], bool]) -> None:
+                 is_barred: Callable[[Peer], bool], is_bypassed: Callable[[str], bool]) -> None:
         self._node, self._tables = node, tables
         self._transactions, self._oids = transactions, oids
         self._checking, self._departures, self._kept_cells = checking, departures, kept_cells
         self._is_barred = is_barred     # of a Peer: it is not known to be reachable
         self._is_bypassed = is_bypassed         # of an id: it is barred, but replicates
-        self._is_lagging = is_lagging           # of an id: it is slow, and often misses commits
         self._is_trailing = False       # the timer is set
-        self._returning: dict[Peer, float] = {}     # trailing storages: a deadline, once that ends
+        self._returning: dict[Peer, float] = {}     # bypassed storages: a deadline, once it ends
         self._missed_at: dict[Peer, float] = {}     # when each last missed a commit
         self._table = tables.in_force   # the last one seen
         # Cells that not all clients write to yet: the table that added each, and a deadline.
@@ -167,13 +165,12 @@ class Replication:
         if not peer.data.holds(self._tables.in_force):
             return                      # it would not know what that is about
         self._late.pop(peer, None)
-        if self._trails(peer):
-            if not self._is_trailing:
+        if self._is_barred(peer):
+            if self._is_bypassed(peer.id) and not self._is_trailing:
                 self._is_trailing = True
                 self._tables.term.set_timer(TRAIL, self._node.now + TRAIL_INTERVAL, self._trail)
-            self._returning[peer] = inf
-            return
-        if self._is_barred(peer):
+            if self._is_bypassed(peer.id):
+                self._returning[peer] = inf
             return                      # until `resume`
         if peer in self._returning and self._awaits_clients(peer):
             self._late[peer] = None
@@ -184,7 +181,7 @@ class Replication:
         for partition, cell in self._cells[peer].items():
             if cell.since is not None:
                 if transactions.are_over(cell.missed) and (partition, peer.id) not in self._new:
-                    if cell.busy_until:         # the request from when it trailed is replaced
+                    if cell.busy_until:         # the request from its bypass is replaced
                         cell.since, cell.busy_until = 0, 0.0
                     # Dropped transactions are above the last acknowledged tid.
                     orders.setdefault(min(cell.since, told), []).append(partition)
@@ -195,14 +192,8 @@ class Replication:
             self._node.send(peer, Fill(self._tables.in_force.key, tuple(sorted(partitions)),
                                        since, told, self._oids.reserved_up_to))
 
-    def _trails(self, peer: Peer) -> bool:
-        """Return whether this storage misses too many commits to get a request for each."""
-        if self._is_barred(peer):
-            return self._is_bypassed(peer.id)
-        return self._is_lagging(peer.id)
-
     def _awaits_clients(self, peer: Peer) -> bool:
-        """Return whether a storage that no longer trails still misses commits.  A slow one needs
+        """Return whether a storage whose bypass has ended still misses commits.  A slow one needs
         seconds to admit the clients, and would need minutes for a request per missed commit."""
         now = self._node.now
         self._returning[peer] = min(self._returning[peer], now + RETURN_TIMEOUT)
@@ -216,25 +207,15 @@ class Replication:
     def _trail(self) -> None:
         self._is_trailing = False
         for peer in self.storages():
-            if not self._trails(peer):
-                self._order(peer)       # in case it has just become prompt
-            else:
+            if self._is_bypassed(peer.id) and peer.data.holds(self._tables.in_force):
                 self._order_all(peer)
 
     def _order_all(self, peer: Peer) -> None:
-        """Request one range for all cells of a trailing storage.  It misses every commit, and could
+        """Request one range for all cells of a bypassed storage.  It misses every commit, and could
         not keep up with a transfer for each commit and partition.  Nor may requests pile up: each
         takes a slow disk several fsyncs, however little it asks for."""
-        if not peer.data.holds(self._tables.in_force):
-            return
-        # A pending table may be making some of them readable.
-        behind = set(self._tables.newest.out_of_date.get(peer.id, ()))
         cells = {partition: cell for partition, cell in self._cells[peer].items()
-                 if partition in behind and (partition, peer.id) not in self._new
-                 and cell.busy_until <= self._node.now}
-        if not self._is_barred(peer):
-            # The others may become readable at any time, by a report that is already on its way.
-            cells = {partition: cell for partition, cell in cells.items() if cell.since is not None}
+                 if (partition, peer.id) not in self._new and cell.busy_until <= self._node.now}
         told = self._transactions.last_told
         starts = [min(cell.since, told) for cell in cells.values() if cell.since is not None]
         if starts:
@@ -308,24 +289,13 @@ class Replication:
     # -- their end --------------------------------------------------------------------------------
     def filled(self, peer: Peer, partitions: Collection[int], upto: int) -> None:
         cells = self._cells.get(peer, {})
-        is_stale = False
         for partition in partitions:
             cell = cells.get(partition)
             if cell is not None and cell.upto == upto:
                 cell.busy_until = 0.0
                 if cell.missed <= upto:
                     self._ready[partition, peer.id] = None
-                elif cell.since is not None and cell.since <= self._transactions.last_told:
-                    is_stale = True
         self._write()
-        # Until its next request, the storage checks writes against the stale cell, and withholds
-        # its vote because of false conflicts.
-        if is_stale and self._trails(peer) and self._is_needed(peer):
-            self._order_all(peer)
-
-    def _is_needed(self, peer: Peer) -> bool:
-        """Return whether some commits have to wait for this storage."""
-        return peer.id in self._tables.newest.readers()
 
     def settle(self) -> None:
         """Review the kept cells: their partitions may have been compared or repaired."""

@@ -214,16 +214,12 @@ class Packing:
             self._tables.write(self._pruning().raised(self._tables.newest.with_pack(
                 self._transactions.last_told, self._collected)))
 
-    def is_manual(self) -> bool:
-        """Return whether a command is waiting for the pack."""
-        if self._node.now < self._claimed_until:
-            return True
-        return any(peer.data.name != WORKER for peer, _ in self._orders)
-
     def _awaits_bypassed(self) -> bool:
         """Return whether the pack would pass a bypassed copy, as one of an upstream cluster may.
         It proceeds if a command is waiting for it."""
-        if self.is_manual():
+        if self._node.now < self._claimed_until:
+            return False
+        if any(peer.data.name != WORKER for peer, _ in self._orders):
             return False
         return self._lagging.is_set_aside_below(max(self._packed, self._collected))
 

@@ -33,15 +33,12 @@ class Bypass:
     def __init__(self, node: Node, members: Members, tables: Tables, announcements: Announcements,
                  probes: DelayProbes, exclusions: Exclusions, storages: SlowStorages,
                  primary: SlowPrimary, times: BypassTimes, stops: PlannedStops,
-                 positions: Positions, may_act: Callable[[], bool],
-                 is_pack_ordered: Callable[[], bool]) -> None:
+                 positions: Positions, may_act: Callable[[], bool]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._announcements, self._probes, self._exclusions = announcements, probes, exclusions
         self._storages, self._primary, self._may_act = storages, primary, may_act
         self._times, self._stops, self._positions = times, stops, positions
-        self._is_pack_ordered = is_pack_ordered     # by a command
         self._obstacle = ''             # why the slow storages are not bypassed
-        self._lagging: list[str] = []
         self._announced: dict[str, tuple[Slowness, float]] = {}     # by node id, with the time
         if probes.is_enabled():
             exclusions.inherit(tables.readers())
@@ -63,10 +60,6 @@ class Bypass:
 
     def has_recovered(self, storage: Peer) -> bool:
         return not self._probes.of(storage.id).stalls(self._node.now)
-
-    def is_lagging(self, id: str) -> bool:
-        """Return whether this storage is slow and out of date, and may not be bypassed."""
-        return id in self._lagging
 
     def give_up(self) -> None:
         self._probes.bypassed = self._announcements.bypassed = frozenset()
@@ -90,9 +83,7 @@ class Bypass:
         # The notes leave before the table that outdates the newcomers, and are synced with it.
         self.exclusions_changed()
         self._times.advance(self._exclusions.bypassed(), self._storages.stalling())
-        self._lagging = [id for id in self._storages.stalling()
-                         if not is_allowed and id in self._tables.newest.out_of_date]
-        self._stops.warn_storages(self._storages.suspects() if is_allowed else self._lagging)
+        self._stops.warn_storages(self._storages.suspects() if is_allowed else ())
         self._positions.poll(self._times.set_aside(), is_allowed)
         self._announcements.set_awaited(self._awaited())
         self._report(machines)
@@ -150,18 +141,11 @@ class Bypass:
             return frozenset()
         ids = set(self._tables.newest.out_of_date)
         if not self._storages.is_allowed():
-            # Commits then pay only if the copy is needed, and only if that can succeed.
-            ids = {id for id in ids
-                   if self._is_needed(id) and not self._probes.of(id).is_flapping(self._node.now)}
+            # A storage that keeps falling silent would delay commits, and still not catch up.
+            ids = {id for id in ids if not self._probes.of(id).is_flapping(self._node.now)}
         return frozenset(id for id in ids
                          if self._probes.of(id).is_slow(self._node.now)
                          and self._exclusions.held(id) is None)
-
-    def _is_needed(self, id: str) -> bool:
-        """Return whether a bypass has left this storage behind, or an operator's work waits."""
-        if id in self._times.set_aside() or self._is_pack_ordered():
-            return True
-        return bool(self._stops.work_beside([id]))
 
     def exclusions_changed(self) -> None:
         """Hide the bypassed storages from clients, and show those that may return."""

@@ -28,7 +28,6 @@ class PlannedStops:
         self._began = node.now
         self._expected: dict[str, float] = {}       # by storage: until when
         self._stopped: dict[str, Peer] = {}         # by id: the last connection that said so
-        self._suspects: Collection[str] = ()        # as of the last warning
         self._warned: dict[Peer, bool] = {}         # the last AskBeforeStop of each storage
 
     def work_beside(self, ids: Collection[str]) -> str:
@@ -74,17 +73,15 @@ class PlannedStops:
         for id in ids:
             if id in self._members.storages:
                 self._expected[id] = self._node.now + ANNOUNCED_FOR
-        set_aside = self._times.set_aside()
-        for id in *set_aside, *self._suspects:
+        for id in self._times.set_aside():
             if id in ids or not self._may_catch_up(id):
                 continue
             needed = {partition for table in (self._tables.in_force, self._tables.newest)
                       for partition in table.out_of_date.get(id, ())
                       if set(ids).issuperset(table.readable[partition])}
             if needed:
-                cause = 'was bypassed' if id in set_aside else 'is slow'
-                return '%s %s, and has not caught up on %s' % (
-                    self._members.describe(id), cause, rows_text(sorted(needed)))
+                return '%s was bypassed, and has not caught up on %s' % (
+                    self._members.describe(id), rows_text(sorted(needed)))
         return ''
 
     def stops_now(self, storage: Peer) -> None:
@@ -103,9 +100,8 @@ class PlannedStops:
         return bool(self._node.now - heard < RETURNS_WITHIN)
 
     def warn_storages(self, suspects: Collection[str]) -> None:
-        """Notify each storage whether to ask before it stops.  `suspects` are slow, and lag or may
-        soon be bypassed: a warning that came only with the bypass could cross a stop on its way."""
-        self._suspects = suspects
+        """Notify each storage whether to ask before it stops.  `suspects` may soon be bypassed:
+        a warning that came only with the bypass could cross a stop on its way."""
         storages = self._members.storages
         needing = set()
         for sick in filter(self._may_catch_up, self._times.set_aside()):
