@@ -45,7 +45,7 @@ class Bypass:
         for id in exclusions.bypassed():
             probes.of(id).presume_slow(node.now)
         probes.bypassed = announcements.bypassed = frozenset(exclusions.bypassed())
-        probes.may_sync = storages.is_allowed()
+        probes.spared = self._spared()
         positions.may_bypass = probes.is_enabled() and storages.is_allowed()
         probes.begin()
 
@@ -73,7 +73,7 @@ class Bypass:
         if not self.is_enabled:
             return
         is_allowed = self._storages.is_allowed()
-        self._probes.may_sync = is_allowed
+        self._probes.spared = self._spared()
         self._storages.note_usual_delays()
         machines = self._machines()
         # First, because no storage is blamed while the primary suspects itself.
@@ -107,6 +107,13 @@ class Bypass:
                for delays in (self._probes.own, *self._probes.others.values())):
             return machine_names(self._announcements.describe_daemons())
         return {}
+
+    def _spared(self) -> Collection[str]:
+        """Return the storages whose disk is not probed, since nothing depends on the verdict."""
+        if self._storages.is_allowed():
+            return ()
+        table = self._tables.newest
+        return set(table.storages()).difference(table.out_of_date)
 
     def _end_if_needed(self) -> None:
         ids = self._exclusions.bypassed()

@@ -62,7 +62,7 @@ class DelayProbes:
         self.others: dict[str, Delays] = {}     # by node id
         self.bypassed: Collection[str] = ()     # ids of the storages that get no commits
         self.asks_opinions = False              # of the peer masters
-        self.may_sync = True                    # probes may compete with commits for a disk
+        self.spared: Collection[str] = ()       # ids of the storages whose probes must not sync
         self._probing: dict[str, Probing] = {}  # by node id
         self._reports: dict[str, MeasureDelay.Answer] = {}      # the last one of each node
         self._machines: dict[str, str] = {}     # likewise
@@ -176,7 +176,7 @@ class DelayProbes:
         if peer.kind != NodeKind.STORAGE or self._node.phase != ClusterState.RUNNING:
             return False
         is_full = peer.data.disk is not None and peer.data.disk.full
-        if not (self.may_sync and peer.data.settled) or is_full or now < probing.next_sync:
+        if peer.id in self.spared or not peer.data.settled or is_full or now < probing.next_sync:
             return False
         if delays.is_slow(now):
             return delays.charge(now) < CONFIRMED
