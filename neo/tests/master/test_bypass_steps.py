@@ -157,15 +157,17 @@ def test_without_the_policy_clients_wait_for_a_slow_storage_unless_it_flaps() ->
     assert not site.awaited
 
 
-def test_without_the_policy_only_the_disk_of_an_out_of_date_storage_is_probed() -> None:
+def test_without_the_policy_only_the_disks_of_up_to_date_storages_are_spared() -> None:
     site = Machines()
+    site.add_spare()
     site.order(SetBypassSlow(False))
     site.restart_behind(0)
-    for id in 'S1', 'S2':
+    for id in 'S1', 'S2', 'S3':
         site.talk.node.delays.of(id).usual = None       # which only a durable probe would learn
     site.run(10)
     assert site.talk.node.delays.of('S1').usual is not None
     assert site.talk.node.delays.of('S2').usual is None
+    assert site.talk.node.delays.of('S3').usual is not None
 
 
 def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> None:
