@@ -1,4 +1,7 @@
 """When the primary begins and ends a bypass, and for which storages clients wait afterwards."""
+import pytest
+
+from neo.master.serving.reachability.delays import BRIEF, Excuses
 from neo.master.serving.reachability.slow_storages import IN_DOUBT, TURNED_OFF, UNHEALTHY_COPIES
 from neo.protocol import packets
 from neo.protocol.packets import ConditionChanged, SetBypassSlow
@@ -144,17 +147,37 @@ def test_clients_do_not_wait_for_a_bypassed_storage_when_another_cannot_be_bypas
     assert site.bypassed == {'S1'} and site.awaited == {'S3'}
 
 
-def test_without_the_policy_clients_wait_for_a_slow_storage_unless_it_flaps() -> None:
+@pytest.mark.parametrize('lasted, on_disk, is_awaited', [
+    (5, 30, False), (BRIEF, 30, True), (5, 0, True)], ids=['hangs', 'seldom', 'network'])
+def test_without_the_policy_clients_wait_for_a_slow_storage_unless_it_keeps_hanging(
+        lasted: float, on_disk: float, is_awaited: bool) -> None:
     site = Machines()
     site.order(SetBypassSlow(False))
     site.restart_behind(0)
     site.make_slow('S1')
     site.run(1)
     assert site.awaited == {'S1'}
+    delays, now = site.talk.node.delays.of('S1'), site.talk.now
     for _ in range(2):
-        site.talk.node.delays.of('S1').lost(site.talk.now, 5, is_planned=False)
+        delays.connected(now - lasted)
+        delays.lost(now, 5, is_planned=False)
+    delays.answered(now, 0, Excuses(on_disk=on_disk))
     site.run(1)
-    assert not site.awaited
+    assert ('S1' in site.awaited) == is_awaited
+
+
+def test_with_the_policy_clients_wait_even_for_a_storage_that_keeps_hanging() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.hold_replication(0)
+    site.order(packets.SetMaintenance('db2', 60))
+    delays, now = site.talk.node.delays.of('S1'), site.talk.now
+    for _ in range(2):
+        delays.connected(now - 5)
+        delays.lost(now, 5, is_planned=False)
+    delays.answered(now, 0, Excuses(on_disk=300))
+    site.run(1)
+    assert delays.keeps_hanging(site.talk.now) and site.awaited == {'S1'}
 
 
 def test_without_the_policy_only_the_disks_of_up_to_date_storages_are_spared() -> None:

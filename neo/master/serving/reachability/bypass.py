@@ -148,8 +148,8 @@ class Bypass:
             return frozenset()
         ids = set(self._tables.newest.out_of_date)
         if not self._storages.is_allowed():
-            # A storage that keeps falling silent would delay commits, and still not catch up.
-            ids = {id for id in ids if not self._probes.of(id).is_flapping(self._node.now)}
+            # It would hang again in the commit that waits for it, and still not catch up.
+            ids = {id for id in ids if not self._probes.of(id).keeps_hanging(self._node.now)}
         return frozenset(id for id in ids
                          if self._probes.of(id).is_slow(self._node.now)
                          and self._exclusions.held(id) is None)

@@ -35,6 +35,7 @@ RECURRING = 3                   # separate stalls that make a node slow, if they
 RECURRING_SHARE = 0.2           # … this share of the time
 APART = 1.0                     # seconds of prompt answers that separate two stalls
 STABLE = 20.0                   # seconds for which a connection must last to end the flapping
+BRIEF = 15.0                    # seconds: a slow storage cannot catch up on a shorter connection
 
 
 class Cause(Enum):
@@ -96,6 +97,7 @@ class Delays:
         self._losses: deque[Loss] = deque(maxlen=2 * FLAPS)
         self._stalls: deque[Stall] = deque(maxlen=RECURRING)
         self._connected: float | None = None    # since when
+        self._has_lasted = inf                  # seconds, of the last connection
         self._is_settled = True                 # a connection has lasted since the last loss
 
     # -- what happens ---------------------------------------------------------------------------
@@ -162,6 +164,8 @@ class Delays:
     def lost(self, now: float, waited: float, is_planned: bool) -> None:
         """Account for the end of a connection, on which a request had `waited` so many seconds."""
         self._is_settled = is_planned and not self._is_unsettled(now)
+        if self._connected is not None:
+            self._has_lasted = now - self._connected
         self._connected = None
         if is_planned:
             return
@@ -217,6 +221,11 @@ class Delays:
     def stalls(self, now: float) -> bool:
         """Return whether it keeps callers waiting, by slow answers or by falling silent."""
         return self.is_slow(now) or self._stalls_by_flapping(now)
+
+    def keeps_hanging(self, now: float) -> bool:
+        """Return whether its disk or its process hangs soon after each reconnection."""
+        return (self._stalls_by_flapping(now) and self._has_lasted < BRIEF
+                and self.cause(now) != Cause.NETWORK)
 
     def _stalls_by_flapping(self, now: float) -> bool:
         return self._is_unsettled(now) and self.losses(only_stalling=True) >= STALLING_FLAPS
