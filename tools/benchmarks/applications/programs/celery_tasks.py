@@ -6,6 +6,7 @@ from pathlib import Path
 import transaction
 import ZODB
 from celery import Celery
+from celery.backends.filesystem import FilesystemBackend
 from kombu.transport.sqlalchemy import Transport
 from ZODB.POSException import ConflictError
 
@@ -17,8 +18,18 @@ POLL_INTERVAL = 0.03    # seconds
 IN_PLACE = 'task that retries in place'
 REQUEUED = 'task that Celery retries'
 
+
+class FinalResults(FilesystemBackend):
+    """Celery queues a retry before it stores the state RETRY.  That could overwrite the result of
+    the retry, for which the user would then wait forever."""
+
+    def mark_as_retry(self, *arguments: object, **options: object) -> None:
+        pass
+
+
 # Not the filesystem broker: a worker can read a message there before it is written.
-app = Celery(broker='sqla+sqlite:///broker.sqlite', backend=Path.cwd().as_uri())
+app = Celery(broker='sqla+sqlite:///broker.sqlite',
+             backend='%s:FinalResults+%s' % (__name__, Path.cwd().as_uri()))
 # This broker passes all of `broker_transport_options` to SQLAlchemy, which refuses this one.
 Transport.polling_interval = POLL_INTERVAL
 app.conf.worker_enable_remote_control = False
