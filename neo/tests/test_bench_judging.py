@@ -100,6 +100,20 @@ def test_a_kind_that_starves_fails_although_the_sum_improves():
     assert verdicts['session'].is_worse
 
 
+def test_changes_excuses_only_the_row_that_it_names():
+    earlier = {'edit': Row([turn()] * 2), 'batch': Row([turn()] * 2)}
+    measured = {'edit': Row([WORSE['fail']] * 2), 'batch': Row([WORSE['fail']] * 2)}
+    verdicts = judge(measured, earlier, explained=['edit'])
+    assert passes(verdicts['edit'])
+    assert verdicts['edit'].is_explained
+    assert verdicts['batch'].is_worse
+
+
+def test_changes_cannot_excuse_a_broken_invariant():
+    measured = {'edit': Row([turn(violation='an old title')])}
+    assert judge(measured, {'edit': Row([turn()])}, explained=['edit'])['edit'].is_worse
+
+
 def test_speed_may_be_traded_for_failures():
     found = verdict([turn(successes=105, seconds=0.5)], earlier=turn(failures=10))
     assert passes(found)

@@ -10,6 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from ..peers import NEO, ROOT, ZEO, BenchError, of_checkout
+from ..release.judging import is_explained
 from .judging import Verdict, judge
 from .report import Results, as_json, print_table
 from .results import Row
@@ -40,11 +41,13 @@ def groups_of(names: list[str]) -> list[list[str]]:
 
 class Comparison:
 
-    def __init__(self, names: list[str], sides: list[Side], sql: SqlDatabases, quick: bool) -> None:
+    def __init__(self, names: list[str], sides: list[Side], sql: SqlDatabases, quick: bool,
+                 changes: str | None) -> None:
         self.results: Results = {name: {side.name: {} for side in sides} for name in names}
         self._sides = sides
         self._sql = sql
         self._quick = quick
+        self._changes = changes
         self._began = time.monotonic()
 
     def run(self) -> None:
@@ -64,7 +67,11 @@ class Comparison:
 
     def verdicts(self, name: str) -> dict[str, Verdict]:
         sides = self.results[name]
-        return judge(sides[MEASURED], sides[EARLIER])
+        explained = [kind for kind in sides[MEASURED] if self._is_explained(name, kind)]
+        return judge(sides[MEASURED], sides[EARLIER], explained)
+
+    def _is_explained(self, name: str, kind: str) -> bool:
+        return self._changes is not None and is_explained('%s: %s' % (name, kind), self._changes)
 
     def _needs_another_turn(self, name: str) -> bool:
         verdicts = self.verdicts(name).values()
@@ -100,11 +107,12 @@ def applications(options: Namespace) -> int:
     # Hundreds of processes start, and each would compile its modules again.
     os.environ.pop('PYTHONDONTWRITEBYTECODE', None)
     measured = options.measure or ROOT
+    changes = (ROOT / 'CHANGES').read_text() if options.reads_changes else None
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix='bench-'))
         sql = SqlDatabases(Path(directory), stack)
         sides = _sides(measured, options.against, 'zeo' in options.peers, stack)
-        comparison = Comparison(options.workloads, sides, sql, options.quick)
+        comparison = Comparison(options.workloads, sides, sql, options.quick, changes)
         comparison.run()
 
     results = comparison.results

@@ -5,7 +5,7 @@ Otherwise it only asks for another turn.  docs/design/benchmarks.md lists the ru
 """
 import math
 import statistics
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from typing import NamedTuple
 
 from .results import Row, Rows
@@ -50,17 +50,22 @@ class Verdict(NamedTuple):
     trade: str
     is_worse: bool
     needs_another_turn: bool
+    is_explained: bool = False      # it would be worse, but CHANGES gives the reason
 
 
-def judge(measured: Rows, earlier: Rows) -> dict[str, Verdict]:
-    """Return the verdict for each kind of request of one application."""
+def judge(measured: Rows, earlier: Rows, explained: Container[str] = ()) -> dict[str, Verdict]:
+    """Return the verdict for each kind of request of one application.  The `explained` kinds may
+    be worse, but must keep their invariants."""
     verdicts = {}
     for kind, row in measured.items():
         trade = _trade([row], [earlier[kind]], 'these requests')
         if not trade:
             # One kind of request may wait so that another one no longer fails.
             trade = _trade(measured.values(), earlier.values(), "the application's requests")
-        verdicts[kind] = _judge_row(row, earlier[kind], trade)
+        verdict = _judge_row(row, earlier[kind], trade)
+        if verdict.is_worse and kind in explained and not row.violations:
+            verdict = verdict._replace(is_worse=False, is_explained=True)
+        verdicts[kind] = verdict
     return verdicts
 
 

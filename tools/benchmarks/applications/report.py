@@ -41,6 +41,8 @@ def _remarks(verdict: Verdict) -> list[str]:
     for finding in verdict.findings:
         if verdict.is_worse and finding.is_significant:
             remarks.append('WORSE: ' + finding.text)
+        elif verdict.is_explained and finding.is_significant:
+            remarks.append('worse, and named in CHANGES: ' + finding.text)
         else:
             remarks.append('not confirmed: ' + finding.text)
     return remarks
