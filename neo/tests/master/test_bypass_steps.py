@@ -1,7 +1,6 @@
 """When the primary begins and ends a bypass, and for which storages clients wait afterwards."""
 import pytest
 
-from neo.master.serving.reachability.delays import BRIEF, Excuses
 from neo.master.serving.reachability.slow_storages import IN_DOUBT, TURNED_OFF, UNHEALTHY_COPIES
 from neo.protocol import packets
 from neo.protocol.packets import ConditionChanged, SetBypassSlow
@@ -147,10 +146,9 @@ def test_clients_do_not_wait_for_a_bypassed_storage_when_another_cannot_be_bypas
     assert site.bypassed == {'S1'} and site.awaited == {'S3'}
 
 
-@pytest.mark.parametrize('lasted, on_disk, is_awaited', [
-    (5, 30, False), (BRIEF, 30, True), (5, 0, True)], ids=['hangs', 'seldom', 'network'])
+@pytest.mark.parametrize('commit_seconds, is_awaited', [(7, False), (.5, True)])
 def test_without_the_policy_clients_wait_for_a_slow_storage_unless_it_keeps_hanging(
-        lasted: float, on_disk: float, is_awaited: bool) -> None:
+        commit_seconds: float, is_awaited: bool) -> None:
     site = Machines()
     site.order(SetBypassSlow(False))
     site.restart_behind(0)
@@ -159,9 +157,8 @@ def test_without_the_policy_clients_wait_for_a_slow_storage_unless_it_keeps_hang
     assert site.awaited == {'S1'}
     delays, now = site.talk.node.delays.of('S1'), site.talk.now
     for _ in range(2):
-        delays.connected(now - lasted)
+        delays.committed(now, commit_seconds)
         delays.lost(now, 5, is_planned=False)
-    delays.answered(now, 0, Excuses(on_disk=on_disk))
     site.run(1)
     assert ('S1' in site.awaited) == is_awaited
 
@@ -173,9 +170,7 @@ def test_with_the_policy_clients_wait_even_for_a_storage_that_keeps_hanging() ->
     site.order(packets.SetMaintenance('db2', 60))
     delays, now = site.talk.node.delays.of('S1'), site.talk.now
     for _ in range(2):
-        delays.connected(now - 5)
         delays.lost(now, 5, is_planned=False)
-    delays.answered(now, 0, Excuses(on_disk=300))
     site.run(1)
     assert delays.keeps_hanging(site.talk.now) and site.awaited == {'S1'}
 

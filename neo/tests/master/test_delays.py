@@ -114,6 +114,20 @@ def test_lost_connections(waits: list[float], pause: float, is_flapping: bool,
     assert not node.delays.is_flapping(node.now)
 
 
+@pytest.mark.parametrize('waited, commit_seconds, then, keeps_hanging', [
+    (5, None, 1, True), (5, 5, 1, True), (5, 4.9, 1, False), (0, None, 1, False),
+    (5, None, 22, False)], ids=['silent', 'too slow', 'commits', 'crashes', 'has settled'])
+def test_a_node_keeps_hanging_if_it_commits_nothing_between_two_silences(
+        waited: float, commit_seconds: float | None, then: float, keeps_hanging: bool) -> None:
+    node = Probed()
+    node.loses(waited, then=10)
+    assert not node.delays.keeps_hanging(node.now)
+    if commit_seconds is not None:
+        node.delays.committed(node.now, commit_seconds)
+    node.loses(waited, then)
+    assert node.delays.keeps_hanging(node.now) == keeps_hanging
+
+
 def test_silence_after_a_huge_write_is_no_stall() -> None:
     node = Probed()
     for _ in range(2):

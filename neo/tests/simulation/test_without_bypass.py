@@ -62,3 +62,19 @@ def test_a_slow_disk_replaces_a_lost_storage_under_load() -> None:
     neoctl('tweak')
     sim.run_for(2)
     assert poll(sim, 45, lambda: 'O' not in letters(sim))
+
+
+@pytest.mark.parametrize('outage', ['hang', 'link'])
+def test_a_slow_storage_catches_up_between_two_outages(outage: str) -> None:
+    site = Site().start()
+    site.neoctl.ask(SetBypassSlow(False))
+    if outage == 'hang':
+        site.sickness.slow_disk('S2', .35)
+        site.sickness.stutter('S2', stopped=6, running=9)
+        site.sim.run_for(30)
+    else:
+        site.sickness.slow_disk('S2', .5)
+        site.sickness.flap(['S2'], down=7, up=10)
+        site.sim.run_for(40)
+    assert poll(site.sim, 20, lambda: 'O' in letters(site.sim))
+    assert poll(site.sim, 60, lambda: 'O' not in letters(site.sim))

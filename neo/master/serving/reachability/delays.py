@@ -35,7 +35,6 @@ RECURRING = 3                   # separate stalls that make a node slow, if they
 RECURRING_SHARE = 0.2           # … this share of the time
 APART = 1.0                     # seconds of prompt answers that separate two stalls
 STABLE = 20.0                   # seconds for which a connection must last to end the flapping
-BRIEF = 15.0                    # seconds: a slow storage cannot catch up on a shorter connection
 
 
 class Cause(Enum):
@@ -97,7 +96,7 @@ class Delays:
         self._losses: deque[Loss] = deque(maxlen=2 * FLAPS)
         self._stalls: deque[Stall] = deque(maxlen=RECURRING)
         self._connected: float | None = None    # since when
-        self._has_lasted = inf                  # seconds, of the last connection
+        self._hangs = 0                         # stalling losses since the last timely commit
         self._is_settled = True                 # a connection has lasted since the last loss
 
     # -- what happens ---------------------------------------------------------------------------
@@ -151,6 +150,8 @@ class Delays:
 
     def committed(self, now: float, seconds: float) -> None:
         """Learn the usual delay from a request that has waited for the disk."""
+        if seconds < limits.SILENCE_TOLD:
+            self._hangs = 0
         if self.usual is None:
             self._first.append(seconds)
             if len(self._first) >= FIRST_SAMPLES:
@@ -164,14 +165,13 @@ class Delays:
     def lost(self, now: float, waited: float, is_planned: bool) -> None:
         """Account for the end of a connection, on which a request had `waited` so many seconds."""
         self._is_settled = is_planned and not self._is_unsettled(now)
-        if self._connected is not None:
-            self._has_lasted = now - self._connected
         self._connected = None
         if is_planned:
             return
         late = waited - self._credit.read(now)      # a huge commit may silence a healthy disk
         self._losses.append(Loss(now, late >= STALL))
         if late >= STALL:
+            self._hangs += 1
             self._unreported += late
             self._add(now, waited, late)
 
@@ -223,9 +223,8 @@ class Delays:
         return self.is_slow(now) or self._stalls_by_flapping(now)
 
     def keeps_hanging(self, now: float) -> bool:
-        """Return whether its disk or its process hangs soon after each reconnection."""
-        return (self._stalls_by_flapping(now) and self._has_lasted < BRIEF
-                and self.cause(now) != Cause.NETWORK)
+        """Return whether it falls silent again and again, and writes nothing in between."""
+        return self._is_unsettled(now) and self._hangs >= STALLING_FLAPS
 
     def _stalls_by_flapping(self, now: float) -> bool:
         return self._is_unsettled(now) and self.losses(only_stalling=True) >= STALLING_FLAPS
