@@ -109,9 +109,12 @@ def test_changes_excuses_only_the_row_that_it_names():
     assert verdicts['batch'].is_worse
 
 
-def test_changes_cannot_excuse_a_broken_invariant():
-    measured = {'edit': Row([turn(violation='an old title')])}
-    assert judge(measured, {'edit': Row([turn()])}, explained=['edit'])['edit'].is_worse
+@pytest.mark.parametrize('measured', [
+    turn(violation='an old title'), turn(successes=90, failures=110), turn(stall=5),
+], ids=['invariant', 'starves', 'stalls'])
+def test_what_changes_cannot_excuse(measured):
+    earlier = {'edit': Row([turn()] * 2)}
+    assert judge({'edit': Row([measured] * 2)}, earlier, explained=['edit'])['edit'].is_worse
 
 
 def test_speed_may_be_traded_for_failures():

@@ -118,10 +118,15 @@ def applications(options: Namespace) -> int:
     results = comparison.results
     verdicts = {name: comparison.verdicts(name) for name in results}
     worse = [name for name in results if any(row.is_worse for row in verdicts[name].values())]
+    named = [name for name in results if any(row.is_explained for row in verdicts[name].values())]
     if options.json:
         print(json.dumps(as_json(results, verdicts), indent=2))
     else:
         print('%s: %s; %s: %s' % (MEASURED, measured.name, EARLIER, options.against.name))
         print_table(results, verdicts)
-        print('\nWorse than the earlier commit: %s' % (', '.join(worse) or 'nothing'))
+        print()
+        if named:
+            print('Worse, and named in CHANGES: %s' % ', '.join(named))
+        heading = 'Otherwise worse' if named else 'Worse'
+        print('%s than the earlier commit: %s' % (heading, ', '.join(worse) or 'nothing'))
     return int(bool(worse))

@@ -55,7 +55,7 @@ class Verdict(NamedTuple):
 
 def judge(measured: Rows, earlier: Rows, explained: Container[str] = ()) -> dict[str, Verdict]:
     """Return the verdict for each kind of request of one application.  The `explained` kinds may
-    be worse, but must keep their invariants."""
+    be worse, within the bounds of a trade."""
     verdicts = {}
     for kind, row in measured.items():
         trade = _trade([row], [earlier[kind]], 'these requests')
@@ -63,10 +63,16 @@ def judge(measured: Rows, earlier: Rows, explained: Container[str] = ()) -> dict
             # One kind of request may wait so that another one no longer fails.
             trade = _trade(measured.values(), earlier.values(), "the application's requests")
         verdict = _judge_row(row, earlier[kind], trade)
-        if verdict.is_worse and kind in explained and not row.violations:
+        if verdict.is_worse and kind in explained and _is_excusable(row, earlier[kind]):
             verdict = verdict._replace(is_worse=False, is_explained=True)
         verdicts[kind] = verdict
     return verdicts
+
+
+def _is_excusable(measured: Row, earlier: Row) -> bool:
+    """Failures lower the rate, so its bound limits them too."""
+    return not (measured.violations or _lower_rate(measured, earlier, TRADED.rate)
+                or _new_stalls(measured, earlier, TRADED.slowest))
 
 
 def _trade(measured: Iterable[Row], earlier: Iterable[Row], subject: str) -> str:
