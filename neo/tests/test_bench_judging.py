@@ -110,11 +110,17 @@ def test_changes_excuses_only_the_row_that_it_names():
 
 
 @pytest.mark.parametrize('measured', [
-    turn(violation='an old title'), turn(successes=90, failures=110), turn(stall=5),
-], ids=['invariant', 'starves', 'stalls'])
+    turn(violation='an old title'), turn(successes=80), turn(failures=60), turn(stall=5),
+], ids=['invariant', 'rate', 'failures', 'stalls'])
 def test_what_changes_cannot_excuse(measured):
     earlier = {'edit': Row([turn()] * 2)}
     assert judge({'edit': Row([measured] * 2)}, earlier, explained=['edit'])['edit'].is_worse
+
+
+def test_one_stall_only_gives_an_excused_row_another_turn():
+    measured = Row([turn(successes=150), turn(successes=150, stall=5)])
+    found = judge({'edit': measured}, {'edit': Row([turn()] * 2)}, explained=['edit'])['edit']
+    assert found.needs_another_turn and not found.is_worse
 
 
 def test_speed_may_be_traded_for_failures():

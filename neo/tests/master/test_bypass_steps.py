@@ -159,8 +159,13 @@ def test_without_the_policy_clients_wait_for_a_slow_storage_unless_it_keeps_hang
     for _ in range(2):
         delays.committed(now, commit_seconds)
         delays.lost(now, 5, is_planned=False)
+    site.delay(packets.MeasureDelay, site.storages[0])
     site.run(1)
     assert ('S1' in site.awaited) == is_awaited
+    site.withheld.clear()
+    site.hold_replication(0)
+    site.run(3)
+    assert site.awaited == {'S1'}       # a durable probe has shown that it writes again
 
 
 def test_with_the_policy_clients_wait_even_for_a_storage_that_keeps_hanging() -> None:
@@ -171,6 +176,7 @@ def test_with_the_policy_clients_wait_even_for_a_storage_that_keeps_hanging() ->
     delays, now = site.talk.node.delays.of('S1'), site.talk.now
     for _ in range(2):
         delays.lost(now, 5, is_planned=False)
+    site.delay(packets.MeasureDelay, site.storages[0])
     site.run(1)
     assert delays.keeps_hanging(site.talk.now) and site.awaited == {'S1'}
 

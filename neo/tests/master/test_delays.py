@@ -128,9 +128,19 @@ def test_a_node_keeps_hanging_if_it_commits_nothing_between_two_silences(
     assert node.delays.keeps_hanging(node.now) == keeps_hanging
 
 
+def test_one_timely_commit_ends_any_number_of_hangs() -> None:
+    node = Probed()
+    for _ in range(4):
+        node.loses(5, then=1)
+    assert node.delays.keeps_hanging(node.now)
+    node.delays.committed(node.now, 1)
+    assert not node.delays.keeps_hanging(node.now)
+
+
 def test_silence_after_a_huge_write_is_no_stall() -> None:
     node = Probed()
     for _ in range(2):
         node.answers(.001, 1, Excuses(worked=30))
         node.loses(5, then=10)
     assert not node.delays.stalls(node.now)
+    assert not node.delays.keeps_hanging(node.now)

@@ -78,3 +78,17 @@ def test_a_slow_storage_catches_up_between_two_outages(outage: str) -> None:
         site.sim.run_for(40)
     assert poll(site.sim, 20, lambda: 'O' in letters(site.sim))
     assert poll(site.sim, 60, lambda: 'O' not in letters(site.sim))
+
+
+def test_a_distant_storage_catches_up_after_a_burst_of_outages() -> None:
+    """Its votes are always too late, so no commit shows that it can write."""
+    site = Site().start()
+    site.neoctl.ask(SetBypassSlow(False))
+    site.sim.world.network.detours.append(
+        lambda source, target: .17 if (source == 'S2') != (target == 'S2') else 0)
+    site.sickness.stutter('S2', stopped=7, running=1)
+    site.sim.run_for(30)
+    site.sickness.cure()
+    site.sickness.flap(['S2'], down=7, up=12)
+    assert 'O' in letters(site.sim)
+    assert poll(site.sim, 60, lambda: 'O' not in letters(site.sim))

@@ -20,6 +20,7 @@ SIGNIFICANT_P = 0.001
 MEDIAN_MARGIN = 0.05        # seconds
 SLOWEST_MARGIN = 0.5
 TRADE_FAILURE_SHARE = 0.02
+EXCUSED_FAILURE_SHARE = 0.2     # of its requests: so many more may fail in a row that CHANGES names
 
 
 class Bounds(NamedTuple):
@@ -55,7 +56,7 @@ class Verdict(NamedTuple):
 
 def judge(measured: Rows, earlier: Rows, explained: Container[str] = ()) -> dict[str, Verdict]:
     """Return the verdict for each kind of request of one application.  The `explained` kinds may
-    be worse, within the bounds of a trade."""
+    be worse, within wider bounds."""
     verdicts = {}
     for kind, row in measured.items():
         trade = _trade([row], [earlier[kind]], 'these requests')
@@ -63,16 +64,23 @@ def judge(measured: Rows, earlier: Rows, explained: Container[str] = ()) -> dict
             # One kind of request may wait so that another one no longer fails.
             trade = _trade(measured.values(), earlier.values(), "the application's requests")
         verdict = _judge_row(row, earlier[kind], trade)
-        if verdict.is_worse and kind in explained and _is_excusable(row, earlier[kind]):
-            verdict = verdict._replace(is_worse=False, is_explained=True)
+        if verdict.is_worse and kind in explained:
+            verdict = _excuse(verdict, row, earlier[kind])
         verdicts[kind] = verdict
     return verdicts
 
 
-def _is_excusable(measured: Row, earlier: Row) -> bool:
-    """Failures lower the rate, so its bound limits them too."""
-    return not (measured.violations or _lower_rate(measured, earlier, TRADED.rate)
-                or _new_stalls(measured, earlier, TRADED.slowest))
+def _excuse(verdict: Verdict, measured: Row, earlier: Row) -> Verdict:
+    """Return the verdict for a worse row that CHANGES names."""
+    fails_often = measured.failure_share > earlier.failure_share + EXCUSED_FAILURE_SHARE
+    rate = _lower_rate(measured, earlier, TRADED.rate)
+    stalls = _new_stalls(measured, earlier, TRADED.slowest)
+    excesses = [finding for finding in (rate, stalls) if finding]
+    if measured.violations or fails_often or any(excess.is_significant for excess in excesses):
+        return verdict
+    needs_another_turn = bool(excesses) and len(measured.turns) < MAX_TURNS
+    return verdict._replace(is_worse=False, is_explained=True,
+                            needs_another_turn=needs_another_turn)
 
 
 def _trade(measured: Iterable[Row], earlier: Iterable[Row], subject: str) -> str:

@@ -179,7 +179,8 @@ class DelayProbes:
         if peer.id in self.spared or not peer.data.settled or is_full or now < probing.next_sync:
             return False
         if delays.is_slow(now):
-            return delays.charge(now) < CONFIRMED
+            # Clients leave out one that keeps hanging, so only a probe shows that it writes again.
+            return delays.charge(now) < CONFIRMED or delays.keeps_hanging(now)
         return probing.doubts_disk or delays.usual is None or peer.id in self.bypassed
 
     def _ask(self, probing: Probing, delays: Delays) -> None:
