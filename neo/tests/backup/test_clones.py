@@ -11,12 +11,9 @@ from pathlib import Path
 
 import pytest
 from ZODB.FileStorage import FileStorage
-from ZODB.utils import p64
 
-from neo.client.importing.other_storages import past
 from neo.cluster.ids import tid_text
 from neo.cluster.monitoring import health
-from neo.history.facts import ClusterFacts
 from neo.protocol.versions import NEO_2_4, NEO_2_5
 
 from .. import former
@@ -245,30 +242,6 @@ def test_a_restore_of_a_common_point_leaves_the_rejected_side(single: Site, clon
     restore_in_place(clone, '--at', hex(shared))
     night(clone)
     assert not has_alert(clone) and clone.restored() == clone.contents()
-
-
-@pytest.mark.release
-def test_the_rest_of_a_restore_shows_its_side(good: str, single: Site, clone: Site,
-                                              monkeypatch: pytest.MonkeyPatch) -> None:
-    """A backup begins while a restore without a record has only what both sides have."""
-    shared = single.contents()[0][0]
-    night(single, clone)
-    chosen = clone.contents()
-    succeeds(single.folder, '--make-default', '--branch', 2)
-    restore_in_place(clone, '--at', hex(shared))
-    facts = ClusterFacts(clone.storage)
-    facts.mark_restore(True)
-
-    def finish_the_restore() -> bool:
-        if clone.contents() != single.contents():
-            rest = single.storage.iterator(p64(shared + 1))
-            list(clone.storage.import_transactions([[past(single.storage, it) for it in rest]]))
-            facts.mark_restore(False)
-        return False
-    monkeypatch.setattr('neo.backup.saving.appending.FILE_SIZE', 1)
-    clone.back_up_with(finish_the_restore)
-    assert clone.contents() == single.contents()
-    assert clone.restored() == chosen
 
 
 @pytest.mark.release

@@ -4,8 +4,10 @@ import socket
 from pathlib import Path
 
 import pytest
+from ZODB.utils import p64
 
 from neo.backup.source.source import BackupClient
+from neo.client.importing.other_storages import past
 from neo.history.facts import ClusterFacts
 from neo.protocol.packets import RecordRestore
 from neo.protocol.types import RestoredFrom
@@ -207,3 +209,27 @@ def test_the_record_of_a_restore_counts_only_until_the_next_backup(single: Site)
     restored = single.contents()[0][0]
     night(single)
     assert would_diverge(single, last=restored)     # as if it were started from old disks
+
+
+@pytest.mark.release
+def test_the_rest_of_a_restore_shows_its_side(good: str, single: Site, clone: Site,
+                                              monkeypatch: pytest.MonkeyPatch) -> None:
+    """A backup begins while a restore without a record has only what both sides have."""
+    shared = single.contents()[0][0]
+    night(single, clone)
+    chosen = clone.contents()
+    succeeds(single.folder, '--make-default', '--branch', 2)
+    restore_in_place(clone, '--at', hex(shared))
+    facts = ClusterFacts(clone.storage)
+    facts.mark_restore(True)
+
+    def finish_the_restore() -> bool:
+        if clone.contents() != single.contents():
+            rest = single.storage.iterator(p64(shared + 1))
+            list(clone.storage.import_transactions([[past(single.storage, it) for it in rest]]))
+            facts.mark_restore(False)
+        return False
+    monkeypatch.setattr('neo.backup.saving.appending.FILE_SIZE', 1)
+    clone.back_up_with(finish_the_restore)
+    assert clone.contents() == single.contents()
+    assert clone.restored() == chosen
