@@ -127,6 +127,9 @@ def test_an_upstream_restored_from_an_old_copy_is_noticed_behind_pruning() -> No
         a.world.promises.clear()
         a.sim.restart('M1a', 'S1a', 'C1a')
         a.do(a.work())
+        lost = a.tids[-1]
+        a.writes = True
+        assert a.sim.run_for(10, lambda: a.tids[-1] > lost)
         write(a, 1)
         pack(a)
         sites.heal()
