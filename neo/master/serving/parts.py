@@ -135,7 +135,8 @@ class Serving:
         self.kept_cells = KeptCells(members, tables, self.checking, self.last_copies, self.blocking)
         self.replication = Replication(node, tables, transactions, self.oids, self.checking,
                                self.departures, self.kept_cells, self.reachability.bars,
-                               exclusions.is_bypassed)
+                               exclusions.is_bypassed,
+                               lambda id: master.delays.of(id).is_slow(node.now))
 
         # Commands.
         self.commands = PendingCommands(node, tables)

@@ -41,6 +41,14 @@ def table(site: Site) -> Any:
     return site.sim.primary().tables.in_force
 
 
+def test_a_cured_storage_is_up_to_date_as_soon_as_its_bypass_ends() -> None:
+    site = bypass(Site().start(), .5)
+    site.sickness.cure()
+    assert site.sim.run_for(90, lambda: not site.bypassed())
+    assert site.rate(3) > .9
+    assert 'O' not in letters(site.sim)
+
+
 def start_without_m3(site: Site) -> str:
     """Lose the third machine for good, force a start, and return what neoctl says."""
     site.sim.kill('M3', 'S3')

@@ -56,12 +56,14 @@ class Replication:
 
     def __init__(self, node: Node, tables: Tables, transactions: Transactions, oids: Oids,
                  checking: Checking, departures: Departures, kept_cells: KeptCells,
-                 is_barred: Callable[[Peer], bool], is_bypassed: Callable[[str], bool]) -> None:
+                 is_barred: Callable[[Peer], bool], is_bypassed: Callable[[str], bool],
+                 is_slow: Callable[[str], bool]) -> None:
         self._node, self._tables = node, tables
         self._transactions, self._oids = transactions, oids
         self._checking, self._departures, self._kept_cells = checking, departures, kept_cells
         self._is_barred = is_barred     # of a Peer: it is not known to be reachable
         self._is_bypassed = is_bypassed         # of an id: it is barred, but replicates
+        self._is_slow = is_slow         # of an id
         self._is_trailing = False       # the timer is set
         self._returning: dict[Peer, float] = {}     # bypassed storages: a deadline, once it ends
         self._missed_at: dict[Peer, float] = {}     # when each last missed a commit
@@ -193,12 +195,12 @@ class Replication:
                                        since, told, self._oids.reserved_up_to))
 
     def _awaits_clients(self, peer: Peer) -> bool:
-        """Return whether a storage whose bypass has ended still misses commits.  A slow one needs
+        """Return whether a slow storage whose bypass has ended still misses commits.  It needs
         seconds to admit the clients, and would need minutes for a request per missed commit."""
         now = self._node.now
         self._returning[peer] = min(self._returning[peer], now + RETURN_TIMEOUT)
         due = min(self._returning[peer], self._missed_at.get(peer, -inf) + RETURN_QUIET)
-        if now >= due:
+        if now >= due or not self._is_slow(peer.id):
             del self._returning[peer]
             return False
         self._tables.term.set_timer(RETURN, now + RETURN_QUIET / 4, self.told)
