@@ -34,7 +34,7 @@ STALL = 1.0                     # seconds of such a wait
 RECURRING = 3                   # separate stalls that make a node slow, if they take …
 RECURRING_SHARE = 0.2           # … this share of the time
 APART = 1.0                     # seconds of prompt answers that separate two stalls
-STABLE = 20.0                   # seconds for which a connection must last to end the flapping
+STABLE = 20.0                   # connected seconds without a loss that end the flapping
 
 
 class Cause(Enum):
@@ -97,7 +97,7 @@ class Delays:
         self._stalls: deque[Stall] = deque(maxlen=RECURRING)
         self._connected: float | None = None    # since when
         self._hangs = 0                         # stalling losses since the last timely commit
-        self._is_settled = True                 # a connection has lasted since the last loss
+        self._steady = inf                      # seconds of closed connections since the last loss
 
     # -- what happens ---------------------------------------------------------------------------
     def answered(self, now: float, seconds: float, excuses: Excuses) -> None:
@@ -164,7 +164,8 @@ class Delays:
 
     def lost(self, now: float, waited: float, is_planned: bool) -> None:
         """Account for the end of a connection, on which a request had `waited` so many seconds."""
-        self._is_settled = is_planned and not self._is_unsettled(now)
+        # Each bypass closes the connection, which must not become the reason for the next one.
+        self._steady = self._steady_for(now) if is_planned else 0.0
         self._connected = None
         if is_planned:
             return
@@ -230,10 +231,14 @@ class Delays:
         return self._is_unsettled(now) and self.losses(only_stalling=True) >= STALLING_FLAPS
 
     def _is_unsettled(self, now: float) -> bool:
-        """Return whether the last lost connection is recent, and no other has proved stable."""
-        if self._is_settled or now - self._losses[-1].time >= FLAP_WINDOW:
-            return False
-        return self._connected is None or now - self._connected < STABLE
+        """Return whether the last lost connection is recent, and the link has not proved stable."""
+        return self._steady_for(now) < STABLE and now - self._losses[-1].time < FLAP_WINDOW
+
+    def _steady_for(self, now: float) -> float:
+        """Return the seconds for which it has been connected since its last unplanned loss."""
+        if self._connected is None:
+            return self._steady
+        return self._steady + now - self._connected
 
     def cause(self, now: float) -> Cause:
         """Return the likely cause.  What the node itself has not noticed arose on the way."""
