@@ -37,6 +37,7 @@ def test_what_follows_is_told_with_the_rest_and_when_it_is_over() -> None:
         'OK: resolved: S2 on machine 2 is catching up; resolved: no redundancy is left']
 
 
+@pytest.mark.long
 def test_a_copy_that_is_missed_for_long_lags() -> None:
     clock, texts = Clock(), []
     for minute in range(60):
@@ -47,6 +48,7 @@ def test_a_copy_that_is_missed_for_long_lags() -> None:
     assert over.startswith('OK: resolved: S2 on machine 2 lags')
 
 
+@pytest.mark.long
 def test_rows_that_move_lag_only_when_they_get_no_further() -> None:
     clock = Clock()
     for minute in range(60):

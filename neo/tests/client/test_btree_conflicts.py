@@ -89,6 +89,7 @@ def with_values(items: Any, values: list[Any]) -> list[Any]:
     return result
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind', ['Bucket', 'BTree'])
 @pytest.mark.parametrize('family', ['IO', 'LO', 'OO', 'UO', 'QO'])
 def test_random_changes(family: str, kind: str) -> None:

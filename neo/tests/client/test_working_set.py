@@ -58,6 +58,7 @@ def test_a_new_working_set_is_learned_in_two_passes(way: str, wasted: int, is_sa
     assert [read(cache, NEW, way, wasted) for _ in range(3)][-1] == len(NEW)
 
 
+@pytest.mark.long
 @WAYS
 @pytest.mark.parametrize('wasted', [0, 1])
 def test_repeated_scans_leave_the_working_set(way: str, wasted: int) -> None:

@@ -263,6 +263,7 @@ def test_tweak_loses_no_readable_copy():
             assert len(readable) >= min(len(before), cluster.copies)
 
 
+@pytest.mark.long
 def test_once_filled_each_row_has_its_copies():
     for cluster in clusters():
         after = all_filled(balance.tweak(cluster.table, cluster.homes, cluster.leaving))
@@ -292,6 +293,7 @@ def test_loads_are_even_where_machines_let_them():
         assert max(loads) - min(loads) <= 1, (letters(cluster.table), letters(after))
 
 
+@pytest.mark.long
 def test_second_tweak_changes_nothing():
     for cluster in clusters():
         after = all_filled(balance.tweak(cluster.table, cluster.homes, cluster.leaving))

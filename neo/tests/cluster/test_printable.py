@@ -18,6 +18,7 @@ def test_what_is_shown(text: str, shown: str) -> None:
     assert printable(text) == shown
 
 
+@pytest.mark.long
 def test_no_character_can_reorder_a_line() -> None:
     controls = 'LRE', 'RLE', 'LRO', 'RLO', 'PDF', 'LRI', 'RLI', 'FSI', 'PDI'
     for character in map(chr, range(sys.maxunicode + 1)):

@@ -111,9 +111,10 @@ MAKERS = dict(memory=memory_database, sqlite=sqlite_database, mysql=mysql_databa
               rocksdb=rocksdb_database, loading=loading_database, files=files_database)
 # Where everything is tried; of RocksDB, see test_random.py.
 ALL = 'memory', 'mysql', 'sqlite', 'files'
+LOADING = pytest.param('loading', marks=pytest.mark.long)
 
 
-@pytest.fixture(params=[*ALL, 'loading'])
+@pytest.fixture(params=[*ALL, LOADING])
 def database(request, tmp_path, mariadb):
     database = MAKERS[request.param](tmp_path, mariadb)
     yield database
@@ -125,7 +126,7 @@ def engine(database):
     return database.engine
 
 
-@pytest.fixture(params=[*ALL, 'loading'])
+@pytest.fixture(params=[*ALL, LOADING])
 def databases(request, tmp_path, mariadb):
     """A function that gives another engine of the same kind each time."""
     made = []

@@ -54,6 +54,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
         yield site
 
 
+@pytest.mark.long
 def test_random_rewrites_leave_the_file_small_and_the_records_unchanged(site: Site) -> None:
     live = site.engine.used()
     site.rewrite(range(OBJECTS), 30)

@@ -139,6 +139,7 @@ def test_harmless_changes_and_checkpoints(path: Path, engine: Any) -> None:
     assert 'locked' in other.stderr
 
 
+@pytest.mark.long
 def test_a_rescue_waits_until_it_is_possible(path: Path, engine: Any, caplog: Any) -> None:
     shutil.rmtree(path.parent)
     path.parent.touch()

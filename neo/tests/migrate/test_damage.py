@@ -74,6 +74,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
     logging.disable(logging.NOTSET)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('bit', [0x01, 0x80])
 def test_any_wrong_bit_in_an_old_header(site: Site, bit: int) -> None:
     """With history, the copy is right or refused.  Without, there is a way in."""

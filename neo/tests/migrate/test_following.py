@@ -347,6 +347,7 @@ def rewrite_blob(db: Any) -> None:
             f.write(db.lastTransaction())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('copy', ['first', 'last'])
 def test_a_pack_removes_a_blob_that_is_about_to_be_copied(site: Site, copy: str) -> None:
     source = PackedWhileRead(site.path, site.blobs, Plan(), quiet_console())

@@ -111,6 +111,7 @@ def test_it_is_not_looked_at_again_and_again(monkeypatch):
         assert not events_of(node, events.Closed)
 
 
+@pytest.mark.long
 def test_close_comes_after_what_was_sent(monkeypatch):
     class Parting(Echo):
         def load(self, connection, packet, request_id):

@@ -202,6 +202,7 @@ def test_new_files_are_read(folder: Path, tmp_path: Path) -> None:
         assert end(address) == 'answered'
 
 
+@pytest.mark.long
 def test_files_that_make_no_sense(folder: Path, tmp_path: Path) -> None:
     ours, theirs = folder / 'ours', folder / 'theirs'
     ca, cert, key = (str(ours / name) for name in ('ca.crt', 'node.crt', 'node.key'))

@@ -33,6 +33,7 @@ def check(data: bytes) -> None:
                     assert str(error) and '\n' not in str(error)
 
 
+@pytest.mark.long
 @settings(max_examples=40)
 @given(st.binary(max_size=60), st.sampled_from([b'', *[mark for mark, _ in MARKS]]))
 def test_any_bytes(data: bytes, mark: bytes) -> None:

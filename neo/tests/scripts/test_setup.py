@@ -199,6 +199,7 @@ def test_units(init: Init, tmp_path: Path) -> None:
     assert (len(units), done.returncode, done.stdout + done.stderr) == (7, 0, '')
 
 
+@pytest.mark.long
 # -- install --------------------------------------------------------------------------------------
 def test_damaged_bundles(init: Init) -> None:
     init(HOSTS[0])

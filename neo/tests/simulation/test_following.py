@@ -37,7 +37,7 @@ def following(site: Site) -> Any:
     return summary.following(described(site))
 
 
-@pytest.mark.parametrize('seed', [1, pytest.param(2, marks=pytest.mark.essential), 10])
+@pytest.mark.parametrize('seed', [1, 2, 10])
 def test_seeds(seed: int) -> None:
     result = run_two_sites(seed)
     assert result.violations == []

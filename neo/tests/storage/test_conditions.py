@@ -299,6 +299,7 @@ def test_places_are_not_remembered_without_end(cracked):
     assert len(heard(cracked.m)) < 1100
 
 
+@pytest.mark.long
 # -- answers fit in a frame -----------------------------------------------------------------------
 def test_a_large_object_comes_alone():
     script = Script()

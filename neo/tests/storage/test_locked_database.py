@@ -149,6 +149,7 @@ def test_under_an_older_primary_only_the_last_copy_serves(script: Any, others: A
         assert stand_in.serves == (not others)
 
 
+@pytest.mark.long
 def test_what_is_held_back_is_bounded(script: Any) -> None:
     store = Store(TTID + 1, [record(3, data=bytes(MOST_BYTES // 64))], ())
     with locked(script) as stand_in:

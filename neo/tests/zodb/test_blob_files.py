@@ -291,6 +291,7 @@ def test_no_thread_can_be_started(tmp_path):
     folder.close()
 
 
+@pytest.mark.long
 def test_a_file_that_comes_when_the_limit_was_just_looked_at(tmp_path):
     """Somebody stays to remove it, as nothing may come after it."""
     for number in range(100):
