@@ -13,7 +13,7 @@ def lost(master: MasterWithServing, peer: Peer, reason: str) -> None:
     members, serving = master.members, master.serving
     # All storages leave when the term ends.  Nobody waits for a peer master that restarts.
     is_serving = master.phase == ClusterState.RUNNING and not master.hand_over.begun
-    master.delays.lost(peer, is_planned=not is_serving or peer.kind != NodeKind.STORAGE)
+    master.delays.lost(peer, counts=is_serving and peer.kind == NodeKind.STORAGE)
     if peer.kind == NodeKind.MASTER:
         if not master.links.lost(peer, reason):
             return

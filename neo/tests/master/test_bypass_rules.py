@@ -6,7 +6,7 @@ import pytest
 from neo.master.serving.reachability.delay_probes import DelayProbes
 from neo.master.serving.reachability.delays import HEALTHY, LONGEST_STALL, Delays, Excuses
 from neo.master.serving.reachability.exclusions import Exclusions
-from neo.master.serving.reachability.slow_storages import (AS_USUAL, IN_DOUBT, NO_QUORUM,
+from neo.master.serving.reachability.slow_storages import (AS_USUAL, DISPUTED, IN_DOUBT, NO_QUORUM,
                                                            NO_REPLICA, OLDER_RELEASE,
                                                            SEVERAL_MACHINES, TURNED_OFF,
                                                            UNHEALTHY_COPIES, USUAL, SlowStorages,
@@ -89,13 +89,18 @@ def is_refused(desk: Desk) -> None:
 
 
 @pytest.mark.parametrize('trouble', [lacks_records, lacks_files, is_full, found_corrupt,
-                                     is_disputed, is_away, is_slow_too, is_silent, is_unreachable,
-                                     is_refused])
+                                     is_away, is_slow_too, is_silent, is_unreachable, is_refused])
 def test_every_other_copy_must_be_healthy(trouble: Callable[[Desk], None]) -> None:
     desk = mirrored()
     assert not rules_of(desk).why_not_continue(SLOW)
     trouble(desk)
     assert rules_of(desk).why_not_continue(SLOW) == UNHEALTHY_COPIES
+
+
+def test_a_dispute_needs_all_copies() -> None:
+    desk = mirrored()
+    is_disputed(desk)
+    assert rules_of(desk).why_not_continue(SLOW) == DISPUTED
 
 
 def test_the_policy_can_be_turned_off_and_on_again() -> None:
@@ -241,6 +246,27 @@ def test_time_away_is_no_probation() -> None:
     desk.talk.wait(2 * REACHABLE_FOR)
     exclusions.release_recovered(lambda peer, exclusion: False, lambda peer, exclusion: True)
     assert exclusions.bypassed() == ['S2']
+
+
+def test_only_a_relapse_after_the_probation_doubles_it() -> None:
+    desk = mirrored()
+    members, exclusions = desk.talk.node.members, exclusions_of(desk)
+    members.storages['S2'].data.topology = members.machine_of('S2')     # it has not moved
+
+    def bypass() -> float:
+        exclusions.hold('S2', is_bypass=True)
+        exclusion = exclusions.held('S2')
+        assert exclusion is not None
+        return exclusion.quiet
+
+    assert bypass() == REACHABLE_FOR
+    exclusions.release('S2')
+    assert bypass() == REACHABLE_FOR
+    desk.talk.wait(2 * REACHABLE_FOR)
+    exclusions.release_recovered(lambda peer, exclusion: False, lambda peer, exclusion: True)
+    assert bypass() == 2 * REACHABLE_FOR
+    exclusions.release('S2')
+    assert bypass() == 2 * REACHABLE_FOR
 
 
 @pytest.mark.parametrize('readers, bypassed', [(['S2'], SLOW), (['S1', 'S2'], [])])

@@ -199,8 +199,8 @@ def test_units(init: Init, tmp_path: Path) -> None:
     assert (len(units), done.returncode, done.stdout + done.stderr) == (7, 0, '')
 
 
-@pytest.mark.long
 # -- install --------------------------------------------------------------------------------------
+@pytest.mark.long
 def test_damaged_bundles(init: Init) -> None:
     init(HOSTS[0])
     intact, path = bundle(HOSTS[0]), Path('damaged.tar')

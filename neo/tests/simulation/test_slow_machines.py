@@ -6,13 +6,13 @@ import pytest
 
 from neo.cluster.monitoring import health, summary
 from neo.cluster.monitoring.may_stop import why_not_stop
-from neo.protocol.packets import SetBypassSlow, SetPolicy
+from neo.protocol.packets import SetBypassSlow, SetPolicy, SetPrimary
 from neo.protocol.versions import NEO_2_2, NEO_2_5
 from neo.simulation.run import Run
 
 from ..advice import advised
 from ..advice.following import Simulated
-from .clusters import letters
+from .clusters import letters, poll
 from .sick_sites import Site
 
 Fault = Callable[[Any], None]
@@ -216,6 +216,34 @@ def test_a_storage_that_keeps_crashing_is_only_named() -> None:
         site.sim.run_for(8)
     stays_in_use(site, 'flapping on m2: it has lost its connection 3 times', 0)
     site.recovers(20)
+
+
+def just_cured_of_flapping(masters: int) -> Site:
+    site = Site(masters).start(is_loaded=False)
+    site.sickness.flap(['S2'])
+    assert site.becomes_bypassed('S2', 60)
+    site.sickness.cure()
+    return site
+
+
+def test_a_recovery_does_not_revive_the_flapping() -> None:
+    site = just_cured_of_flapping(masters=1)
+    assert poll(site.sim, 60, lambda: site.check().startswith('OK'))
+    site.sim.kill('S1', 'S3')
+    site.sim.run_for(5)
+    site.sim.restart('S1', 'S3')
+    assert not site.becomes_bypassed('S2', 15)
+
+
+def test_a_former_primary_does_not_revive_the_flapping() -> None:
+    site = just_cured_of_flapping(masters=3)
+    site.sim.run_for(5)
+    site.neoctl.ask(SetPrimary('M3', True))
+    assert poll(site.sim, 60, lambda: site.check().startswith('OK'))
+    site.sim.run_for(10)
+    site.neoctl.ask(SetPrimary('M1', True))
+    assert not site.becomes_bypassed('S2', 10)
+    assert site.sim.primary().id == 'M1'
 
 
 def test_planned_restarts_are_no_flapping() -> None:

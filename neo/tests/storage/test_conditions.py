@@ -299,8 +299,8 @@ def test_places_are_not_remembered_without_end(cracked):
     assert len(heard(cracked.m)) < 1100
 
 
-@pytest.mark.long
 # -- answers fit in a frame -----------------------------------------------------------------------
+@pytest.mark.long
 def test_a_large_object_comes_alone():
     script = Script()
     master = script.serve()

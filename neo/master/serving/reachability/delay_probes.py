@@ -86,6 +86,11 @@ class DelayProbes:
 
     def report(self, is_suspect: bool) -> MeasureDelay.Answer:
         """Answer the probe of another master."""
+        if self._node.phase != ClusterState.RUNNING:
+            # As a follower, it does not see who returns, and must not hold their absence against
+            # them in a later term.
+            for delays in self.others.values():
+                delays.connected(self._node.now)
         if is_suspect:
             self._asked_until = self._node.now + limits.SUSPECTED_FOR
             self.begin()
@@ -234,12 +239,14 @@ class DelayProbes:
         if probing is not None and probing.peer is peer:
             probing.is_leaving = True
 
-    def lost(self, peer: Peer, is_planned: bool) -> None:
+    def lost(self, peer: Peer, counts: bool) -> None:
+        """Stop probing.  Unless the loss `counts`, the node is presumed to stay connected."""
         probing = self._probing.get(peer.id)
-        if probing is not None and probing.peer is peer:
-            del self._probing[peer.id]
-            self.of(peer.id).lost(self._node.now, self._waited(probing),
-                                  is_planned or probing.is_leaving)
+        if probing is None or probing.peer is not peer:
+            return
+        del self._probing[peer.id]
+        if counts:
+            self.of(peer.id).lost(self._node.now, self._waited(probing), probing.is_leaving)
 
     # -- what is known --------------------------------------------------------------------------
     def probed(self) -> Collection[str]:

@@ -160,7 +160,9 @@ class Delays:
             self.usual += (seconds - self.usual) * USUAL_WEIGHT
 
     def connected(self, now: float) -> None:
-        self._connected = now
+        """Note a connection.  Unless the last one was `lost`, it counts as the same."""
+        if self._connected is None:
+            self._connected = now
 
     def lost(self, now: float, waited: float, is_planned: bool) -> None:
         """Account for the end of a connection, on which a request had `waited` so many seconds."""

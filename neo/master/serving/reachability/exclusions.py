@@ -21,6 +21,7 @@ class Exclusion:
     seen: float                 # when it was last unwell, or away
     is_bypass: bool             # it is slow; otherwise, applications cannot reach it
     held: bool = True
+    is_cut_short: bool = False  # it was released because it was needed, not because it was well
 
 
 class Exclusions:
@@ -63,17 +64,19 @@ class Exclusions:
         return list(filter(self.is_bypassed, self._all))
 
     def hold(self, id: str, is_bypass: bool = False) -> None:
-        """Exclude a storage, for twice as long as the last time if that was recent."""
+        """Exclude a storage, for twice as long as the last time if it has just relapsed."""
         now, before = self._node.now, self._all.get(id)
         if before is not None and before.held:
             return
         quiet = limits.REACHABLE_FOR
         if before is not None and now - before.seen < 2 * limits.REACHABLE_FOR_MAX:
-            quiet = min(2 * before.quiet, limits.REACHABLE_FOR_MAX)
+            factor = 1 if before.is_cut_short else 2
+            quiet = min(factor * before.quiet, limits.REACHABLE_FOR_MAX)
         self._add(id, quiet, is_bypass)
 
     def release(self, id: str) -> None:
         self._all[id].held = False
+        self._all[id].is_cut_short = True
 
     def release_recovered(self, is_unwell: Callable[[Peer, Exclusion], bool],
                           is_ready: Callable[[Peer, Exclusion], bool]) -> None:

@@ -23,6 +23,7 @@ TURNED_OFF = 'bypass-slow is false'
 OLDER_RELEASE = 'a master or a storage runs a release before NEO 2.6'
 NO_REPLICA = 'no other storage has all its data'
 UNHEALTHY_COPIES = 'other copies are missing, damaged or slow too'
+DISPUTED = 'a check has yet to compare or repair some copies'
 NO_QUORUM = 'too few healthy voters would remain'
 SEVERAL_MACHINES = 'several machines are slow'
 AS_USUAL = 'it is not known to have been much faster'
@@ -135,7 +136,7 @@ def _why_needed(table: PartitionTable, ids: Collection[str], intact: Collection[
     if not table.replicas or not all(others):
         return NO_REPLICA
     if table.disputes:
-        return UNHEALTHY_COPIES
+        return DISPUTED
     for cells, readable in zip(table.rows, others):
         bypassed = sum(id in ids for id in cells)
         if len(readable) + bypassed < min(table.replicas + 1, len(cells)):
