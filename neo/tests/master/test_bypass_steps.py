@@ -1,6 +1,7 @@
 """When the primary begins and ends a bypass, and for which storages clients wait afterwards."""
 import pytest
 
+from neo.master.serving.reachability.delays import Delays
 from neo.master.serving.reachability.slow_storages import IN_DOUBT, TURNED_OFF, UNHEALTHY_COPIES
 from neo.protocol import packets
 from neo.protocol.packets import ConditionChanged, SetBypassSlow
@@ -124,6 +125,27 @@ def test_a_bypass_ends_when_the_copy_is_needed_and_clients_wait_until_it_has_cau
     site.resume()
     site.run(1)
     assert site.table.letters('S1') == 'UU' and not site.awaited
+
+
+@pytest.mark.parametrize('stalls, waits, letters', [
+    (0, [], 'UU'), (4, [], 'OO'), (0, [1, 1], 'OO'), (0, [0, 0, 0], 'UU')],
+    ids=['cured', 'slow', 'falls silent', 'crashes'])
+def test_after_a_bypass_only_a_stalling_storage_waits_for_a_second_without_missed_commits(
+        stalls: int, waits: list[float], letters: str) -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.slow.clear()
+    delays = site.talk.node.delays.others['S1'] = Delays()      # its sickness is forgotten
+    site.stall('S1', stalls)
+    for waited in waits:
+        delays.lost(site.talk.now, waited, is_planned=False)
+    assert delays.is_slow(site.talk.now) == bool(stalls)
+    site.commit()
+    site.order(SetBypassSlow(False))
+    site.run(.9)
+    assert not site.bypassed and site.table.letters('S1') == letters
+    site.run(.5)
+    assert site.table.letters('S1') == 'UU'
 
 
 def test_clients_wait_only_for_the_slow_one_among_the_storages_that_catch_up() -> None:

@@ -135,6 +135,22 @@ def test_time_away_does_not_end_the_flapping() -> None:
     assert node.delays.is_flapping(node.now + 110)
 
 
+def test_a_node_that_has_settled_does_not_flap_during_a_planned_absence() -> None:
+    node = Probed()
+    node.loses(5, then=10)
+    node.loses(5, then=22)
+    node.delays.lost(node.now, 0, is_planned=True)
+    assert not node.delays.is_flapping(node.now + 1)
+
+
+def test_a_node_that_stays_away_flaps_until_five_minutes_after_its_last_loss() -> None:
+    node = Probed()
+    node.loses(5, then=100)
+    node.delays.lost(node.now, 5, is_planned=False)
+    assert node.delays.is_flapping(node.now + 299)
+    assert not node.delays.is_flapping(node.now + 300)
+
+
 @pytest.mark.parametrize('waited, commit_seconds, then, keeps_hanging', [
     (5, None, 1, True), (5, 5, 1, True), (5, 4.9, 1, False), (0, None, 1, False),
     (5, None, 22, False)], ids=['silent', 'too slow', 'commits', 'crashes', 'has settled'])
