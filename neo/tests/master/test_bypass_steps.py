@@ -7,6 +7,7 @@ from neo.protocol import packets
 from neo.protocol.packets import ConditionChanged, SetBypassSlow
 from neo.protocol.types import ClusterState
 
+from .conversation import begin, finish
 from .machines import Machines
 
 LACKS_FILES = ConditionChanged('files are missing', lacks_files=True)
@@ -146,6 +147,22 @@ def test_after_a_bypass_only_a_stalling_storage_waits_for_a_second_without_misse
     assert not site.bypassed and site.table.letters('S1') == letters
     site.run(.5)
     assert site.table.letters('S1') == 'UU'
+
+
+def test_the_wait_after_a_bypass_does_not_resume_if_the_cured_storage_relapses() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.slow.clear()
+    site.talk.node.delays.others['S1'] = Delays()
+    site.commit()
+    site.hold_replication(0)
+    site.order(SetBypassSlow(False))
+    site.run(.5)
+    site.storages[0].take(packets.Fill)
+    site.make_slow('S1')
+    finish(site.client, begin(site.client), site.storages[1:], oids=(0, 1))
+    site.answer_all()
+    assert site.storages[0].hears(packets.Fill)
 
 
 def test_clients_wait_only_for_the_slow_one_among_the_storages_that_catch_up() -> None:
