@@ -262,7 +262,7 @@ def test_only_a_relapse_after_the_probation_doubles_it() -> None:
     assert bypass() == REACHABLE_FOR
     exclusions.release('S2')
     assert bypass() == REACHABLE_FOR
-    desk.talk.wait(2 * REACHABLE_FOR)
+    desk.talk.wait(REACHABLE_FOR + 1)
     exclusions.release_recovered(lambda peer, exclusion: False, lambda peer, exclusion: True)
     assert bypass() == 2 * REACHABLE_FOR
     exclusions.release('S2')
