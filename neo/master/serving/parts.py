@@ -136,7 +136,7 @@ class Serving:
         self.replication = Replication(node, tables, transactions, self.oids, self.checking,
                                self.departures, self.kept_cells, self.reachability.bars,
                                exclusions.is_bypassed,
-                               lambda id: master.delays.of(id).stalls(node.now))
+                               lambda id: master.delays.of(id).is_slow(node.now))
 
         # Commands.
         self.commands = PendingCommands(node, tables)

@@ -129,9 +129,9 @@ def test_a_bypass_ends_when_the_copy_is_needed_and_clients_wait_until_it_has_cau
 
 
 @pytest.mark.parametrize('stalls, waits, letters', [
-    (0, [], 'UU'), (4, [], 'OO'), (0, [1, 1], 'OO'), (0, [0, 0, 0], 'UU')],
+    (0, [], 'UU'), (4, [], 'OO'), (0, [1, 1], 'UU'), (0, [0, 0, 0], 'UU')],
     ids=['cured', 'slow', 'falls silent', 'crashes'])
-def test_after_a_bypass_only_a_stalling_storage_waits_for_a_second_without_missed_commits(
+def test_after_a_bypass_only_a_slow_storage_waits_for_a_second_without_missed_commits(
         stalls: int, waits: list[float], letters: str) -> None:
     site = Machines()
     site.bypass_s1()

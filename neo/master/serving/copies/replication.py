@@ -63,7 +63,7 @@ class Replication:
         self._checking, self._departures, self._kept_cells = checking, departures, kept_cells
         self._is_barred = is_barred     # of a Peer: it is not known to be reachable
         self._is_bypassed = is_bypassed         # of an id: it is barred, but replicates
-        self._is_slow = is_slow         # of an id: it answers slowly, or keeps falling silent
+        self._is_slow = is_slow         # of an id
         self._is_trailing = False       # the timer is set
         self._returning: dict[Peer, float] = {}     # bypassed storages: a deadline, once it ends
         self._missed_at: dict[Peer, float] = {}     # when each last missed a commit
