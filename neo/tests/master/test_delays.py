@@ -114,22 +114,33 @@ def test_lost_connections(waits: list[float], pause: float, is_flapping: bool,
     assert not node.delays.is_flapping(node.now)
 
 
-def test_planned_disconnections_do_not_prolong_the_flapping() -> None:
-    """Each bypass begins with one, so short bypasses would keep causing each other."""
+def test_bypasses_do_not_prolong_the_flapping() -> None:
+    """Each closes the connection, so short ones would keep causing each other."""
     node = Probed()
     node.loses(5, then=30)
     node.loses(5, then=7)
     for _ in range(2):
-        node.loses(0, then=7, is_planned=True)
+        node.delays.interrupted(node.now)
+        node.delays.connected(node.now + 1)
+        node.now += 7
     assert node.delays.is_flapping(node.now + 1.9)      # it has been connected for 3 x 6 s
     assert not node.delays.is_flapping(node.now + 2)
+
+
+def test_a_flapping_node_must_prove_stable_again_after_a_restart() -> None:
+    node = Probed()
+    node.loses(5, then=10)
+    node.loses(5, then=15)
+    node.loses(0, then=20, is_planned=True)
+    assert node.delays.is_flapping(node.now)
+    assert not node.delays.is_flapping(node.now + 1)
 
 
 def test_time_away_does_not_end_the_flapping() -> None:
     node = Probed()
     node.loses(5, then=10)
     node.loses(5, then=10)
-    node.delays.lost(node.now, 0, is_planned=True)
+    node.delays.interrupted(node.now)
     assert node.delays.is_flapping(node.now + 100)
     node.delays.connected(node.now + 100)
     assert node.delays.is_flapping(node.now + 110)

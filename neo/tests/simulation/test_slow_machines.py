@@ -226,6 +226,16 @@ def just_cured_of_flapping(masters: int) -> Site:
     return site
 
 
+def test_short_bypasses_do_not_keep_causing_each_other() -> None:
+    site = just_cured_of_flapping(masters=1)
+    for _ in range(10):
+        site.neoctl.ask(SetBypassSlow(False))
+        site.sim.run_for(2)
+        site.neoctl.ask(SetBypassSlow(True))
+        site.sim.run_for(2)
+    assert not site.bypassed()
+
+
 def test_a_recovery_does_not_revive_the_flapping() -> None:
     site = just_cured_of_flapping(masters=1)
     assert poll(site.sim, 60, lambda: site.check().startswith('OK'))

@@ -93,7 +93,7 @@ class Bypass:
         for peer in newcomers:
             if self._may_act():
                 # As if it had failed: nobody waits for it again, and its votes and locks end.
-                self._probes.expect_loss(peer)
+                self._probes.interrupt(peer)
                 self._node.part(peer, 'it is bypassed, and will reconnect')
 
     def stranded(self, reached: Collection[str]) -> None:

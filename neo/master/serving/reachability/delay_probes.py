@@ -233,8 +233,13 @@ class DelayProbes:
         worked = since(before.worked, answer.worked) / 1e6
         return Excuses(computed, worked, paused, on_disk, answer.is_busy)
 
+    def interrupt(self, peer: Peer) -> None:
+        """Note that this master is about to close the connection, to bypass the storage."""
+        self._probing.pop(peer.id, None)
+        self.of(peer.id).interrupted(self._node.now)
+
     def expect_loss(self, peer: Peer) -> None:
-        """Note that the connection to this storage is about to be closed on purpose."""
+        """Note that this storage is about to exit on purpose."""
         probing = self._probing.get(peer.id)
         if probing is not None and probing.peer is peer:
             probing.is_leaving = True

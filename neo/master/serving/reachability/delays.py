@@ -164,10 +164,14 @@ class Delays:
         if self._connected is None:
             self._connected = now
 
+    def interrupted(self, now: float) -> None:
+        """Note that a bypass closes the connection, which must not be a reason for the next one."""
+        self._steady = self._steady_for(now)
+        self._connected = None
+
     def lost(self, now: float, waited: float, is_planned: bool) -> None:
         """Account for the end of a connection, on which a request had `waited` so many seconds."""
-        # Each bypass closes the connection, which must not become the reason for the next one.
-        self._steady = self._steady_for(now) if is_planned else 0.0
+        self._steady = inf if is_planned and not self._is_unsettled(now) else 0.0
         self._connected = None
         if is_planned:
             return
@@ -237,7 +241,7 @@ class Delays:
         return self._steady_for(now) < STABLE and now - self._losses[-1].time < FLAP_WINDOW
 
     def _steady_for(self, now: float) -> float:
-        """Return the seconds for which it has been connected since its last unplanned loss."""
+        """Return the seconds for which it has been connected since its last loss."""
         if self._connected is None:
             return self._steady
         return self._steady + now - self._connected
