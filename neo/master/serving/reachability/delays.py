@@ -97,7 +97,7 @@ class Delays:
         self._stalls: deque[Stall] = deque(maxlen=RECURRING)
         self._connected: float | None = None    # since when
         self._hangs = 0                         # stalling losses since the last timely commit
-        self._steady = inf                      # seconds of closed connections since the last loss
+        self._steady = inf                      # `_steady_for` when the last connection ended
 
     # -- what happens ---------------------------------------------------------------------------
     def answered(self, now: float, seconds: float, excuses: Excuses) -> None:
@@ -241,7 +241,7 @@ class Delays:
         return self._steady_for(now) < STABLE and now - self._losses[-1].time < FLAP_WINDOW
 
     def _steady_for(self, now: float) -> float:
-        """Return the seconds for which it has been connected since its last loss."""
+        """Return the seconds for which it has been connected since it was last `lost`."""
         if self._connected is None:
             return self._steady
         return self._steady + now - self._connected
