@@ -143,10 +143,14 @@ class Process:
 
     def _synced(self):
         batch, self.syncing = self.syncing, None
-        if not self.dead:
-            self.world.disturb(self.name)
+        if self.dead:
+            return
+        self.world.disturb(self.name)
+        try:
             carry_out(batch, self._commit, self._effects)
-            self.wake()
+        except Crash as crash:      # it was doomed while it waited for the disk
+            self.world.kill(self.name, 'crash: %s' % crash)
+        self.wake()
 
     def _doomed(self):
         """The effects, with a chance to die after each."""

@@ -207,6 +207,17 @@ def test_a_disk_that_was_always_slow_is_only_named() -> None:
     stays_in_use(site.start(), 'because it is not known to have been much faster')
 
 
+def test_a_crash_can_follow_a_slow_fsync() -> None:
+    site = Site().start()
+    site.sickness.slow_disk('S2', .3)
+    process = site.sim.world.machines['S2'].process
+    assert site.sim.run_for(5, lambda: process.syncing is not None)
+    process.doom = 'send', 1
+    assert site.sim.run_for(1, lambda: process.dead)
+    site.sim.restart('S2')
+    site.recovers()
+
+
 def test_a_storage_that_keeps_crashing_is_only_named() -> None:
     site = Site().start()
     for _ in range(3):
