@@ -150,6 +150,8 @@ class Process:
             carry_out(batch, self._commit, self._effects)
         except Crash as crash:      # it was doomed while it waited for the disk
             self.world.kill(self.name, 'crash: %s' % crash)
+        except Exception as error:
+            self.world.broken(self, error)
         self.wake()
 
     def _doomed(self):
