@@ -244,7 +244,7 @@ class Past:
         return self._core().groups()
 
     def _core(self) -> Client:
-        if self._calls.core.table is None:      # it has replaced an interrupted core
+        while self._calls.core.table is None:   # it has replaced an interrupted core
             self._calls.ready()
         return self._calls.core
 

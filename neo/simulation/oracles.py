@@ -234,7 +234,9 @@ def conflicts_are_true(history, past):
     """Who was told of a conflict was told which revision had been committed since the one that it
     was made from."""
     for attempt, oid, base, serial in history.conflicts:
-        if serial == 0 and packs.is_packed_deletion(past, oid, base):
+        # The object may have been deleted after `base`, and then packed away.
+        if serial == 0 and any(packs.is_packed_deletion(past, oid, tid)
+                               for tid in past.revisions.get(oid, ()) if tid >= base):
             continue
         if serial <= base or serial not in past.revisions.get(oid, ()):
             yield '%s was told that object %d is of %d now, not of %d: there is %s' % (
