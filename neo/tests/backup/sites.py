@@ -30,7 +30,7 @@ from neo.cluster.ids import tid_at
 from neo.protocol.packets import Truncate
 from neo.scripts import neobackup
 
-from ..daemons import Cluster, sync_with_primary
+from ..daemons import Cluster, sync_with_primary, wait_for
 from ..needs import ALL_CASES
 from .media import Prefix, in_bucket
 
@@ -148,6 +148,18 @@ class Site:
 
     def contents(self) -> Contents:
         return contents(self.storage, self.OIDS)
+
+    def idle_moment(self) -> str:
+        """Return the present for `--at`, once the primary's cautious clock has passed the last
+        commit.  The next backup covers that moment.  It may not cover `time.time()`, because that
+        clock lags."""
+        source = BackupClient('test', self.storage)
+
+        def stated() -> int | None:
+            idle = source.read_idle()
+            assert idle is not None
+            return idle.until if idle.until > idle.last else None
+        return hex(wait_for(stated, 'the primary states that the cluster is idle'))
 
     # -- its backups ----------------------------------------------------------------------------
     def open(self) -> Directory:

@@ -5,7 +5,6 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 from contextlib import closing
 from pathlib import Path
 
@@ -28,7 +27,7 @@ from .test_monitoring import advice, described
 
 def test_an_idle_clone_does_not_prove_that_production_was_idle(single: Site, clone: Site) -> None:
     single.commit({0: b'not backed up'})
-    now = time.time()
+    now = clone.idle_moment()
     clone.back_up()
     assert 'cannot tell' in single.refused('--at', now)
 

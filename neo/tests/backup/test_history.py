@@ -84,7 +84,8 @@ def test_the_clock_of_an_older_neobackup_is_not_trusted(site: Site) -> None:
     with site.open().writing() as folder, folder.new_file() as writer:
         first, = folder.intact.values()
         folder.add(writer, first._replace(name=first.name._replace(after=tid), upto=tid + 1000))
-    (site.folder / idle_periods.NAME).unlink()
+    # A backup right after a commit may have recorded no period.
+    (site.folder / idle_periods.NAME).unlink(missing_ok=True)
     site.refused('--at', hex(tid + 1))
 
 

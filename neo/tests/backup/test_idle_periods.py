@@ -112,7 +112,7 @@ def test_a_run_that_finds_nothing_new_proves_the_night(single: Site, tmp_path: P
     encrypted = '--encryption-key', key
     last = single.commit({0: b'in the evening'})
     single.back_up(*encrypted)
-    night = '--at', time.time(), *encrypted
+    night = '--at', single.idle_moment(), *encrypted
 
     assert 'use --at %#018x' % last in single.refused(*night)
     assert 'use --at' in single.refused(*night, '-y')       # a script must notice a stale backup
@@ -144,10 +144,10 @@ def test_a_period_begins_again_after_a_truncation(single: Site) -> None:
     kept = single.commit({0: b'kept'})
     removed = single.commit({0: b'removed'})
     single.back_up()
-    before = time.time()
+    before = single.idle_moment()
     single.truncate(kept)
     single.back_up()
-    after = time.time()
+    after = single.idle_moment()
     single.back_up()
     assert 'use --at %#018x --branch 1' % removed in single.refused('--at', before)
     assert single.restored('--at', after) == single.contents()
