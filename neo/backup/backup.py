@@ -8,6 +8,7 @@ from ZODB.POSException import POSError
 
 from ..cli.progress import Progress
 from ..client.exception import BucketUnavailable, ClusterRefused, NEOStorageError
+from ..cluster.ids import tid_at
 from ..cluster.table.incomplete import incomplete_text, is_partial
 from ..history.errors import Interrupted, reason
 from ..history.facts import report_backup
@@ -36,6 +37,20 @@ LAST_FILE = 15.0                # seconds after a stop in which the waiting comm
 REJECTED = ('this cluster is on a rejected branch, so a restore would return other data. If it is a'
             ' clone, stop its backup job. If it has the wrong data, it needs a restore. If it has'
             ' the right data, back it up once with --make-default')
+
+
+def idle_period(idle: DescribeIdle.Answer, state: State) -> IdlePeriod | None:
+    """Return the period after `state` that the primary's answer proves, if any."""
+    if idle.until <= idle.last or state.incomplete:
+        return None
+    if (idle.history, idle.last) != (state.history, state.last):
+        return None
+    since = state.last
+    if any(max(cut.tid, cut.last) >= state.last for cut in state.cuts):
+        # Nothing says when the cluster has left its former timeline.  A clock that is behind must
+        # not date that too early, so the later of two clocks counts.
+        since = max(idle.until, tid_at(state.time))
+    return IdlePeriod(state.history, state.last, since, idle.until)
 
 
 class Backup:
@@ -267,14 +282,8 @@ class Backup:
     def _record_idle(self, idle: DescribeIdle.Answer | None, state: State) -> None:
         """Record that nothing was committed after the end of the backup.  Read `idle` before the
         `state` that was saved: a commit in between is then in the backup, and covers that time."""
-        if idle is None or idle.until <= idle.last or state.incomplete:
+        if idle is None or (period := idle_period(idle, state)) is None:
             return
-        if (idle.history, idle.last) != (state.history, state.last):
-            return
-        since = state.last
-        if any(max(cut.tid, cut.last) >= state.last for cut in state.cuts):
-            since = idle.until          # nothing says when the cluster has left its former timeline
-        period = IdlePeriod(state.history, state.last, since, idle.until)
         branches = self._directory.branches
         hosts = hosts_of(self.copying.source)
         # An idle clone continues the branch too, but knows nothing of production's commits.

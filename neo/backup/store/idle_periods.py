@@ -19,7 +19,8 @@ LAYOUT = 2 ** 32                # the number of the seal: no other sealed file c
 
 class IdlePeriod(NamedTuple):
     """From the point `since` to the point `until`, the cluster was on the timeline `history`, and
-    its last transaction was `last`."""
+    its last transaction was `last`.  With `since` after `until`, it only records where a later run
+    may let the period begin."""
     history: bytes
     last: int
     since: int
@@ -62,7 +63,8 @@ class IdlePeriods:
     def by_branch(self, branches: list[Branch]) -> dict[int, IdlePeriod]:
         """Return the periods that a restore can rely on, by branch number.  Pass all branches."""
         return {branch.number: period for period in self.read() for branch in branches
-                if period.follows(branch) and has_intact_end(branch)
+                if period.since <= period.until
+                and period.follows(branch) and has_intact_end(branch)
                 and not _is_refuted(period, branch, branches)}
 
 

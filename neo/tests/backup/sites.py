@@ -150,15 +150,15 @@ class Site:
         return contents(self.storage, self.OIDS)
 
     def idle_moment(self) -> str:
-        """Return the present for `--at`, once the primary's cautious clock has passed the last
-        commit.  The next backup covers that moment.  It may not cover `time.time()`, because that
-        clock lags."""
+        """Return a moment for `--at` that follows all that has happened, and that the next backup
+        covers.  It may not cover `time.time()`, because the primary's cautious clock lags."""
         source = BackupClient('test', self.storage)
+        now = tid_at(time.time())
 
         def stated() -> int | None:
             idle = source.read_idle()
             assert idle is not None
-            return idle.until if idle.until > idle.last else None
+            return idle.until if idle.until > max(idle.last, now) else None
         return hex(wait_for(stated, 'the primary states that the cluster is idle'))
 
     # -- its backups ----------------------------------------------------------------------------

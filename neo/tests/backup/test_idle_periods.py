@@ -10,12 +10,16 @@ import pytest
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64
 
+from neo.backup.backup import idle_period
+from neo.backup.source.source import State
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import AfterLastCommit, BackupError
 from neo.backup.store.idle_periods import NAME, IdlePeriod
 from neo.backup.store.sides import NEW_SIDE
 from neo.cluster.ids import tid_at
 from neo.copying.backup.choice import Undecided, choose_point
+from neo.protocol.packets import DescribeIdle
+from neo.protocol.types import Cut
 
 from ..forkserver import ROOT
 from .handmade import add, begun, corrupt, path_of, summary
@@ -92,6 +96,28 @@ def test_a_time_before_a_rollback_selects_the_former_timeline(folder: Directory)
     assert offered(folder, tid_at(time.time() + 1)) == (2, 10)
     add(folder, summary(10, 60, 2, **rolled_back), [begun(60)])
     assert chosen(folder, 25) == (1, 20)
+
+
+@pytest.mark.parametrize('cluster_lag, local_lag', [(60, 0), (0, 60)])
+def test_a_slow_clock_does_not_backdate_a_rollback(folder: Directory, cluster_lag: int,
+                                                   local_lag: int) -> None:
+    def run_at(seconds: float) -> None:
+        cuts = Cut(b'history', b'second', 10, 20, ()),
+        state = State(seconds - local_lag, b'cluster', b'second', None, 10, cuts, 0, 0)
+        idle = DescribeIdle.Answer(b'second', 10, tid_at(seconds - cluster_lag))
+        period = idle_period(idle, state)
+        assert period is not None
+        folder.idle_periods.add(period, folder.branches)
+
+    rollback = time.time()
+    add(folder, summary(0, 20), map(begun, [10, 20]))
+    add(folder, summary(10, 10, 2, history=b'second', parent=1, fork=10, began=rollback))
+    run_at(rollback + 1)
+    assert all(period.since <= period.until
+               for period in folder.idle_periods.by_branch(folder.branches).values())
+    run_at(rollback + 300)
+    assert offered(folder, tid_at(rollback - 1)) == (1, 20)
+    assert chosen(folder, tid_at(rollback + 2)) == (2, 10)
 
 
 def test_a_period_does_not_decide_a_fork(folder: Directory) -> None:
