@@ -8,7 +8,6 @@ from ZODB.POSException import POSError
 
 from ..cli.progress import Progress
 from ..client.exception import BucketUnavailable, ClusterRefused, NEOStorageError
-from ..cluster.ids import tid_at
 from ..cluster.table.incomplete import incomplete_text, is_partial
 from ..history.errors import Interrupted, reason
 from ..history.facts import report_backup
@@ -47,9 +46,9 @@ def idle_period(idle: DescribeIdle.Answer, state: State) -> IdlePeriod | None:
         return None
     since = state.last
     if any(max(cut.tid, cut.last) >= state.last for cut in state.cuts):
-        # Nothing says when the cluster has left its former timeline.  A clock that is behind must
-        # not date that too early, so the later of two clocks counts.
-        since = max(idle.until, tid_at(state.time))
+        # Nothing says when the cluster has left its former timeline.  `until` lags, and may
+        # precede that.
+        since = idle.now
     return IdlePeriod(state.history, state.last, since, idle.until)
 
 

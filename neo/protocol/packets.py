@@ -1313,11 +1313,13 @@ class ReportDivergence:
 class DescribeIdle:
     """Return the `last` transaction of the timeline `history`, and a tid `until` which no other one
     can follow, by the cluster's clock.  That is 0 unless the cluster is the active site, or if
-    `last` was imported.  Read-only clients may send this."""
+    `last` was imported.  `now` is the present by the clock that gives tids, which can be later.
+    Read-only clients may send this."""
     class Answer:
         history: Uuid
         last: Tid
         until: Tid
+        now: Tid
 
 
 @request(code=377, route='client -> master', since=4, writes=True)

@@ -768,6 +768,7 @@ class DescribeIdle(_Packet):
         history: bytes
         last: int
         until: int
+        now: int
 
 class ReportMigration(_Packet):
     finished: bool

@@ -82,6 +82,10 @@ def _among(directory: Directory, branches: list[Branch], wanted: Span | None) ->
         if offer := _offer(branches, wanted):
             raise _after_last_commit(directory, offer, wanted, periods.get(offer.number)) from None
         raise
+    if isinstance(wanted, OrLatest) and not idle:
+        # The latest state may result from a rollback after that time.
+        if (offer := _offer(branches, wanted)) and offer.last > branch.last:
+            raise _after_last_commit(directory, offer, wanted, periods.get(offer.number))
     # The timeline of a later rollback covers this time too, but lacks the commits before it.
     with suppress(Damaged):
         if idle and _timeline(idle) != _timeline(branch):

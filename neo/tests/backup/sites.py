@@ -27,7 +27,7 @@ from neo.backup.store.directory import Directory
 from neo.cli.progress import Progress
 from neo.client.commit.undo import id_of
 from neo.cluster.ids import tid_at
-from neo.protocol.packets import Truncate
+from neo.protocol.packets import DescribeIdle, Truncate
 from neo.scripts import neobackup
 
 from ..daemons import Cluster, sync_with_primary, wait_for
@@ -152,14 +152,14 @@ class Site:
     def idle_moment(self) -> str:
         """Return a moment for `--at` that follows all that has happened, and that the next backup
         covers.  It may not cover `time.time()`, because the primary's cautious clock lags."""
-        source = BackupClient('test', self.storage)
-        now = tid_at(time.time())
-
-        def stated() -> int | None:
-            idle = source.read_idle()
+        def read_idle() -> DescribeIdle.Answer:
+            idle = BackupClient('test', self.storage).read_idle()
             assert idle is not None
-            return idle.until if idle.until > max(idle.last, now) else None
-        return hex(wait_for(stated, 'the primary states that the cluster is idle'))
+            return idle
+
+        now = read_idle().now
+        wait_for(lambda: read_idle().until > now, 'the cautious clock has reached the present')
+        return hex(now)
 
     # -- its backups ----------------------------------------------------------------------------
     def open(self) -> Directory:

@@ -5,6 +5,7 @@ import sys
 import time
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import pytest
 from ZODB.FileStorage import FileStorage
@@ -12,6 +13,7 @@ from ZODB.utils import u64
 
 from neo.backup.backup import idle_period
 from neo.backup.source.source import State
+from neo.backup.store.branches import OrLatest
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import AfterLastCommit, BackupError
 from neo.backup.store.idle_periods import NAME, IdlePeriod
@@ -19,7 +21,7 @@ from neo.backup.store.sides import NEW_SIDE
 from neo.cluster.ids import tid_at
 from neo.copying.backup.choice import Undecided, choose_point
 from neo.protocol.packets import DescribeIdle
-from neo.protocol.types import Cut
+from neo.protocol.types import Cut, Incomplete
 
 from ..forkserver import ROOT
 from .handmade import add, begun, corrupt, path_of, summary
@@ -98,26 +100,50 @@ def test_a_time_before_a_rollback_selects_the_former_timeline(folder: Directory)
     assert chosen(folder, 25) == (1, 20)
 
 
-@pytest.mark.parametrize('cluster_lag, local_lag', [(60, 0), (0, 60)])
-def test_a_slow_clock_does_not_backdate_a_rollback(folder: Directory, cluster_lag: int,
-                                                   local_lag: int) -> None:
-    def run_at(seconds: float) -> None:
-        cuts = Cut(b'history', b'second', 10, 20, ()),
-        state = State(seconds - local_lag, b'cluster', b'second', None, 10, cuts, 0, 0)
-        idle = DescribeIdle.Answer(b'second', 10, tid_at(seconds - cluster_lag))
-        period = idle_period(idle, state)
-        assert period is not None
-        folder.idle_periods.add(period, folder.branches)
+def cut(tid: int, last: int) -> tuple[Cut, ...]:
+    return Cut(b'former', b'history', tid, last, ()),
 
-    rollback = time.time()
+
+@pytest.mark.parametrize('until, changes, expected', [
+    pytest.param(50, {}, (10, 50), id='idle since the last commit'),
+    pytest.param(10, {}, None, id='the cautious clock has not passed it'),
+    pytest.param(50, {'last': 11}, None, id='a commit during the run'),
+    pytest.param(50, {'history': b'other'}, None, id='a new timeline during the run'),
+    pytest.param(50, {'incomplete': Incomplete.MIGRATION}, None, id='incomplete'),
+    pytest.param(50, {'cuts': cut(10, 20)}, (60, 50), id='truncated'),
+    pytest.param(50, {'cuts': cut(10, 10)}, (60, 50), id='promoted'),
+    pytest.param(50, {'cuts': cut(5, 9)}, (10, 50), id='a commit since the truncation')])
+def test_what_a_run_proves(until: int, changes: dict[str, Any],
+                           expected: tuple[int, int] | None) -> None:
+    idle = DescribeIdle.Answer(b'history', last=10, until=until, now=60)
+    state = State(time.time(), b'cluster', b'history', None, 10, (), 0, 0)._replace(**changes)
+    period = idle_period(idle, state)
+    assert (period and (period.since, period.until)) == expected
+
+
+def test_a_period_counts_once_the_cautious_clock_has_reached_it(folder: Directory) -> None:
+    add(folder, summary(0, 10))
+    record(folder, 10, since=60, until=50)
+    assert not folder.idle_periods.by_branch(folder.branches)
+    record(folder, 10, since=80, until=70)
+    assert offered(folder, 59) == (1, 10)
+    assert chosen(folder, 60) == (1, 10)
+
+
+def test_a_date_of_repozo_does_not_select_a_later_rollback(folder: Directory) -> None:
+    def chosen_for(seconds: float) -> tuple[int, int]:
+        branch, point = choose_point(folder, OrLatest(tid_at(seconds), tid_at(seconds + 1)), None)
+        return branch.number, point
+
+    began = time.time()
     add(folder, summary(0, 20), map(begun, [10, 20]))
-    add(folder, summary(10, 10, 2, history=b'second', parent=1, fork=10, began=rollback))
-    run_at(rollback + 1)
-    assert all(period.since <= period.until
-               for period in folder.idle_periods.by_branch(folder.branches).values())
-    run_at(rollback + 300)
-    assert offered(folder, tid_at(rollback - 1)) == (1, 20)
-    assert chosen(folder, tid_at(rollback + 2)) == (2, 10)
+    assert chosen_for(began - 60) == (1, 20)
+    add(folder, summary(10, 10, 2, history=b'second', parent=1, fork=10, began=began))
+    with pytest.raises(AfterLastCommit, match='--branch 1'):
+        chosen_for(began - 60)
+    assert chosen_for(began + 60) == (2, 10)
+    record(folder, 10, since=tid_at(began - 90), until=tid_at(began), history=b'second')
+    assert chosen_for(began - 60) == (2, 10)        # the backup's own clock was ahead
 
 
 def test_a_period_does_not_decide_a_fork(folder: Directory) -> None:

@@ -119,6 +119,13 @@ def test_an_idle_period_does_not_trust_a_master_whose_clock_is_ahead() -> None:
     assert time_of(idle(talk.client()).until) == approx(talk.now - 3600, abs=1)
 
 
+def test_an_idle_period_can_begin_by_the_clock_that_gives_tids() -> None:
+    talk, _ = running(clock=-60.0)
+    found = idle(talk.client())
+    assert time_of(found.until) == approx(talk.now - 60, abs=1)
+    assert time_of(found.now) == approx(talk.now, abs=1)
+
+
 def test_no_idle_period_follows_an_import() -> None:
     talk, (storage,) = running()
     importer = talk.client()

@@ -1,7 +1,7 @@
 """What a running primary does for clients: it allocates ids, and finishes transactions."""
 from functools import partial
 
-from ....cluster.ids import highest_oid, term_of
+from ....cluster.ids import highest_oid, term_of, tid_at
 from ....cluster.nodes.node import Peer, Refused, handles
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.cluster_version import TOO_OLD
@@ -65,8 +65,9 @@ def describe_idle(master: MasterWithServing, peer: Peer, packet: DescribeIdle,
     until = 0
     if not may_lag:
         until = serving.transactions.idle_until(serving.clock.cautious_time())
+    now = tid_at(serving.clock.time())
     # The confirmation only shows that no other primary has committed before the request arrived.
-    answer = DescribeIdle.Answer(master.tables.history_of(table), last, until)
+    answer = DescribeIdle.Answer(master.tables.history_of(table), last, until, now)
 
     def confirmed() -> None:
         if peer.connection in master.peers:
