@@ -82,10 +82,8 @@ def _among(directory: Directory, branches: list[Branch], wanted: Span | None) ->
         if offer := _offer(branches, wanted):
             raise _after_last_commit(directory, offer, wanted, periods.get(offer.number)) from None
         raise
-    if isinstance(wanted, OrLatest) and not idle:
-        # The latest state may result from a rollback after that time.
-        if (offer := _offer(branches, wanted)) and offer.last > branch.last:
-            raise _after_last_commit(directory, offer, wanted, periods.get(offer.number))
+    if idle and all(other.end < wanted[0] for other in branches):
+        return idle, idle.last          # OrLatest has chosen the latest state, which may be another
     # The timeline of a later rollback covers this time too, but lacks the commits before it.
     with suppress(Damaged):
         if idle and _timeline(idle) != _timeline(branch):
@@ -108,7 +106,9 @@ def _offer(branches: list[Branch], wanted: Span) -> Branch | None:
         return None
     if not has_intact_end(newest):
         return None
-    if newest.files[0].began <= time_of(wanted[1]):
+    timeline_began = min(branch.files[0].began for branch in branches
+                         if branch.files and _timeline(branch) == _timeline(newest))
+    if timeline_began <= time_of(wanted[1]):
         return newest
     # The cluster may have been rolled back only after that time.
     return max(filter(has_intact_end, reversed(branches)), key=lambda branch: branch.last)

@@ -112,6 +112,8 @@ def cut(tid: int, last: int) -> tuple[Cut, ...]:
     pytest.param(50, {'incomplete': Incomplete.MIGRATION}, None, id='incomplete'),
     pytest.param(50, {'cuts': cut(10, 20)}, (60, 50), id='truncated'),
     pytest.param(50, {'cuts': cut(10, 10)}, (60, 50), id='promoted'),
+    pytest.param(50, {'cuts': cut(5, 20)}, (60, 50), id='truncated, then refilled by an import'),
+    pytest.param(50, {'cuts': cut(10, 0)}, (60, 50), id='only the branch point is known'),
     pytest.param(50, {'cuts': cut(5, 9)}, (10, 50), id='a commit since the truncation')])
 def test_what_a_run_proves(until: int, changes: dict[str, Any],
                            expected: tuple[int, int] | None) -> None:
@@ -130,20 +132,28 @@ def test_a_period_counts_once_the_cautious_clock_has_reached_it(folder: Director
     assert chosen(folder, 60) == (1, 10)
 
 
-def test_a_date_of_repozo_does_not_select_a_later_rollback(folder: Directory) -> None:
-    def chosen_for(seconds: float) -> tuple[int, int]:
-        branch, point = choose_point(folder, OrLatest(tid_at(seconds), tid_at(seconds + 1)), None)
+def test_a_date_of_repozo_means_the_latest_state_unless_a_period_covers_it(
+        folder: Directory) -> None:
+    def chosen_for(at: int) -> tuple[int, int]:
+        branch, point = choose_point(folder, OrLatest(at, at), None)
         return branch.number, point
 
+    add(folder, summary(0, 20), map(begun, [10, 20]))
+    record(folder, 20, until=30)
+    add(folder, summary(10, 10, 2, history=b'second', parent=1, fork=10))
+    record(folder, 10, since=40, until=50, history=b'second')
+    assert [chosen_for(at) for at in (25, 35, 45)] == [(1, 20), (2, 10), (2, 10)]
+    add(folder, summary(0, 20, 3, 3, history=b'third'), map(begun, [10, 20]))   # rollback undone
+    assert [chosen_for(at) for at in (45, 55)] == [(2, 10), (3, 20)]
+
+
+def test_a_new_full_backup_does_not_postpone_a_rollback(folder: Directory) -> None:
     began = time.time()
     add(folder, summary(0, 20), map(begun, [10, 20]))
-    assert chosen_for(began - 60) == (1, 20)
     add(folder, summary(10, 10, 2, history=b'second', parent=1, fork=10, began=began))
-    with pytest.raises(AfterLastCommit, match='--branch 1'):
-        chosen_for(began - 60)
-    assert chosen_for(began + 60) == (2, 10)
-    record(folder, 10, since=tid_at(began - 90), until=tid_at(began), history=b'second')
-    assert chosen_for(began - 60) == (2, 10)        # the backup's own clock was ahead
+    add(folder, summary(0, 10, 3, 3, history=b'second', began=began + 120), [begun(10)])
+    assert offered(folder, tid_at(began - 60)) == (1, 20)
+    assert offered(folder, tid_at(began + 60)) == (3, 10)
 
 
 def test_a_period_does_not_decide_a_fork(folder: Directory) -> None:

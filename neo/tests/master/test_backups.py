@@ -124,6 +124,8 @@ def test_an_idle_period_can_begin_by_the_clock_that_gives_tids() -> None:
     found = idle(talk.client())
     assert time_of(found.until) == approx(talk.now - 60, abs=1)
     assert time_of(found.now) == approx(talk.now, abs=1)
+    talk, _ = running(clock=-3600.0)        # beyond the tolerance, tids follow the storages
+    assert time_of(idle(talk.client()).now) == approx(talk.now - 3600, abs=1)
 
 
 def test_no_idle_period_follows_an_import() -> None:
