@@ -76,6 +76,11 @@ def has_intact_end(branch: Branch) -> bool:
 
 
 def _is_refuted(period: IdlePeriod, branch: Branch, branches: list[Branch]) -> bool:
-    """Return whether a later full backup has a commit within the period: the clock was ahead."""
-    return any(other.side == branch.side and other.origin and other.origin.history == period.history
-               and period.last < other.end <= period.until for other in branches)
+    """Return whether another branch has a commit within the period: the clock was ahead."""
+    for other in branches:
+        if other.side == branch.side and other.origin:
+            # Before `since`, the cluster may have been on the other timeline.
+            start = period.last if other.origin.history == period.history else period.since
+            if start < other.end <= period.until:
+                return True
+    return False

@@ -100,6 +100,15 @@ def test_a_time_before_a_rollback_selects_the_former_timeline(folder: Directory)
     assert chosen(folder, 25) == (1, 20)
 
 
+def test_a_commit_after_a_rollback_refutes_a_period_that_was_too_long(folder: Directory) -> None:
+    add(folder, summary(0, 20), map(begun, [10, 20]))
+    record(folder, 20, until=1000)
+    add(folder, summary(10, 60, 2, history=b'second', parent=1, fork=10), [begun(60)])
+    assert offered(folder, 100) == (2, 60)
+    branch, point = choose_point(folder, OrLatest(100, 100), None)
+    assert (branch.number, point) == (2, 60)
+
+
 def cut(tid: int, last: int) -> tuple[Cut, ...]:
     return Cut(b'former', b'history', tid, last, ()),
 
