@@ -54,6 +54,23 @@ class Site(Cluster):
             return health.is_serving(found) and refused == ids and found
         return wait_for(description, '%s are refused' % ids)
 
+    def wait_reported(self, machine: str) -> None:
+        """Wait until the nodes of a machine have reported their certificate to all masters.  They
+        send each report to all at once, but only the primary shows it, and only if it is bad."""
+        ids = self.ids(machine)
+        storage_id = max(ids)
+        for master_id in 'M1', 'M2', 'M3':
+            self.wait_log(self.storages[MACHINES.index(machine)],
+                          'joined %s as %s' % (master_id, storage_id))
+        self.give_wrong_ca(machine)
+        self.wait_refused(ids, NodeState.RUNNING)
+        self.distribute(machine)
+        self.wait_refused(set(), NodeState.RUNNING)
+
+    def give_wrong_ca(self, machine: str) -> None:
+        init(self.ca / 'other', 3650, False, PAST)
+        (self.ca / 'other' / 'ca.crt').replace(self.ca / (machine + '.ca'))
+
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
@@ -76,6 +93,7 @@ def check_not_counted(found: Any, refused: set[str], reason: str) -> None:
 def test_one_machine_replaces_a_revoked_primary(site: Site) -> None:
     stolen, first, _ = site.primary_first()
     ids = site.ids(stolen)
+    site.wait_reported(stolen)      # the successor cannot judge an absent node without a report
     db = ZODB.DB(site.client(**site.tls))
     revoke(site.ca, stolen, NOW)
     site.distribute('admin')
@@ -112,8 +130,7 @@ def test_revoked_and_expired_machines_stay_while_they_are_needed(site: Site) -> 
 @pytest.mark.release
 def test_a_wrong_ca_file_counts_against_its_own_machine(site: Site) -> None:
     ids = site.ids('db2')
-    init(site.ca / 'other', 3650, False, PAST)
-    (site.ca / 'other' / 'ca.crt').replace(site.ca / 'db2.ca')
+    site.give_wrong_ca('db2')
     check_not_counted(site.wait_refused(ids, NodeState.RUNNING), ids, 'ca.crt')
 
 
