@@ -1,2 +1,2 @@
 """NEO: a distributed, redundant, transactional storage for ZODB."""
-__version__ = '2.7'
+__version__ = '2.8.dev0'

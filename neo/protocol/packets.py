@@ -8,8 +8,8 @@ from . import older_texts
 from .declare import packet, request
 from .limits import (AROUND, CHECKS_AT_ONCE, CONFLICTS_KEPT, FOUND_AT_ONCE, INDEX_KEPT,
                      INDEX_LOADED, LOADS_AT_ONCE, MAX_BUCKETS, MAX_MASTERS, MAX_NODES, MAX_NOTES,
-                     MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, MAX_SENT_ALERTS, MAX_STANDBYS,
-                     OUTVOTED_AT_ONCE, PRUNED_AT_ONCE, PURGE_KEYS, RECORDS_AT_ONCE,
+                     MAX_OPEN, MAX_PARTITIONS, MAX_POLICIES, MAX_RESTORE_ENDS, MAX_SENT_ALERTS,
+                     MAX_STANDBYS, OUTVOTED_AT_ONCE, PRUNED_AT_ONCE, PURGE_KEYS, RECORDS_AT_ONCE,
                      RESERVED_OBJECTS, SLOW_OF_ALL, SLOW_OF_CLIENT, TOMBSTONE_SEGMENTS,
                      UNDO_OBJECTS, VOTE_TIMEOUT)
 from .type_system import Default, FromText, List, New, Optional
@@ -22,13 +22,13 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bool, Buck
                     MasterId, MasterList, Member, Metadata, Name, NodeId, NodeInfo, NodeKindType,
                     NodeProtocol, Note, ObjectSerial, Oid, Origin, Pack, Packing, Part,
                     PinnedStandby, Policies, PolicyStatus, Problems, ProtectionType, Record,
-                    RecordPosition, RestorePlan, RestoredFrom, Revision, Room, RowCopy, RowDigest,
-                    RowTid, Rows, SentAlert, Session, Site, SiteReport, SiteStatus, SlowOperation,
-                    Span, Spent, Staging, StorageActivity, StorageId, StoredMetadata, StoredRecord,
-                    Subtotal, Swept, Table, TableKey, Term, Text, Ticket, Tid, Time,
+                    RecordPosition, RestoreEnd, RestorePlan, RestoredFrom, Revision, Room, RowCopy,
+                    RowDigest, RowTid, Rows, SentAlert, Session, Site, SiteReport, SiteStatus,
+                    SlowOperation, Span, Spent, Staging, StorageActivity, StorageId, StoredMetadata,
+                    StoredRecord, Subtotal, Swept, Table, TableKey, Term, Text, Ticket, Tid, Time,
                     TombstoneSegment, Trail, Trust, Ttid, Undone, Unfinished, Unreached, Upstream,
                     Uuid, Version, Vitals, VoterId)
-from .versions import NEO_2_5, NEO_2_6, NEO_2_7
+from .versions import NEO_2_5, NEO_2_6, NEO_2_7, NEO_2_8
 
 
 # -- any node -------------------------------------------------------------------------------
@@ -1313,13 +1313,15 @@ class ReportDivergence:
 class DescribeIdle:
     """Return the `last` transaction of the timeline `history`, and a tid `until` which no other one
     can follow, by the cluster's clock.  That is 0 unless the cluster is the active site, or if
-    `last` was imported.  `now` is the present by the clock that gives tids, which can be later.
+    `last` was imported other than by a finished restore.  `now` is the present by the clock that
+    gives tids, which can be later.  `restores` are the last ones that have finished, oldest first.
     Read-only clients may send this."""
     class Answer:
         history: Uuid
         last: Tid
         until: Tid
         now: Tid
+        restores: New(List(RestoreEnd, MAX_RESTORE_ENDS), (), since=NEO_2_8)
 
 
 @request(code=377, route='client -> master', since=4, writes=True)
@@ -2202,24 +2204,28 @@ class RecordRestore:
 @request(code=328, route='client -> master', since=NEO_2_7, writes=True)
 class PlanRestore:
     """Return the plan of an in-place restore on this timeline, after replacing it by any `plan`.
-    That is durable before the answer, and refused while such a restore `is_unfinished`."""
+    That is durable before the answer, and refused while such a restore `is_unfinished`.  A primary
+    that `can_append` understands `BeginRestore.appends`."""
     plan: Optional(RestorePlan)
 
     class Answer:
         plan: Optional(RestorePlan)
         is_unfinished: Bool
         rooms: List(Room, MAX_NODES)
+        can_append: New(Bool, False, since=NEO_2_8)
 
 
 @request(code=329, route='client -> master', since=NEO_2_7, writes=True)
 class BeginRestore:
     """If `history` and `last_tid` are the current ones, truncate to the transaction `kept`, which
     closes the connection.  Otherwise do nothing.  If `kept` is 0, applications and backups cannot
-    connect until a restore has finished."""
+    connect until a restore has finished.  The same holds if the restore `appends` transactions to
+    `kept`, which must then not be 0, but may be `last_tid`."""
     plan: RestorePlan
     history: Uuid
     last_tid: Tid
     kept: Tid
+    appends: New(Bool, False, since=NEO_2_8)
 
     class Answer:
         pass

@@ -8,10 +8,10 @@ from .types import (Address, Backup, BackupAge, Ballot, BlobSettings, Bucket, Bu
                     Filling, Found, HolderInfo, Imported, JobProblem, Lag, LastRevision, Loaded,
                     MasterList, Member, Metadata, NodeInfo, NodeProtocol, Note, ObjectSerial,
                     Origin, Pack, Packing, PinnedStandby, Policies, PolicyStatus, Problem, Record,
-                    RecordPosition, RestorePlan, RestoredFrom, Revision, Room, RowCopy, RowDigest,
-                    RowTid, SentAlert, Site, SiteReport, SiteStatus, SlowOperation, Span, Spent,
-                    Staging, StorageActivity, StoredMetadata, StoredRecord, Subtotal, Swept, Table,
-                    TableKey, Ticket, TombstoneSegment, Trust, Undone, Unfinished, Unreached,
+                    RecordPosition, RestoreEnd, RestorePlan, RestoredFrom, Revision, Room, RowCopy,
+                    RowDigest, RowTid, SentAlert, Site, SiteReport, SiteStatus, SlowOperation, Span,
+                    Spent, Staging, StorageActivity, StoredMetadata, StoredRecord, Subtotal, Swept,
+                    Table, TableKey, Ticket, TombstoneSegment, Trust, Undone, Unfinished, Unreached,
                     Upstream, Vitals)
 
 @dataclass_transform()
@@ -769,6 +769,7 @@ class DescribeIdle(_Packet):
         last: int
         until: int
         now: int
+        restores: tuple[RestoreEnd, ...] = ...
 
 class ReportMigration(_Packet):
     finished: bool
@@ -1268,12 +1269,14 @@ class PlanRestore(_Packet):
         plan: RestorePlan | None
         is_unfinished: bool
         rooms: tuple[Room, ...]
+        can_append: bool = ...
 
 class BeginRestore(_Packet):
     plan: RestorePlan
     history: bytes
     last_tid: int
     kept: int
+    appends: bool = ...
     class Answer(_Packet): ...
 
 class BeginRefresh(_Packet):

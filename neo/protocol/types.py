@@ -4,7 +4,7 @@ from enum import IntEnum
 from . import limits, older_texts
 from .type_system import (HEADER, UTF8, Default, Enum, FromText, Integer, List, New, Optional,
                           Sized, Struct, Type)
-from .versions import FINALIZED, NEO_2_6, OLDEST
+from .versions import FINALIZED, NEO_2_6, NEO_2_8, OLDEST
 
 MAX_ID = (1 << 63) - 1          # oids, tids and ttids are below 2^63
 ZERO = 0                        # the root object; and "before any transaction" as a tid
@@ -423,8 +423,14 @@ BackupPoint = Struct('BackupPoint', """The point in time `tid` of a `branch` in 
 `location`.""", location=Label, branch=Count, tid=Tid)
 RestorePlan = Struct('RestorePlan', """An in-place restore goes to `point`, and a restore of `undo`
 reverses it.  The backups that it makes have no tid above `newest`.  The last backup that it knows
-was `reported` with so many milliseconds after 1970.""",
-                     point=BackupPoint, undo=Optional(BackupPoint), newest=Tid, reported=Count)
+was `reported` with so many milliseconds after 1970.  With `state_only`, it copies one state,
+without history.""",
+                     point=BackupPoint, undo=Optional(BackupPoint), newest=Tid, reported=Count,
+                     state_only=New(Bool, False, since=NEO_2_8))
+RestoreEnd = Struct('RestoreEnd', """A restore from a backup of the cluster id `source` has finished
+on the timeline `history`, whose `last` transaction was then this one.  `time` is by the clock that
+gives tids, and above `last`, the timeline's start, and the time of any earlier restore.""",
+                    history=Uuid, time=Tid, last=Tid, source=Uuid)
 Room = Struct('Room', """A `storage` could hold its part of a database of `size` bytes, in place of
 its present data.  None: unknown.""", storage=StorageId, size=Optional(Count))
 SentAlert = Struct('SentAlert', """The last alert that was delivered to a `destination` about a

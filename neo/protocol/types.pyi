@@ -566,6 +566,13 @@ class RestorePlan(NamedTuple):
     undo: BackupPoint | None
     newest: int
     reported: int
+    state_only: bool = ...
+
+class RestoreEnd(NamedTuple):
+    history: bytes
+    time: int
+    last: int
+    source: bytes
 
 class Room(NamedTuple):
     storage: str

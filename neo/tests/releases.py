@@ -7,6 +7,7 @@ COMMITS = {
     '2.4': 'e80bb482',
     '2.5': 'e806d6cd',
     '2.6': 'de42cd91',
+    '2.7': '2f4263f5',
 }
 PREVIOUS_RELEASE = list(COMMITS)[-1]
 PREVIOUS_COMMIT = COMMITS[PREVIOUS_RELEASE]

@@ -28,7 +28,7 @@ def plan_restore(master: MasterWithServing, peer: Peer, packet: PlanRestore,
             raise refused('another restore has begun meanwhile')
         note.put(packet.plan)
     rooms = _rooms(master.tables.newest, master.members)
-    answer = PlanRestore.Answer(note.read(), note.is_unfinished(), rooms)
+    answer = PlanRestore.Answer(note.read(), note.is_unfinished(), rooms, can_append=True)
     if packet.plan is None:
         master.answer(peer, request_id, answer)
     else:
