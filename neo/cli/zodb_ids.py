@@ -61,6 +61,7 @@ def exact_tid(text: str) -> int:
     if found is None or found >= MAX_ID:
         raise ArgumentTypeError('%r is not a tid, such as 0x040c8a3f1b2d5e00. For a time, use'
                                 ' --since or --until' % text)
+    tids.check_date(text)
     return found
 
 

@@ -31,6 +31,9 @@ def _selection_or_tid(text: str) -> Selection | int:
     lacks_colon = re.fullmatch(r'[1-9]\d{0,2}', text)       # a partition, rather than a timestamp
     if re.match(r'tid:|\d{4}-|\d[^:]*$', text) and not lacks_colon:
         return tid(text)
+    # Most times have colons too.  Unlike a selection, they do not begin with a partition.
+    if re.search(r'\d{4}', text) and not re.fullmatch(r'[\d\s_+]*:\s*\S*\s*', text):
+        return tid(text)
     partition, colon, node = text.partition(':')
     if not colon:
         raise ArgumentTypeError('%r is not [PARTITION]:[NODE]: `:` means all partitions, and `:S1`'

@@ -54,6 +54,7 @@ def parsed(*arguments):
     ('truncate -n 2026-12-20 14:30 +01:00', Truncate(tid_at(1797773400))),
     ('check : 2026-12-20T14:30', Check(((None, None),), tid_at(1797777000), MAX_TID)),
     ('check', Check(((None, None),), 0, MAX_TID)),
+    ('check : 04/Jan/2027:14:05:01', Check(((None, None),), tid('2027-01-04 14:05:01'), MAX_TID)),
     ('check : tid:7', Check(((None, None),), 7, MAX_TID))])
 def test_what_is_asked(typed, request_):
     assert request_of(typed.split()) == request_

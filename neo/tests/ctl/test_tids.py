@@ -1,9 +1,14 @@
 """Tids and dates, as people write them."""
+import os
+import subprocess
+import sys
 from argparse import ArgumentTypeError
 
 import pytest
+from ZODB.utils import p64, readable_tid_repr
 
-from neo.cli.tids import may_be_date, span, tid, tid_to_keep
+from neo.cli import zodb_ids
+from neo.cli.tids import is_id, may_be_date, span, tid, tid_to_keep
 from neo.cluster.ids import moment, tid_at, tid_text
 
 WHEN = 1797773400               # 2026-12-20 13:30:00 UTC
@@ -23,12 +28,62 @@ def test_dates(text: str) -> None:
 
 @pytest.mark.parametrize('text', [
     '', '13:30', '2026-12', 'Dec 2026', '12/20/2026', '2026-02-30', '2026-12-20 25:00',
-    '2026-12-20 13:30 CET', '2026-12-20 1:30 pm', '2026-12-20 2026-12-21', '2026-12-20 +25:00',
+    '2026-12-20 13:30 CET', '2026-12-20 13:30 pm', '2026-12-20 2026-12-21', '2026-12-20 +25:00',
     'yesterday', 'x:5', 'nan', '9999-01-01', 'tid:', '0x', '0x1 2', 'tid:5 2026-12-20',
-    '0x041ac49a2f0c1e00 14:30', 'tid:-0', '20261320', '20261220 1330', '2026-12-20-05', 'inf'])
+    '0x041ac49a2f0c1e00 14:30', 'tid:-0', '20261320', '20261220 1330', '2026-12-20-05', 'inf',
+    '2026-12-20 13:30 cet', '2026-12-20 pm', '2026-12-20 13:30:1', '20 Ma 2026', '20261220-0500',
+    '2026-12-20 13:30 localtime', '2026-12-20 13:30 +01:00 Europe/Paris', '20261220_24'])
 def test_what_is_none_or_may_be_another_one(text: str) -> None:
     with pytest.raises(ArgumentTypeError, match='is not a TID'):
         tid(text)
+
+
+@pytest.mark.parametrize('text', [
+    '2026/12/20 14:30:00 GMT+1', '2026/12/20 14:30:0.000000 Europe/Paris',
+    "DateTime('2026/12/20 08:30:00 US/Eastern')", '2026/12/20 19:00:00 GMT+0530',
+    '2026/12/20 19:00:00 GMT+530', '2026/12/20 10:00:00 GMT-0330', '2026/12/20 12:30:00 Etc/GMT+1',
+    '2026/12/20 22:30:00 Japan', '2026/12/20 13:30:00 GB', 'Dec. 20, 2026 1:30 pm',
+    'December 21, 2026 12:30 am GMT+11', 'Dec 20, 2026 12:30 PM GMT-1', '20 Dec, 2026 01:30 PM',
+    'Sunday, December 20, 2026 at 2:30pm europe/paris', '20/Dec/2026:14:30:00 +0100',
+    '[20/Dec/2026:14:30:00 +0100]', '"2026-12-20T13:30:00+00:00"', '20261220-133000',
+    '20261220_1330', '20261220_133000', '2026-12-20 13:29:60.000000'])
+def test_what_zope_plone_and_logs_print(text: str) -> None:
+    assert tid(text) == zodb_ids.first_tid(text) == tid_at(WHEN)
+    assert not is_id(text)
+
+
+def test_an_underscore_separates_date_and_hour() -> None:
+    assert span('20270104_02') == span('2027-01-04 02:00')
+
+
+def test_a_day_in_a_zone_ends_at_its_midnight() -> None:
+    first, last = span('2026-10-25 Europe/Paris', whole_day=True)
+    assert first == tid('2026-10-25 00:00 +02:00')
+    assert last == tid('2026-10-26 00:00 +01:00') - 1
+
+
+def test_a_missing_zone_database_is_named() -> None:
+    script = ('import sys; sys.modules["tzdata"] = None\n'      # as if it were not installed
+              'from neo.cli.tids import tid; tid("2026-12-20 14:30 Europe/Paris")')
+    result = subprocess.run([sys.executable, '-c', script], capture_output=True, text=True,
+                            env={**os.environ, 'PYTHONTZPATH': ''})
+    assert 'no time zone database. Install the package tzdata' in result.stderr
+
+
+@pytest.mark.parametrize('seconds', [0, 5.123456, 5.9999997])
+def test_a_tid_with_its_date_is_that_tid(seconds: float) -> None:
+    committed = tid_at(WHEN + seconds) - 17
+    for text in tid_text(committed), readable_tid_repr(p64(committed + 34)):
+        expected = int(text[:18], 16)
+        assert is_id(text)
+        assert span(text) == (expected, expected)
+
+
+def test_a_tid_with_another_date_is_refused() -> None:
+    text = '%#018x (2026-12-20 13:30:06 UTC)' % tid_at(WHEN + 5.5)
+    for parse in tid, tid_to_keep, zodb_ids.first_tid, zodb_ids.exact_tid:
+        with pytest.raises(ArgumentTypeError, match='is 2026-12-20 13:30:05.500000 UTC. Give'):
+            parse(text)
 
 
 def test_what_neoctl_prints_stays() -> None:
@@ -57,6 +112,16 @@ def test_a_time_before_all_transactions_is_a_slip(text: str) -> None:
     ('2026-12-20 13:30 CST', 'instead of CST, give the offset'),
     ('2026-12-20 13:30 +01:75', '+01:75 is not an offset'),
     ('2026-12-20 14:30-15:30', '-15:30 is not an offset'),
+    ('2026-12-20 13:30 GMT+30', '+30:00 is not an offset'),
+    ('20/Dec/2026:19:00:00 +0550', 'End the offset with 30'),
+    ('2026-12-20 13:30 Europe/Pariss', "not in this machine's time zone database"),
+    ('2026-10-25 02:30 Europe/Paris', 'twice in Europe/Paris, because the clocks go back. Instead'
+     ' of the zone, give the offset: +0200 before the change, or +0100 after it'),
+    ('2026-03-29 02:30 Europe/Paris', 'does not exist in Europe/Paris'),
+    ('2027_01_04_02', 'may be a date'), ('270104_1405', 'may be a date'),
+    ('15012027_14', 'may be a date'), ('+2999010402', 'may be a date'),
+    ('02999010402', 'may be a date'), ('2999010402.', 'may be a date'),
+    ('29990104e2', 'may be a date'),
     ('Mon 2026-12-20', '2026-12-20 is a Sunday')])
 def test_a_doubtful_text_is_refused_with_advice(text: str, advice: str) -> None:
     for parse in tid, tid_to_keep:
