@@ -28,7 +28,7 @@ from .verifying.report import divergence, doubt, rejection
 ROUND = .5                      # between two polls of the cluster
 REPORT = 10.0                   # … two reports to it
 BUCKET_INTERVAL = 60            # … two files in a bucket, by default
-IDLE = 300.0                    # … two records of how long nothing was committed
+IDLE = 60.0                     # … two records of how long nothing was committed
 CHORES = 60.0                   # … the end of all chores, and their next beginning
 REPAIRS = 3600.0                # … two searches for missing blobs, unless a check finds damage
 AFTER_REFUSAL = 2.0             # … a refused connection, and the next attempt
@@ -49,6 +49,8 @@ def idle_period(idle: DescribeIdle.Answer, state: State) -> IdlePeriod | None:
         # Nothing says when the cluster has left its former timeline.  `until` lags, and may
         # precede that.
         since = idle.now
+    for restore in idle.restores:
+        since = max(since, restore.time)        # NEO 2.7 reads no other record
     return IdlePeriod(state.history, state.last, since, idle.until)
 
 
@@ -105,7 +107,7 @@ class Backup:
                 idle = self.copying.source.read_idle()
                 state = self._catch_up_and_repair()
                 self._coordination.confirm()
-                self._record_idle(idle, state)
+                self._record_times(idle, state)
                 self._report(state)
                 self._run_chores(state)
                 if self._blob_problem:
@@ -196,7 +198,10 @@ class Backup:
         self._stop_at = time.monotonic() + LAST_FILE
         try:
             self._reconnect()           # the client is closed if the stop has taken long
-            self._report(self._catch_up_and_record_idle())
+            idle = self.copying.source.read_idle()
+            state = self._catch_up()
+            self._record_times(idle, state)
+            self._report(state)
         except (TransientError, POSError, Interrupted, LeaseLost) as error:
             raise BackupError('stopped, but the last commits may not be saved: %s' % reason(error))
 
@@ -212,12 +217,12 @@ class Backup:
                 if began >= report_at:
                     self._directory.refresh()  # report only files that still exist
                 current = self._directory.current
+                idle = self.copying.source.read_idle() if began >= idle_at else None
                 if began >= file_at or current is None or current.problem:
-                    if began >= idle_at:
-                        state = self._catch_up_and_record_idle()
-                        idle_at = began + IDLE
-                    else:
-                        state = self._catch_up()
+                    state = self._catch_up()
+                if began >= idle_at:
+                    self._record_times(idle, state)
+                    idle_at = began + IDLE
                 self._shows_progress = False
                 self._progress.clear()
                 if self.copying.written != written:
@@ -272,15 +277,17 @@ class Backup:
             state = self.copying.catch_up()
         return state
 
-    def _catch_up_and_record_idle(self) -> State:
-        idle = self.copying.source.read_idle()
-        state = self._catch_up()
-        self._record_idle(idle, state)
-        return state
-
-    def _record_idle(self, idle: DescribeIdle.Answer | None, state: State) -> None:
-        """Record that nothing was committed after the end of the backup.  Read `idle` before the
-        `state` that was saved: a commit in between is then in the backup, and covers that time."""
+    def _record_times(self, idle: DescribeIdle.Answer | None, state: State) -> None:
+        """Record the timelines, and that nothing was committed after the end of the backup.  Read
+        `idle` before the `state` that was saved: a commit in between is then in the backup, and
+        covers that time."""
+        restores = idle.restores if idle else ()
+        if self._directory.branches and (state.cuts or restores):
+            try:
+                self._directory.timelines.add(state.cuts, restores)
+            except (OSError, NEOStorageError) as error:
+                self._notify('the timelines could not be recorded, so a restore may refuse some'
+                             ' times until the next backup: %s' % reason(error))
         if idle is None or (period := idle_period(idle, state)) is None:
             return
         branches = self._directory.branches

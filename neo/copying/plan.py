@@ -22,6 +22,7 @@ class Plan:
     lost_blobs: bool = False    # do without what the source has lost
     future: bool = False        # accept ids that are far ahead
     compress: str | None = None
+    kept: int = 0               # the target is known to equal the source up to this transaction
 
     @property
     def checks_oids(self) -> bool:

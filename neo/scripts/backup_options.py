@@ -7,11 +7,13 @@ import sys
 from functools import partial
 
 from ..backup.backup import BUCKET_INTERVAL
-from ..backup.store.branches import OrLatest, Span
+from ..backup.source.connector import Connector
+from ..backup.store.branches import OrLatest, Span, Time
 from ..backup.store.checksums_and_encryption import read_key
 from ..cli import tids
 from ..cli.effects import HARMLESS, declare
 from ..cluster.durations import months_advice, period_words, seconds_in
+from ..cluster.formatting import printable
 from ..cluster.table.blob_settings import SCHEME, overlap, parse_endpoint, parse_url
 from ..configuration.client_options import (ENVIRONMENT, Converters, add_client_options,
                                             check_config, complete_client,
@@ -21,6 +23,7 @@ from ..configuration.command_line import did_you_mean
 from ..configuration.option_sources import CREDENTIALS, Settings, host_of
 from ..configuration.option_values import boolean, integer, path, period
 from ..configuration.options import Parser, UsageError, typed
+from ..copying.plan import Plan
 from ..protocol.types import MAX_OID, Bucket
 from .neomigrate import REFRESH_HELP, REFRESHED, add_state_options, check_state_options
 
@@ -88,7 +91,8 @@ def points(text: str) -> Span:
         if second:
             time += ':' + second
         return OrLatest(*points(time))
-    return tids.tid(text), tids.tid_to_keep(text)
+    span = tids.tid(text), tids.tid_to_keep(text)
+    return span if tids.is_id(text) else Time(*span)
 
 
 def oid(text: str) -> int:
@@ -191,7 +195,7 @@ def parser() -> Parser:
         ' UTC unless it has an offset; also `yyyy-mm-dd-hh[-mm[-ss]]`, as for repozo (default: the'
         ' latest)')
     add('--branch', metavar='N', type=int, help='restore, compare or decide for this branch, as'
-        ' shown by --list (default: the newest one that covers the point in time)')
+        ' shown by --list (default: the one that the site was on at that time)')
     add('--compress', metavar='HOW', help='compress restored data in the cluster: yes, no,'
         ' zlib[=LEVEL] or zstd[=LEVEL] (default: as it was stored)')
     add('--blob-store', metavar='URL', type=typed(parse_url), help='`s3://BUCKET/PREFIX` to which'
@@ -202,6 +206,33 @@ def parser() -> Parser:
     add_client_options(result, 'neobackup; a read-only one is enough for backups', '-s')
     group_options(result)
     return result
+
+
+class KeepText(argparse.Action):
+    """Parses --at, and keeps its text for the commands that advice names."""
+
+    def __call__(self, parser: argparse.ArgumentParser, namespace: argparse.Namespace,
+                 text: object, option_string: str | None = None) -> None:
+        try:
+            namespace.at = points(str(text))
+        except argparse.ArgumentTypeError as error:
+            raise argparse.ArgumentError(self, str(error))
+        namespace.at_text = text
+
+
+def add_restore_job_options(reader: argparse.ArgumentParser) -> None:
+    """Add the options that `neoctl restore` passes to the backup job."""
+    add = reader.add_argument
+    add('--at', action=KeepText)
+    add('--branch', type=int)
+    add('--from', dest='source')
+    add('--encryption-key')
+    add('--lost-blobs', action='store_true')
+    add('--lost-store', type=typed(parse_url), action='append', default=[])
+    add('--no-history', action='store_true')
+    add('--wait', type=float, default=0)
+    add('--accepted')
+    reader.set_defaults(at_text=None)
 
 
 def group_options(reader: Parser) -> None:
@@ -290,18 +321,48 @@ def locate_buckets(options: argparse.Namespace) -> None:
         raise ValueError('--endpoint is an option of --blob-store, or of a backup in a bucket')
 
 
-def with_point(words: list[str], point: int, branch: int) -> str:
-    """Return these arguments for a shell, with another point in time."""
-    return with_options(words, {'--at': '%#018x' % point, '--branch': str(branch)})
+def connector_of(options: argparse.Namespace) -> Connector:
+    return Connector(options.cluster, options.masters,
+                     {'compress': options.compress or False, **credentials(options)})
 
 
-def with_options(words: list[str], replaced: dict[str, str]) -> str:
-    """Return these arguments for a shell, with other values of some options."""
-    kept = [word for before, word in zip(['', *words], words)
-            if before not in replaced and word.partition('=')[0] not in replaced]
-    end = kept.index('--') if '--' in kept else len(kept)
-    kept[end:end] = [word for option in replaced.items() for word in option]
-    return shlex.join(kept)
+def copy_options(options: argparse.Namespace) -> Plan:
+    return Plan(history=not options.no_history, blobs=not options.no_blobs, refresh=options.refresh,
+                dry_run=options.dry_run, standby=options.standby, lost_blobs=options.lost_blobs,
+                compress=options.compress)
+
+
+class RestoreCommands:
+    """The commands that the advice of `neobackup --restore` names."""
+
+    listing = '--list'
+
+    def __init__(self, options: argparse.Namespace) -> None:
+        self._options = options
+
+    def show(self, line: str) -> None:
+        print(printable(line), file=sys.stderr)
+
+    def restoring(self, location: str, branch: int, tid: int | None = None,
+                  state_only: bool = False) -> str:
+        replaced = {'--branch': str(branch)}
+        if tid is not None:
+            replaced = {'--at': '%#018x' % tid, **replaced}
+        words = self._options.words
+        kept = [word for before, word in zip(['', *words], words)
+                if before not in replaced and word.partition('=')[0] not in replaced]
+        kept[kept.index(self._options.directory)] = location
+        end = kept.index('--') if '--' in kept else len(kept)
+        kept[end:end] = [word for option in replaced.items() for word in option]
+        return '`neobackup %s`' % shlex.join(kept)
+
+    def opening(self, location: str) -> str:
+        words = [location]
+        if self._options.bucket and self._options.endpoint:
+            words += ['--endpoint', self._options.endpoint]
+        if self._options.encryption_key:
+            words += ['--encryption-key', self._options.encryption_key]
+        return shlex.join(words)
 
 
 def settings_of(job: str, options: argparse.Namespace) -> Settings:

@@ -7,6 +7,8 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
+from functools import partial
+from pathlib import Path
 
 from transaction.interfaces import TransientError
 from zc.lockfile import LockError
@@ -29,30 +31,37 @@ from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError
 from ..backup.store.keys import key_for
 from ..backup.store.overlap import refuse_any_blobs
-from ..backup.verifying import checking, losses, report
+from ..backup.verifying import checking, report
 from ..backup.verifying.comparison import Comparison
 from ..backup.verifying.referenced import ReferencedBlobs
-from ..cli.confirmation import Declined, guard
+from ..cli.confirmation import Declined, guard, is_terminal
 from ..cli.progress import MB, Progress
 from ..client.exception import ClusterRefused, ClusterUnavailable, NEOStorageError, RequestRefused
-from ..client.tool_storages import BackupStorage, WorkerStorage
-from ..cluster.addresses import parse_list, readable
 from ..cluster.durations import period_words
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
 from ..cluster.monitoring.health import NEEDS_RESTORE, WHY_DIVERGED
-from ..copying.console import Stop
+from ..copying.console import Console, Stop
 from ..copying.errors import writing
 from ..disk import precreate_as_owner
 from ..history.errors import Interrupted, MigrationError, reason
+from ..restoring.advice import offer_text
+from ..restoring.backups import Backups, described, warnings
+from ..restoring.catalog import Point
+from ..restoring.copier import Copier
+from ..restoring.decision import decide
+from ..restoring.one_object import restore_object
+from ..restoring.overview import overview
+from ..restoring.places import Access, SiteDirectory
+from ..restoring.procedure import Target, execute, plan
+from ..restoring.resolve import Offer, Request
+from ..restoring.targets import ClusterTarget, FileTarget
 from ..runtime.system import journal
 from ..runtime.system.output import declare_result, program
 from .arguments import keep_private
-from .backup_forks import decide
-from .backup_options import (COMPARE, DECISION, EXPIRE_WITH_CLUSTER, oid, parse, parser,
-                             show_config, time_to_keep)
+from .backup_options import (COMPARE, DECISION, EXPIRE_WITH_CLUSTER, RestoreCommands, connector_of,
+                             copy_options, oid, parse, parser, show_config, time_to_keep)
 from .neomigrate import INTERRUPTED
-from .restore_job import RestoreJob
 
 __all__ = ['Command', 'main', 'oid', 'parse', 'parser', 'time_to_keep']
 
@@ -73,9 +82,13 @@ class Command:
         self.options = options
         self.progress, self.stop = Progress(sys.stderr), Stop()
         self.share = options.background_share and options.background_share / 100
-        self._source: BackupClient | None = None
+        self.connect = connector_of(options)
+        self.console = Console('neobackup', self.progress, self.stop, self.notify, self.inform,
+                               self.unavailable, partial(guard, options))
 
     def run(self, job: str) -> int:
+        if self.options.restore:
+            return self.restore()
         bucket = self.options.bucket
         self.medium = BucketMedium(bucket) if bucket else LocalMedium(self.options.directory)
         self.medium.coordination.notify, self.medium.coordination.stop = self.notify, self.stop
@@ -97,11 +110,7 @@ class Command:
         with self.reading(directory):
             if job in ('--list', '--check'):
                 return self.show(directory)
-            if job == 'a backup':
-                return self.preview(directory, self.own_state(directory))
-            restore = RestoreJob(self.options, self.connect, self.progress, self.stop, self.notify,
-                                 self.inform)
-            return restore.run(directory, self.referenced)
+            return self.preview(directory, self.own_state(directory))
 
     def directory(self) -> Directory:
         key = self.options.encryption_key
@@ -110,19 +119,13 @@ class Command:
     @contextmanager
     def reading(self, directory: Directory) -> Iterator[None]:
         with directory.reading(), closing(self.referenced_blobs(directory)) as self.referenced:
-            for warning in losses.warnings(directory):
-                self.notify(warning)
-            if warning := report.divergence(directory):
-                self.notify(warning)
-            if warning := report.doubt(directory):
+            for warning in warnings(directory):
                 self.notify(warning)
             yield
 
     def referenced_blobs(self, directory: Directory) -> ReferencedBlobs:
         moved = self.options.blob_bucket
-        return ReferencedBlobs(
-            directory, [moved] if moved else [],
-            lambda: self._source.read_state() if self._source else None)
+        return ReferencedBlobs(directory, [moved] if moved else [], self.connect.state)
 
     def notify(self, text: str, level: int = logging.WARNING) -> None:
         self.progress.clear()
@@ -131,17 +134,16 @@ class Command:
     def inform(self, text: str) -> None:
         self.notify(text, logging.INFO)
 
-    def connect(self, read_only: bool = True) -> BackupClient:
-        """Open a client, which also tries the masters that the previous one has learned of."""
+    def unavailable(self, error: Exception) -> None:
+        if self.stop():
+            raise Interrupted
+        self.notify('trying again: %s' % reason(error))
+
+    def backups(self) -> Backups:
         options = self.options
-        masters = [*parse_list(options.masters), *(self._source.masters if self._source else ())]
-        open_storage = BackupStorage if read_only else WorkerStorage
-        self._source = BackupClient(options.cluster, open_storage(
-            [readable(address) for address in dict.fromkeys(masters)], options.cluster,
-            read_only=read_only, cache_size=0, read_ahead=False,
-            slow_after=0, wait=False, compress=options.compress or False, ca=options.ca,
-            cert=options.cert, key=options.key, secret_file=options.secret_file))
-        return self._source
+        access = Access(options.encryption_key, options.bucket.endpoint if options.bucket else '')
+        moved = [options.blob_bucket] if options.blob_bucket else []
+        return Backups(access, self.console, moved, self.connect.state)
 
     @contextmanager
     def closed_on_stop(self, backup: Backup) -> Iterator[None]:
@@ -176,6 +178,48 @@ class Command:
                 self.own_state(directory)
 
     # -- the jobs ---------------------------------------------------------------------------------
+    def restore(self) -> int:
+        options = self.options
+        with closing(self.backups()) as backups:
+            copier = Copier(Request(options.at, options.branch), copy_options(options), backups,
+                            RestoreCommands(options), self.console, options.lost_store or ())
+            point = self.point_to_restore(copier)
+            if options.object is not None:
+                print(restore_object(copier, point, options.object, self.connect))
+                return 0
+            target: Target = ClusterTarget(copier, self.connect)
+            if options.to_filestorage is not None:
+                target = FileTarget(copier, options.to_filestorage, options.blob_dir)
+            # These targets have no risk to accept.  A refresh has the guard of the copy job.
+            print(execute(plan(point, target), consent=lambda _: None).result)
+        if options.standby:
+            print('it is now a read-only standby of cluster %s. `neoctl print summary` shows how it'
+                  ' catches up' % printable(point.branch.files[-1].cluster))
+        if options.no_blobs and options.blob_dir and not options.dry_run:
+            print('its blob directory is %s' % printable(options.blob_dir))
+        return 0
+
+    def point_to_restore(self, copier: Copier) -> Point:
+        options = self.options
+        location = options.directory
+        if options.at and not options.bucket:
+            location = SiteDirectory(location, options.encryption_key).latest()
+        chosen = copier.choose(location)
+        if isinstance(chosen, Offer):
+            # For a script, the refusal may be the only sign that the backup is stale.
+            if options.yes or options.dry_run or not is_terminal():
+                raise BackupError(offer_text(chosen))
+            guard(options, chosen.point.branch.files[-1].cluster, offer_text(chosen),
+                  'Restore that transaction instead?')
+            return chosen.point
+        if Path(chosen.backup.location) != Path(options.directory):
+            self.inform('that state is in the backup of an earlier cluster, %s'
+                        % chosen.backup.location)
+        if options.at and chosen.tid < options.at[0]:
+            self.inform('the site had no commit between %s and the requested time'
+                        % tid_text(chosen.tid))
+        return chosen
+
     def write(self) -> int:
         """Back up as the only writer.  --follow starts again if it loses that right."""
         while not self.stop():
@@ -333,6 +377,8 @@ class Command:
             of_blobs = checking.find_missing(directory, directory.contents.marked())
         print(*map(printable, [*report.lines(directory, time.time()), *self.referenced.lines()]),
               sep='\n', flush=True)
+        if self.options.list:
+            self.show_times(directory)
         problems = report.problems(directory) + of_blobs
         if self.options.check:
             problems += self.referenced.check(self.progress)
@@ -346,6 +392,13 @@ class Command:
         if self.options.check and not problems:
             print('nothing is damaged in %s' % count(len(directory.intact), 'file'))
         return 1 if problems else 0
+
+    def show_times(self, directory: Directory) -> None:
+        location = self.options.directory
+        with closing(self.backups()) as backups:
+            catalog = [*backups.earlier(location, directory), described(location, directory)]
+            for line in overview(catalog):
+                print(line, flush=True)
 
     def check_with_cluster(self) -> int:
         directory = Directory(self.medium)      # to report an unusable key file

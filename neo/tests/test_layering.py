@@ -24,7 +24,7 @@ ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
                       'neo.backup', 'neo.standby', 'neo.local', *FILES,
                       'neo.configuration', 'neo.commands', 'neo.setup', 'neo.jobs', 'neo.copying',
-                      'neo.inspection', 'neo.cli', 'neo.history'}
+                      'neo.inspection', 'neo.cli', 'neo.history', 'neo.restoring'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
     'neo.platforms': set(),
@@ -49,8 +49,9 @@ MAY_IMPORT = {
                            'neo.copying', 'neo.disk'},
     'neo.standby': BASE | {'neo.client', 'neo.history', 'neo.runtime', 'neo.standby', 'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local', 'neo.disk'},
-    'neo.configuration': LIBRARY - {'neo.setup', 'neo.commands', 'neo.copying'},
-    'neo.commands': LIBRARY - {'neo.setup', 'neo.copying'},
+    'neo.configuration': LIBRARY - {'neo.setup', 'neo.commands', 'neo.copying', 'neo.restoring'},
+    'neo.commands': LIBRARY - {'neo.setup', 'neo.copying', 'neo.restoring'},
+    'neo.restoring': LIBRARY - {'neo.setup', 'neo.local'},
     'neo.setup': LIBRARY,
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},
     'neo.tests': ALL,

@@ -16,8 +16,14 @@ from .file_format import DISCARDED, LOST_RECORD, Extent, Hole, Loss, Name, Summa
 Span = tuple[int, int]          # the first and the last point in time
 
 
+class Time(NamedTuple):
+    """A Span that was given as a time of day, and not as a tid."""
+    first: int
+    last: int
+
+
 class OrLatest(NamedTuple):
-    """A Span that stands for the latest state if the whole backup is older."""
+    """A Time that stands for the latest state if the whole backup is older."""
     first: int
     last: int
 

@@ -1,15 +1,22 @@
 """Looking up single transactions of a branch.  Each function may raise Damaged."""
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from typing import Protocol
 
 from ...protocol.types import StoredMetadata
 from .branches import Branch
-from .directory import Directory
-from .entries import METADATA
+from .entries import METADATA, Entry
 from .file_format import Summary
 
 
-def last_commit(directory: Directory, branch: Branch, point: int) -> StoredMetadata | None:
+class Entries(Protocol):
+    """What these functions need of a Directory."""
+
+    def stored_entries(self, chain: Iterable[tuple[Summary, int]],
+                       point: int) -> Iterator[Entry]: ...
+
+
+def last_commit(directory: Entries, branch: Branch, point: int) -> StoredMetadata | None:
     """Return the last transaction up to this point."""
     for link in reversed(branch.chain):
         if found := deque(_commits(directory, link, point), 1):
@@ -17,12 +24,12 @@ def last_commit(directory: Directory, branch: Branch, point: int) -> StoredMetad
     return None
 
 
-def last_tid(directory: Directory, branch: Branch, point: int) -> int:
+def last_tid(directory: Entries, branch: Branch, point: int) -> int:
     commit = last_commit(directory, branch, point)
     return commit.tid if commit else 0
 
 
-def next_tid(directory: Directory, branch: Branch, point: int) -> int:
+def next_tid(directory: Entries, branch: Branch, point: int) -> int:
     """Return the first transaction from this point on, or 0."""
     for file, last in branch.chain:
         if last >= point:
@@ -32,7 +39,7 @@ def next_tid(directory: Directory, branch: Branch, point: int) -> int:
     return 0
 
 
-def have_in_common(directory: Directory, own: Branch, other: Branch, point: int) -> bool:
+def have_in_common(directory: Entries, own: Branch, other: Branch, point: int) -> bool:
     """Return whether a point of `other` is in the history of `own`.  Two branches that have the
     same transaction also have the same history before it."""
     if point > own.last:
@@ -43,7 +50,12 @@ def have_in_common(directory: Directory, own: Branch, other: Branch, point: int)
     return last_tid(directory, own, point) == last_tid(directory, other, point)
 
 
-def _commits(directory: Directory, link: tuple[Summary, int],
+def tids_in(directory: Entries, link: tuple[Summary, int], point: int) -> list[int]:
+    """Return the tids in one file of a chain, up to this point."""
+    return [commit.tid for commit in _commits(directory, link, point)]
+
+
+def _commits(directory: Entries, link: tuple[Summary, int],
              point: int) -> Iterator[StoredMetadata]:
     for entry in directory.stored_entries([link], point):
         if entry[0] == METADATA:

@@ -23,6 +23,7 @@ from .file_format import (DISCARDED, FORMAT, FORMAT_OF_2_2, Extent, IndexedBlob,
                           read_summary)
 from .idle_periods import IdlePeriods
 from .sides import Side, assign_sides, decision_for, head_of, sides_of
+from .timeline_record import TimelineRecord
 
 T = TypeVar('T')
 UNSWEPT = UNFINISHED + 'sweep'  # an empty file: there may be contents that no file names
@@ -45,6 +46,7 @@ class Directory:
         self.contents = Contents(self.medium, key)
         self.decisions = Decisions(self.medium)
         self.idle_periods = IdlePeriods(self.medium, key)
+        self.timelines = TimelineRecord(self.medium, key)
         self.intact: dict[Name, Summary] = {}
         self.damaged: dict[Name, str] = {}
         self.damaged_indexes: set[Name] = set()         # a reader has done without them

@@ -1,12 +1,9 @@
 """Errors of backups and restores."""
 import time
 from math import floor
-from typing import Generic, TypeVar
 
 from ...cluster.ids import time_of
 from ...history.errors import MigrationError
-
-B = TypeVar('B')                # Branch, whose module imports this one
 
 # The running storages have been asked already, and a check finds no fault if all copies lack it.
 FIND_COPY = 'start any storage that is down, and run `neoctl check`'
@@ -30,16 +27,6 @@ def lost_record_advice(tid: int) -> str:
 
 class BackupError(MigrationError):
     """A failure with a one-line message."""
-
-
-class AfterLastCommit(BackupError, Generic[B]):
-    """The backup ends before the requested time, and cannot tell whether anything was committed in
-    between.  `branch` and `point` are its last commit, which an operator may accept instead."""
-
-    def __init__(self, message: str, branch: B, point: int) -> None:
-        super().__init__(message)
-        self.branch = branch
-        self.point = point
 
 
 class Damaged(BackupError):

@@ -1,20 +1,13 @@
 """The record of how long the cluster has committed nothing after the end of each branch
-(docs/design/backups.md, "After the last commit").  Losing it only makes a restore ask."""
-import os
-from contextlib import suppress
+(docs/design/restores.md, "The record").  Losing it only makes a restore ask."""
 from typing import NamedTuple
 
-import msgpack
-
-from ...client.blobs.bucket.s3 import Refused
 from ..medium.interface import Medium
 from .branches import Branch
-from .checksums_and_encryption import seal_of
-from .contents import SALT
-from .file_format import FORMAT_OF_2_2
+from .sealed_files import SealedFile
 
 NAME = 'idle'
-LAYOUT = 2 ** 32                # the number of the seal: no other sealed file can stand in
+SEAL = 2 ** 32
 
 
 class IdlePeriod(NamedTuple):
@@ -32,20 +25,12 @@ class IdlePeriod(NamedTuple):
 
 
 class IdlePeriods:
-    """One small file, which is replaced, since the credentials may be unable to delete."""
 
     def __init__(self, medium: Medium, key: bytes | None) -> None:
-        self._medium = medium
-        self._key = key
+        self._file = SealedFile(medium, key, NAME, SEAL)
 
     def read(self) -> list[IdlePeriod]:
-        """Return no period if the file is missing, torn or archived."""
-        with suppress(OSError, Refused):
-            sealed = self._medium.get(NAME)
-            seal = seal_of(sealed[:SALT], self._key, FORMAT_OF_2_2)
-            if data := seal.open(LAYOUT, sealed[SALT:]):
-                return [IdlePeriod(*fields) for fields in msgpack.unpackb(data)]
-        return []
+        return [IdlePeriod(*fields) for fields in self._file.read() or ()]
 
     def add(self, new: IdlePeriod, branches: list[Branch]) -> None:
         """Record or extend a period, as the writer.  Drop those that follow no branch any more."""
@@ -56,9 +41,7 @@ class IdlePeriods:
                 new = new._replace(since=min(period.since, new.since))
             elif any(map(period.follows, branches)):
                 periods.append(period)
-        salt = os.urandom(SALT)
-        seal = seal_of(salt, self._key, FORMAT_OF_2_2)
-        self._medium.put(NAME, salt + seal.seal(LAYOUT, msgpack.packb([*periods, new])))
+        self._file.write([*periods, new])
 
     def by_branch(self, branches: list[Branch]) -> dict[int, IdlePeriod]:
         """Return the periods that a restore can rely on, by branch number.  Pass all branches."""

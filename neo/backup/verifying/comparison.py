@@ -34,14 +34,12 @@ class Transaction(NamedTuple):
 
 
 class Comparison:
-    """Compares in one pass over both.  For `share`, see Pace.  With `restored`, the cluster has the
-    branch up to that point from a restore.  With `kept`, it is to be rolled back to that
-    transaction, which no pack has passed.  After `run`, `problems` has the differences, and
-    `result` says what was compared."""
+    """Compares in one pass over both.  For `share`, see Pace.  With `kept`, the cluster is to be
+    rolled back to that transaction, which no pack has passed, and only the history up to there is
+    compared.  After `run`, `problems` has the differences, and `result` says what was compared."""
 
     def __init__(self, directory: Directory, branch: Branch, source: BackupClient,
-                 progress: Progress, share: float | None, restored: int = 0, kept: int = 0) -> None:
-        self._restored = restored
+                 progress: Progress, share: float | None, kept: int = 0) -> None:
         self._kept = kept
         self._directory, self._branch, self._source = directory, branch, source
         self._progress, self._pace = progress, Pace(share, source.count_commits)
@@ -92,7 +90,7 @@ class Comparison:
         if branch.origin is None or branch.origin.cluster_id != state.cluster_id:
             raise BackupError('%s does not hold a backup of this cluster %s, so they cannot be'
                               ' compared' % (self._directory.path, self._source.name))
-        shared = self._restored or shared_with(branch, state)
+        shared = self._kept or shared_with(branch, state)
         if not shared:
             raise BackupError('branch %d has no transaction of the current timeline of the cluster:'
                               ' make a backup' % branch.number)

@@ -1,5 +1,6 @@
 """A command's access to the cluster: requests to an admin node, and a client if it needs one."""
 import time
+from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import cached_property
@@ -14,7 +15,8 @@ from ...protocol.limits import SITE_FRESH, WAIT_TIMEOUT
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState
 from ...runtime.ask import TIMEOUT, NoAnswer, NotReady
-from .admins import Admins
+from .admins import (Admins, admin_addresses, admin_protection, cluster_names, required_masters,
+                     tls_files)
 
 if TYPE_CHECKING:
     from ...client.tool_storages import WorkerStorage
@@ -86,6 +88,22 @@ class Connection:
         from ...inspection.snapshot import Snapshot
         with progress_line() as line, self.client(self.describe(), cache_size=0) as storage:
             yield Snapshot(storage.internals, holds_history), line
+
+
+def settings_by_file(file: str) -> Namespace:
+    """Return the options of a program that is given nothing but this configuration file."""
+    return Namespace(file=file, section=None, hostname=None, address=None, cluster=None,
+                     masters=None, ca=None, cert=None, key=None, secret_file=None,
+                     check_config=False)
+
+
+def connection_by_file(file: str) -> Connection:
+    """Return a connection that refuses another cluster than that of this configuration file."""
+    options = settings_by_file(file)
+    masters = required_masters(options)         # first, because the file is read only once
+    admins = Admins(admin_addresses(options), None, admin_protection(options),
+                    *cluster_names(options), masters)
+    return Connection(admins, None, tls_files(options))
 
 
 def master_addresses(description: DescribeCluster.Answer) -> str:

@@ -54,17 +54,21 @@ class BlobSearch:
         self._contents.read_referenced = self._read
 
     def begin(self, branch: Branch, point: int, target: RestoredFile | RestoredCluster,
-              needs_all: bool) -> None:
+              needs_all: bool, kept: int = 0) -> None:
         """Note the losses of earlier runs.  If the restore `needs_all` blobs, search for those that
-        are known to be missing, so that it fails before it writes.  Raises BackupError."""
+        are known to be missing, so that it fails before it writes.  The transactions up to `kept`
+        are not restored.  Raises BackupError."""
         self.forget()
         self._target = target
         self._restored = target.last_tid()
         earlier = self.lost
         self.lost = {}
-        for file, last in branch.chain if needs_all or self._restored else ():
+        links = [(file, last) for file, last in branch.chain if last > kept]
+        for file, last in links if needs_all or self._restored else ():
             for blob in blobs_in_file(self._directory, file, min(last, point)):
                 revision = blob.tid, blob.oid
+                if blob.tid <= kept:
+                    continue
                 if self._for_standby and blob.reference:
                     if blob.lost:
                         self._lose_in_bucket(blob)

@@ -69,7 +69,9 @@ class ClusterRestore(Restore):
         for tried in self._possible_rules(rules, key):
             self._rules = tried
             self._key = self._key_of(tried)
-            self._verified = checkpoint if key == self._key else Checkpoint()
+            self._verified = Checkpoint(self.source.plan.kept)
+            if key == self._key:
+                self._verified = max(self._verified, checkpoint)
             self.skipped = self._verified.transactions
             with suppress(Mismatch):
                 while not self._attempt():

@@ -231,7 +231,7 @@ class BackupSource(Source):
     def begin(self, target: Target) -> None:
         assert isinstance(target, RestoredFile | RestoredCluster)
         if self.plan.blobs:
-            self.blobs.begin(self.branch, self.point, target, self.plan.history)
+            self.blobs.begin(self.branch, self.point, target, self.plan.history, self.plan.kept)
         self._console.inform('restoring %s from branch %d'
                              % (tid_text(self.point), self.branch.number))
         if self.gap() is None:

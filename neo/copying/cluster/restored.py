@@ -20,14 +20,16 @@ from .target import ClusterTarget
 
 class RestoredCluster(ClusterTarget):
     """It is read back as for a backup, so blobs need no files, whatever wrapper has stored them.
-    Large records wait in the directory `spool`."""
+    Large records wait in the directory `spool`.  Its own transactions up to `kept` stay."""
 
-    def __init__(self, entries: BackupClient, masters: str, console: Console, spool: str) -> None:
+    def __init__(self, entries: BackupClient, masters: str, console: Console, spool: str,
+                 kept: int = 0) -> None:
         opened = OpenStorage('cluster %s' % entries.name, entries.storage)
         # A cluster has already accepted the ids in the backup.
         super().__init__(opened, console, masters, future=True)
         self._entries = entries
         self._spool = spool
+        self._adopted = kept
 
     def transactions(self, start: int = 0) -> Iterator[Past]:
         return self.client.resume(self._read, start)

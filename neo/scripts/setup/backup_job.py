@@ -1,4 +1,4 @@
-"""Runs neobackup on the right generation of a site's backup in a bucket.
+"""Runs neobackup on the right generation of a site's backup in a bucket, or restores the site.
 
     python -m neo.scripts.setup.backup_job URL -f FILE [OPTION…]    with any options of neobackup
     python -m neo.scripts.setup.backup_job URL -f FILE --probe      for `deploy` and `install`
@@ -18,39 +18,29 @@ from ZODB.POSException import POSError
 
 from ...backup.medium.bucket import BucketMedium
 from ...backup.store.directory import Directory
-from ...backup.store.errors import AfterLastCommit, BackupError
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import ClusterUnavailable, NEOStorageError
 from ...cluster.formatting import printable
-from ...cluster.ids import tid_text
-from ...cluster.table.blob_settings import bucket_of
-from ...configuration import options as node_options
+from ...cluster.table.blob_settings import SCHEME, bucket_of
+from ...commands.base.connection import connection_by_file
 from ...configuration.conf_syntax import UsageError
-from ...copying.backup.choice import Undecided, choose_point
-from ...copying.backup.facts import facts_at
 from ...history.errors import MigrationError, reason
 from ...jobs.bucket_deletion import ownership
 from ...protocol.packets import DescribeHolds
-from ...protocol.types import NO_POLICIES, BlobSettings
+from ...protocol.types import BlobSettings
+from ...restoring import generations
+from ...restoring.generations import Generations
+from ...restoring.recovery import NO_CLUSTER, Recovery
 from ...runtime.security.protection import ProtectionError
 from ...runtime.system.output import declare_result, program
-from ...setup.backups import generations
-from ...setup.backups.generations import Generations
-from ...setup.backups.recovery import Recovery, to_restore
 from ...setup.bundles.backup_secrets import KEY
 from ...setup.install.bucket_backup import restore_advice
-from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
-from .. import neobackup, neoctl
-from ..backup_forks import question
-from ..backup_options import with_options
+from ...setup.install.job_process import NEEDS_OPERATOR, RESULT, NeedsOperator
+from ...setup.install.restore_dialog import RestoreDialog
+from .. import neobackup
+from ..arguments import keep_private
+from ..backup_options import add_restore_job_options
 from ..neomigrate import INTERRUPTED
-from . import blob_prefix
-from .in_place.steps import InPlaceRestore
-from .own_cluster import NO_CLUSTER, ask, run_neoctl
-
-
-class NeedsOperator(Exception):
-    pass
 
 
 class Job:
@@ -58,7 +48,7 @@ class Job:
 
     def __init__(self, options: Namespace, arguments: list[str]) -> None:
         self._options, self._arguments = options, arguments
-        self._key = str(Path(options.file).with_name(KEY))
+        self._key = _key_beside(options.file)
         self._common = ['-f', options.file, '--encryption-key', self._key]
 
     @cached_property
@@ -66,7 +56,7 @@ class Job:
         return Generations(self._options.url)
 
     def _recovery(self) -> Recovery:
-        return Recovery(neoctl.parser().parse_args(['-f', self._options.file]), self._generations)
+        return Recovery(connection_by_file(self._options.file), self._generations)
 
     def _check_key(self) -> None:
         """Another site that names this prefix must not make the latest backup in it."""
@@ -99,7 +89,7 @@ class Job:
     def _report_failed_check(self) -> None:
         """Raise the alert that the next good check ends.  The cluster knows its generation, unless
         it has never been backed up there."""
-        for holder in ask(self._options.file, DescribeHolds()).holders:
+        for holder in connection_by_file(self._options.file).ask(DescribeHolds()).holders:
             if holder.name.rpartition('/')[0] == self._options.url:
                 _, options = neobackup.parse([holder.name, *self._common, '--check'])
                 with closing(BucketMedium(options.bucket)) as medium:
@@ -119,63 +109,9 @@ class Job:
         print('the bucket is writable: encrypted backups go to ' + url)
         return 0
 
-    # -- restoring --------------------------------------------------------------------------------
-    def restore(self) -> int:
-        options = self._options
-        for generation in self._generations.written if options.dry_run else ():
-            print(generation.url + ':')
-            neobackup.main(['--list', generation.url, *self._common])
-        source = to_restore(self._generations, options.source, self._key)
-        command = ['--restore', source.url, *self._common, *self._arguments]
-        _, wanted = neobackup.parse(command)
-        offers = []
-        with source.reading(self._key) as directory:
-            try:
-                branch, point = choose_point(directory, wanted.at, wanted.branch)
-            except AfterLastCommit as offer:
-                branch, point = offer.branch, offer.point
-                offers.append('This restores the last commit instead, because %s' % offer)
-                command += ['--at=%#x' % point, '--branch=%d' % branch.number]
-            except Undecided as error:
-                for line in question(directory, wanted, self._advice_for):
-                    print(printable(line))
-                raise UsageError("%s: %s. Repeat any --dir, and decide on the backup's machine"
-                                 % (source.url, error))
-            except BackupError as error:
-                raise UsageError('%s: %s' % (source.url, str(error).replace('--list', '--dry-run')))
-            # All points have the latest policies, and this one needs no file that may be damaged.
-            blobs = (facts_at(directory, branch, 0).policies or NO_POLICIES).blobs
-        admin = node_options.read('neoadmin', '', ['-f', options.file, '-s', 'admin'])
-        recovery = self._recovery()
-        risks = offers + recovery.risks(has_other_site=bool(admin.upstream_cluster))
-        if options.dry_run:
-            print(*risks, 'would restore %s from %s' % (tid_text(point), source.url), sep='\n')
-            return 0
-        if risks and printable('. '.join(risks)) != options.accepted:
-            for line in recovery.portrait.splitlines():    # it ages, so it is no part of the risk
-                print(printable(line))
-            raise NeedsOperator('. '.join(risks))
-        if recovery.must_be_emptied:
-            run_neoctl(options.file, 'truncate', '0x0', '--yes')
-        if not recovery.table.policies.blobs.buckets:
-            blob_prefix.take_over(options.file, blobs)
-        if neobackup.main(command):
-            raise UsageError('the restore of %s has not finished. Keep the applications stopped,'
-                             ' and repeat this command instead of running neobackup: it takes --at,'
-                             ' --branch, --lost-blobs and --lost-store too' % source.url)
-        if source != recovery.own:
-            print('Backups now go to %s. Nothing in %s expires any more: delete it once the new'
-                  ' backup is complete, and you no longer need its points in time'
-                  % (recovery.own.url, source.url))
-        print('Next, start the applications')
-        return 0
 
-    def _advice_for(self, branch: int) -> str:
-        chosen = {'--branch': str(branch)}
-        if self._options.source:
-            chosen['--from'] = self._options.source
-        arguments = with_options(self._arguments, chosen)
-        return 'To restore this branch, run `neoctl restore %s`' % arguments
+def _key_beside(file: str) -> str:
+    return str(Path(file).with_name(KEY))
 
 
 def _probe_blob_store(blobs: BlobSettings) -> None:
@@ -191,26 +127,43 @@ def _probe_blob_store(blobs: BlobSettings) -> None:
               + printable(reason(error)))
 
 
-@program('backup job')
-def main(arguments: list[str] | None = None) -> int:
+def _restore(options: Namespace) -> int:
+    keep_private()
+    if options.url.startswith(SCHEME) and options.encryption_key is None:
+        options.encryption_key = _key_beside(options.file)
+    with closing(RestoreDialog(options)) as dialog:
+        dialog.run()
+    return 0
+
+
+def _parse(arguments: list[str]) -> tuple[Namespace, list[str]]:
+    """Return the job's own options, and those for neobackup."""
     parser = ArgumentParser(description=__doc__, allow_abbrev=False)
     parser.add_argument('url')
     parser.add_argument('-f', dest='file', required=True)
-    parser.add_argument('--from', dest='source')
-    parser.add_argument('--accepted')
     for flag in '--probe', '--restore', '--in-place', '--dry-run':
         parser.add_argument(flag, action='store_true')
-    options, others = parser.parse_known_args(arguments)
+    # The installer looks for options in the help.
+    if {'--restore', '--in-place', '--help'}.isdisjoint(arguments):
+        return parser.parse_known_args(arguments)
+    add_restore_job_options(parser)
+    options = parser.parse_args(arguments)
+    if options.lost_store and not options.lost_blobs:
+        parser.error('--lost-store is an option of --lost-blobs')
+    return options, []
+
+
+@program('backup job')
+def main(arguments: list[str] | None = None) -> int:
+    options, others = _parse(sys.argv[1:] if arguments is None else arguments)
     if options.dry_run:
         declare_result()
     try:
-        if options.in_place:
-            return InPlaceRestore(options, others).run()
+        if options.restore or options.in_place:
+            return _restore(options)
         job = Job(options, others)
         if options.probe:
             return job.probe()
-        if options.restore:
-            return job.restore()
         if '--check' in others and not options.dry_run:
             return job.check()
         return job.back_up()
@@ -224,4 +177,4 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 if __name__ == '__main__':
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))

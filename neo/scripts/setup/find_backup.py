@@ -11,9 +11,9 @@ from ...backup.store.errors import BackupError
 from ...cluster.formatting import printable
 from ...cluster.table.blob_settings import SCHEME
 from ...history.errors import MigrationError, reason
+from ...restoring.generations import Generations
+from ...restoring.places import SiteDirectory
 from ...runtime.system.output import program
-from ...setup.backups.generations import Generations
-from ...setup.backups.places import SiteDirectory
 from ...setup.bundles.backup_secrets import KEY
 from ...setup.bundles.config_files import ETC
 from ...setup.install.earlier_backup import FOUND, NOT_FOUND

@@ -3,10 +3,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ...cli.confirmation import guard
+from ...cli.confirmation import guard, is_terminal
 from ...commands.base.arguments import argument, flag
+from ...configuration.command_line import typed
 from ...configuration.conf_syntax import UsageError
+from ...configuration.option_values import seconds
 from ..grammar import OUT
+from ..install.in_place import UNTIL_STOPPED
 from .base import SetupCommand
 
 if TYPE_CHECKING:
@@ -20,8 +23,11 @@ class Restore(SetupCommand):
     details = """The backup's machine does the work, and then starts the next backup. To resume,
         repeat the same options. Without a terminal, a question needs `-y`.
 
-        Refused while applications are connected, and on a standby. Without `--in-place`, it is also
-        refused if the cluster already has the site's data, or 50 transactions of its own."""
+        With `--in-place`, it verifies while the site runs, and then waits for the applications to
+        stop. Without a terminal or `--wait`, it is refused while they are connected.
+
+        Refused on a standby. Without `--in-place`, it is also refused while applications are
+        connected, and if the cluster already has the site's data, or 50 transactions of its own."""
     destroys = "the new cluster's commits; with --in-place, all commits after the restored point"
     dry_run_help = 'only list the backups, and show the plan'
 
@@ -31,10 +37,15 @@ class Restore(SetupCommand):
     at: str | None = argument('--at', metavar='TID|TIME',
                               help='restore this point in time (default: the latest)')
     branch: str | None = argument('--branch', metavar='N',
-                                  help='restore this timeline (default: the newest)')
+                                  help='restore this branch (default: the one of that time)')
     source: str | None = argument(
         '--from', metavar='URL', help='restore the backup of an earlier cluster, as listed by -n'
         ' (default: that of the latest); with --in-place, also a directory')
+    no_history: bool = flag('--no-history', help='with --in-place: erase the cluster, and restore'
+                            ' only that state, which needs less space')
+    wait: float | None = argument(
+        '--wait', metavar='SECONDS', type=typed(seconds), help='with --in-place: how long to wait'
+        ' for the applications to stop (default: no limit on a terminal, otherwise not at all)')
     lost_blobs: bool = flag('--lost-blobs', help='restore all the rest if blobs are lost')
     lost_stores: list[str] = argument(
         '--lost-store', metavar='URL', action='append', default=[], help='with --lost-blobs:'
@@ -47,6 +58,8 @@ class Restore(SetupCommand):
         self.refuse_json()
         if self.is_cluster_named():
             raise UsageError('restore takes no -f or -a: choose the cluster with --dir')
+        if not self.in_place and (self.no_history or self.wait is not None):
+            raise UsageError('--no-history and --wait are options of --in-place')
 
     def act(self) -> None:
         from ..deploy.restore import backup_machine
@@ -58,7 +71,10 @@ class Restore(SetupCommand):
 
     def replace_with_consent(self, ask: 'Ask', cluster: str) -> None:
         """The job waits for the answer, so that it need not verify the backup again."""
-        question = ask('begin_in_place', self._job_arguments())
+        arguments = self._job_arguments()
+        if self.wait is None and is_terminal():
+            arguments.append(UNTIL_STOPPED)
+        question = ask('begin_in_place', arguments)
         if question is None:
             return
         loss, about = question
@@ -78,12 +94,15 @@ class Restore(SetupCommand):
                              ' this command')
 
     def _job_arguments(self) -> list[str]:
-        values = {'--at': self.at, '--branch': self.branch, '--from': self.source}
+        values = {'--at': self.at, '--branch': self.branch, '--from': self.source,
+                  '--wait': self.wait}
         arguments = ['%s=%s' % (option, value) for option, value in values.items()
                      if value is not None]
         arguments += ['--lost-store=' + url for url in self.lost_stores]
         if self.dry_run:
             arguments.append('--dry-run')
+        if self.no_history:
+            arguments.append('--no-history')
         if self.lost_blobs:
             arguments.append('--lost-blobs')
         return arguments

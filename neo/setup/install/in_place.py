@@ -13,6 +13,8 @@ from .job_process import JobProcess
 from .services import BACKUP, call, service_manager
 
 KEY_OPTION = '--encryption-key'
+UNTIL_STOPPED = '--wait=inf'    # the default on a terminal
+LATER_OPTIONS = '--wait', '--no-history'        # NEO 2.7 lacks them
 Question = tuple[str, str]      # the loss, and some lines about the cluster
 
 
@@ -59,9 +61,15 @@ class InPlace:
         if nightly is None:
             raise UsageError('cannot tell where the nightly backup is: the command in %s must name'
                              ' its directory first' % service_manager().files_of(BACKUP)[-1])
-        if '--in-place' not in call(nightly.python, '-m', BACKUP_JOB, '--help').stdout:
+        usage = call(nightly.python, '-m', BACKUP_JOB, '--help').stdout
+        if '--in-place' not in usage:
             raise UsageError("this machine's release of NEO cannot restore in place: first upgrade"
                              ' it with `neoctl deploy`')
+        if '--wait' not in usage:
+            arguments = [word for word in arguments if word != UNTIL_STOPPED]
+            if any(word.startswith(LATER_OPTIONS) for word in arguments):
+                raise UsageError("this machine's release of NEO has neither --wait nor"
+                                 ' --no-history: first upgrade it with `neoctl deploy`')
         self._job = JobProcess(nightly.python, nightly.location,
                                ['--in-place', *nightly.options, *arguments])
 

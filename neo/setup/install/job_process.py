@@ -16,6 +16,10 @@ QUESTION = 'backup job asks: '  # begins a line after which the job waits for it
 CONSENT = 'yes\n'
 
 
+class NeedsOperator(Exception):
+    """The job exits with NEEDS_OPERATOR."""
+
+
 def as_job() -> dict[str, Any]:
     """Return the arguments that run a subprocess with the user and the credentials of the job."""
     user = checks.as_user()

@@ -1,54 +1,17 @@
-"""What neobackup asks about a fork, and `--make-default --branch`, which answers it."""
+"""`--make-default --branch`, which answers the question that a restore asks about a fork."""
 import errno
-import shlex
-import time
-from argparse import Namespace
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 from ..backup.store.branches import Branch
 from ..backup.store.directory import Directory
-from ..backup.store.errors import AfterLastCommit, BackupError
+from ..backup.store.errors import BackupError
 from ..backup.store.sides import head_of
 from ..backup.verifying import report
 from ..cluster.formatting import printable
 from ..cluster.monitoring.health import NEEDS_RESTORE
-from ..copying.backup.choice import choose_point
 from ..copying.errors import writing
 from ..history.errors import reason
-
-
-def question(directory: Directory, options: Namespace,
-             advice: Callable[[int], str]) -> Iterator[str]:
-    """Yield the branches between which a restore cannot choose.  `advice(number)` returns the
-    sentence that tells how to restore one."""
-    for branch in directory.branches:
-        if branch.is_rejected or report.has_expired(branch):
-            continue
-        yield report.title(directory, branch, time.time())
-        yield from report.provenance(directory, branch)
-        try:
-            choose_point(directory, options.at, branch.number)
-        except AfterLastCommit as offer:
-            yield ('  This branch lacks the requested point in time. For its last commit, use'
-                   ' --at %#018x --branch %d' % (offer.point, branch.number))
-        except BackupError:
-            yield '  This branch lacks the requested point in time: see --list'
-        else:
-            yield '  ' + advice(branch.number)
-        if branch.complete and _head(directory, branch) is branch:
-            yield '  To decide for it, run `neobackup --make-default --branch %d %s`' % (
-                branch.number, _place(options))
-
-
-def _place(options: Namespace) -> str:
-    """Return the arguments that open this backup."""
-    words = [options.directory]
-    if options.bucket and options.endpoint:
-        words += ['--endpoint', options.endpoint]
-    if options.encryption_key:
-        words += ['--encryption-key', options.encryption_key]
-    return shlex.join(words)
 
 
 def _head(directory: Directory, branch: Branch) -> Branch:

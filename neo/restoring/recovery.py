@@ -1,23 +1,24 @@
 """Whether a cluster may be backed up beside its predecessors, or restored from one of them."""
-from argparse import Namespace
 from contextlib import closing
 from itertools import islice
 
 from ZODB.utils import u64
 
-from ...cli.identity import portrait
-from ...client.tool_storages import WorkerStorage
-from ...cluster.ids import tid_text
-from ...cluster.monitoring.health import is_restoring
-from ...cluster.table.partition_table import PartitionTable
-from ...commands.base.admins import (Admins, admin_addresses, admin_protection, cluster_names,
-                                     required_masters, tls_files)
-from ...commands.base.connection import master_addresses
-from ...configuration.conf_syntax import UsageError
-from ...protocol.packets import DescribeCluster
-from ...protocol.types import ClusterState, NodeKind
+from ..cli.identity import portrait
+from ..client.tool_storages import WorkerStorage
+from ..cluster.ids import tid_text
+from ..cluster.monitoring.health import is_restoring
+from ..cluster.monitoring.summary import Nothing
+from ..cluster.table.partition_table import PartitionTable
+from ..commands.base.connection import Connection, master_addresses
+from ..configuration.conf_syntax import UsageError
+from ..protocol.packets import DescribeCluster
+from ..protocol.types import ClusterState, NodeKind
+from ..runtime.ask import NoAnswer
+from .copier import Copier
 from .generations import Generation, Generations
 
+NO_CLUSTER = UsageError, NoAnswer, Nothing      # what a request to an admin node may raise
 IN_USE = 50                     # transactions: far more than the start of an application commits
 
 
@@ -26,25 +27,23 @@ class _Reader(WorkerStorage):
 
 
 class Recovery:
-    """The state of the cluster that neoctl's `options` name, at one time."""
+    """The state of a cluster, at one time."""
 
-    def __init__(self, options: Namespace, generations: Generations) -> None:
-        required = required_masters(options)
-        self._answers = Admins(admin_addresses(options), None, admin_protection(options),
-                               *cluster_names(options), required)
+    def __init__(self, admin: Connection, generations: Generations) -> None:
+        self._admin = admin
         self._written = generations.written
         self._describe()
         self.own = generations.of(self._found.cluster_id)
         self._first, self._is_in_use = 0, False
         if self._found.last_tid and self._written and not self.own.last:
             with closing(_Reader(master_addresses(self._found), self._found.cluster,
-                                 read_only=True, wait=False, **tls_files(options))) as storage:
+                                 read_only=True, wait=False, **admin.tls)) as storage:
                 oldest = [u64(found.tid) for found in islice(storage.iterator(), IN_USE)]
             self._first, self._is_in_use = min(oldest, default=0), len(oldest) == IN_USE
             self._describe()            # a restore marks the cluster before its first transaction
 
     def _describe(self) -> None:
-        self._found = found = self._answers(DescribeCluster())
+        self._found = found = self._admin.describe()
         if found.state != ClusterState.RUNNING or not (found.table and found.cluster_id):
             raise UsageError('the cluster is not running: %s' % (found.reason or 'try again'))
         self.table = PartitionTable.unpack(found.table)
@@ -108,17 +107,20 @@ def risks_of_other_site(found: DescribeCluster.Answer, has_other_site: bool) -> 
     return []
 
 
-def to_restore(generations: Generations, named: str | None, key_file: str) -> Generation:
+def to_restore(generations: Generations, named: str | None, copier: Copier) -> Generation:
     """Return the generation at that URL, or else the last one whose first backup has finished."""
+    key_file = copier.backups.access.key_file
+    assert key_file is not None
     for generation in reversed(generations.written):
         if named is not None:
             if generation.url == named.rstrip('/'):
                 return generation
         elif _was_completed(generation, key_file):
-            check_is_latest(generation, generations.written)
+            if not copier.request.may_need_earlier_clusters:
+                check_is_latest(generation, generations.written)
             return generation
         else:
-            print('skipping %s: its first backup has not finished' % (generation,))
+            copier.console.inform('skipping %s: its first backup has not finished' % (generation,))
     raise UsageError('there is no complete backup in %s' % (named or generations.url))
 
 

@@ -1,19 +1,23 @@
-"""Where an in-place restore finds the site's backup, and where it saves the data that it replaces
-(docs/design/setup.md, "Restoring in place")."""
+"""Where the backups of a site's successive clusters are (docs/design/restores.md, "Earlier
+clusters")."""
 import os
 import re
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
-from itertools import chain, count
+from contextlib import closing, contextmanager, suppress
+from itertools import chain, count, takewhile
 from pathlib import Path
+from typing import NamedTuple
 
-from ...backup.medium.bucket import BucketMedium
-from ...backup.medium.local import LocalMedium
-from ...backup.store.directory import Directory
-from ...backup.store.file_format import Name
-from ...backup.store.keys import key_for
-from ...cluster.table.blob_settings import SCHEME
-from .generations import bucket_at
+from ..backup.medium.bucket import BucketMedium
+from ..backup.medium.interface import Medium
+from ..backup.medium.local import LocalMedium
+from ..backup.store.directory import Directory
+from ..backup.store.errors import BackupError
+from ..backup.store.file_format import Name
+from ..backup.store.keys import key_for
+from ..cluster.ids import time_of
+from ..cluster.table.blob_settings import SCHEME
+from .generations import bucket_at, earlier_generations
 
 # These are inside the site's backup, and end with the beginning of a cluster id.
 EARLIER = 'earlier-%s'          # the backup of a lost cluster
@@ -22,13 +26,32 @@ REPLACED = 'replaced-%s'        # what a new cluster had before it was restored
 OWN_NAME = re.compile('(earlier|moving|replaced)-[0-9a-f]{8}(\\.[0-9]+)?|lock|lost\\+found')
 
 
-@contextmanager
-def opened(location: str, key_file: str | None) -> Iterator[Directory]:
-    """Yield the backup in a directory or at a URL.  It is neither locked nor read yet."""
-    is_bucket = location.startswith(SCHEME)
-    medium = BucketMedium(bucket_at(location)) if is_bucket else LocalMedium(location)
-    with closing(medium):
-        yield Directory(medium, key_for(medium, key_file) if key_file else None)
+class Access(NamedTuple):
+    """How to open the backups of one site."""
+    key_file: str | None = None
+    endpoint: str = ''          # of a bucket, unless the AWS configuration has it
+
+    @contextmanager
+    def opened(self, location: str) -> Iterator[Directory]:
+        """Yield the backup in a directory or at a URL.  It is neither locked nor read yet."""
+        medium: Medium
+        if location.startswith(SCHEME):
+            medium = BucketMedium(bucket_at(location, self.endpoint))
+        else:
+            medium = LocalMedium(location)
+        with closing(medium):
+            yield Directory(medium, key_for(medium, self.key_file) if self.key_file else None)
+
+
+def earlier_than(location: str, access: Access) -> list[str]:
+    """Return the backups of the site's clusters before the one at this location, oldest first."""
+    if location.startswith(SCHEME):
+        return earlier_generations(location, access.endpoint)
+    path = Path(location)
+    if not path.match(EARLIER % '*'):
+        return SiteDirectory(location, access.key_file).earlier()
+    siblings = SiteDirectory(str(path.parent), access.key_file).earlier()
+    return list(takewhile(lambda sibling: Path(sibling).name != path.name, siblings))
 
 
 def for_replaced_data(site: str, cluster_id: bytes) -> str:
@@ -41,7 +64,7 @@ class SiteDirectory:
 
     def __init__(self, path: str, key_file: str | None) -> None:
         self._path = Path(path)
-        self._key_file = key_file
+        self._access = Access(key_file)
 
     def is_foreign(self, cluster_id: bytes) -> bool:
         return self._owner() not in (None, cluster_id)
@@ -50,19 +73,38 @@ class SiteDirectory:
         """Return the id of the cluster whose backup it has, if any."""
         if not self._path.exists():
             return None
-        with opened(str(self._path), self._key_file) as directory:
+        with self._access.opened(str(self._path)) as directory:
             directory.inspect()
             return directory.any_file.cluster_id if directory.any_file else None
 
     def latest(self) -> str:
         """Return the site's latest backup: a new cluster may not have completed one yet."""
-        earlier = sorted(self._path.glob(EARLIER % '*'), key=_last_tid)
+        earlier = self.earlier()
         if not earlier:
             return str(self._path)
-        with opened(str(self._path), self._key_file) as directory:
+        with self._access.opened(str(self._path)) as directory:
             directory.refresh()
             is_used = any(branch.complete or branch.problem for branch in directory.branches)
-        return str(self._path if is_used else earlier[-1])
+        return str(self._path) if is_used else earlier[-1]
+
+    def earlier(self) -> list[str]:
+        """Return the backups of lost clusters, oldest first."""
+        paths = [path for path in self._path.glob(EARLIER % '*') if path.is_dir()]
+        if len(paths) > 1:
+            paths.sort(key=self._age)
+        return list(map(str, paths))
+
+    def _age(self, path: Path) -> tuple[float, int]:
+        """Return when a backup was last written, and its last tid.  The tid alone would not do: a
+        cluster that was restored to an earlier point may never have committed."""
+        last = 0
+        with suppress(BackupError, OSError):
+            last = _last_tid(path)
+            with self._access.opened(str(path)) as directory:
+                directory.inspect()
+                if directory.intact:
+                    return max(file.time for file in directory.intact.values()), last
+        return time_of(last), last
 
     def is_moving(self) -> bool:
         return any(self._path.glob(MOVING % '*'))

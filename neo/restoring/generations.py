@@ -5,21 +5,21 @@ import os
 import re
 import tempfile
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from typing import NamedTuple
 
-from ...backup.medium.bucket import BucketMedium
-from ...backup.store.directory import Directory
-from ...backup.store.file_format import Extent, Name
-from ...backup.store.keys import key_for
-from ...backup.store.overlap import refuse_any_blobs
-from ...client.blobs.bucket.content import Part
-from ...client.blobs.bucket.prefix import BucketClient
-from ...client.exception import BucketRefused, BucketUnavailable
-from ...cluster.ids import tid_text
-from ...cluster.table.blob_settings import parse_url
-from ...configuration.conf_syntax import UsageError
-from ...protocol.types import Bucket
+from ..backup.medium.bucket import BucketMedium
+from ..backup.store.directory import Directory
+from ..backup.store.file_format import Extent, Name
+from ..backup.store.keys import key_for
+from ..backup.store.overlap import refuse_any_blobs
+from ..client.blobs.bucket.content import Part
+from ..client.blobs.bucket.prefix import BucketClient
+from ..client.exception import BucketRefused, BucketUnavailable
+from ..cluster.ids import tid_text
+from ..cluster.table.blob_settings import parse_url
+from ..configuration.conf_syntax import UsageError
+from ..protocol.types import Bucket
 
 NAME = re.compile(r'([1-9][0-9]*)-([0-9a-f]{8})')
 PROBE_SIZE = 4096               # bytes; Garage cannot copy a much smaller object as a part
@@ -47,16 +47,17 @@ class Generation(NamedTuple):
             Directory(medium, key_for(medium, key_file)).inspect()
 
 
-def bucket_at(url: str) -> Bucket:
-    return Bucket(bytes(8), *parse_url(url), '')        # the endpoint is in the profile
+def bucket_at(url: str, endpoint: str = '') -> Bucket:
+    """Without an endpoint, that of the AWS profile counts."""
+    return Bucket(bytes(8), *parse_url(url), endpoint)
 
 
 class Generations:
     """The generations below a URL.  `written` are those with transactions, oldest first."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, endpoint: str = '') -> None:
         self.url = url
-        with closing(BucketMedium(bucket_at(url))) as medium:
+        with closing(BucketMedium(bucket_at(url, endpoint))) as medium:
             client = medium.client
             self._all = sorted(
                 Generation(int(found[1]), found[2], client.url(name), _last_tid(client, name))
@@ -69,6 +70,18 @@ class Generations:
         number = 1 + max([generation.number for generation in self._all], default=0)
         new = Generation(number, cluster, '%s/%d-%s' % (self.url, number, cluster))
         return next((found for found in self._all if found.cluster == cluster), new)
+
+
+def earlier_generations(url: str, endpoint: str) -> list[str]:
+    """Return the URLs of the generations before this one, if it is one."""
+    parent, _, name = url.rstrip('/').rpartition('/')
+    found = NAME.fullmatch(name)
+    if found is None or found[1] == '1':
+        return []
+    with suppress(BucketRefused, ValueError):   # the credentials may reach only this generation
+        return [generation.url for generation in Generations(parent, endpoint).written
+                if generation.number < int(found[1])]
+    return []
 
 
 def _last_tid(client: BucketClient, directory: str) -> int:

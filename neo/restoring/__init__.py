@@ -1,0 +1,1 @@
+"""The one procedure of all restores: resolve, plan and execute (docs/design/restores.md)."""

@@ -1,0 +1,112 @@
+"""The backups that a restore has opened.  Nothing expires in them until they are closed."""
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, closing
+
+from ..backup.retention.merging import read_merged
+from ..backup.source.source import State
+from ..backup.store.directory import Directory
+from ..backup.store.errors import BackupError
+from ..backup.verifying import losses, report
+from ..backup.verifying.referenced import ReferencedBlobs
+from ..client.exception import NEOStorageError
+from ..copying.console import Console
+from ..history.errors import reason
+from ..protocol.types import Bucket
+from .catalog import Catalog, ClusterBackup
+from .places import Access, earlier_than
+
+UNREADABLE = BackupError, NEOStorageError, OSError
+
+
+def described(location: str, directory: Directory) -> ClusterBackup:
+    """Return what an open backup knows now."""
+    branches = directory.branches
+    return ClusterBackup(location, directory, branches, directory.timelines.read(),
+                         directory.idle_periods.by_branch(branches), directory.has_lost_decision)
+
+
+def warnings(directory: Directory) -> list[str]:
+    """Return what everybody who reads this backup should know."""
+    found = [*losses.warnings(directory), report.divergence(directory), report.doubt(directory)]
+    return list(filter(None, found))
+
+
+class Backups:
+    """Blobs that a backup only references are in a bucket that has `moved`, or else where the
+    cluster's `state()` or the backup says."""
+
+    def __init__(self, access: Access, console: Console, moved: Iterable[Bucket] = (),
+                 state: Callable[[], State | None] = lambda: None) -> None:
+        self.access = access
+        self._console = console
+        self._moved = moved
+        self._state = state
+        self._locks = ExitStack()
+        self._opened: dict[str, Directory] = {}
+        self._unreadable: set[str] = set()
+        self._referenced: dict[str, ReferencedBlobs] = {}
+        self._in_use: set[str] = set()
+
+    def close(self) -> None:
+        self._opened.clear()
+        self._referenced.clear()
+        self._locks.close()
+
+    def directory(self, location: str) -> Directory:
+        """Return a backup that is to be restored.  Raises BackupError if there is none."""
+        directory = self._open(location)
+        if location not in self._in_use:
+            self._in_use.add(location)
+            read_merged(directory)
+            for warning in warnings(directory):
+                self._console.notify(warning)
+        return directory
+
+    def referenced(self, location: str) -> ReferencedBlobs:
+        if location not in self._referenced:
+            blobs = ReferencedBlobs(self.directory(location), self._moved, self._state)
+            self._referenced[location] = self._locks.enter_context(closing(blobs))
+        return self._referenced[location]
+
+    def refresh(self, location: str) -> None:
+        """Notice the files that were added to this backup."""
+        if location in self._opened:
+            self._opened[location].refresh()
+
+    def catalog(self, location: str, with_earlier: bool) -> Catalog:
+        """Return this backup, after those of the site's earlier clusters if they are wanted."""
+        directory = self.directory(location)
+        earlier = self.earlier(location, directory) if with_earlier else []
+        return [*earlier, described(location, directory)]
+
+    def earlier(self, location: str, newest: Directory) -> Catalog:
+        """Return the backups of the clusters before this one, as far as they can be read."""
+        catalog = []
+        for other in earlier_than(location, self.access):
+            directory = self._open_if_readable(other)
+            if directory and _cluster_name(directory) in (None, _cluster_name(newest)):
+                catalog.append(described(other, directory))
+        return catalog
+
+    def _open_if_readable(self, location: str) -> Directory | None:
+        if location in self._unreadable:
+            return None
+        try:
+            return self._open(location)
+        except UNREADABLE as error:
+            self._unreadable.add(location)
+            self._console.notify('the backup of an earlier cluster in %s counts as missing: %s'
+                                 % (location, reason(error)))
+            return None
+
+    def _open(self, location: str) -> Directory:
+        if location not in self._opened:
+            directory = self._locks.enter_context(self.access.opened(location))
+            directory.medium.coordination.notify = self._console.notify
+            directory.medium.coordination.stop = self._console.stop
+            self._opened[location] = self._locks.enter_context(directory.reading())
+        return self._opened[location]
+
+
+def _cluster_name(directory: Directory) -> str | None:
+    return directory.any_file.cluster if directory.any_file else None

@@ -1,0 +1,108 @@
+"""Running the copy job for a point in time, and saying what it has left out."""
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+
+from ..backup.store.errors import BackupError, Damaged
+from ..backup.verifying import report
+from ..cluster.formatting import count, printable
+from ..cluster.ids import tid_text
+from ..cluster.table.policies import PLACEHOLDERS
+from ..copying.backup.blob_search import BlobSearch
+from ..copying.backup.bucket_search import BucketSearch
+from ..copying.backup.source import BackupSource
+from ..copying.console import Console
+from ..copying.endpoints import Destination
+from ..copying.job import Job
+from ..copying.plan import Plan as Options
+from ..copying.report import LIST_LOST_BLOBS, Preview, Report
+from .advice import Adviser, Commands
+from .backups import Backups
+from .catalog import Point
+from .resolve import Offer, Request, Resolution, resolve
+
+
+class Copier:
+    """Everything of a restore that does not depend on its target.  `lost_stores` are the buckets
+    and prefixes that it may do without."""
+
+    def __init__(self, request: Request, options: Options, backups: Backups, commands: Commands,
+                 console: Console, lost_stores: Iterable[tuple[str, str]] = ()) -> None:
+        self.request = request
+        self.options = options
+        self.backups = backups
+        self.console = console
+        self.adviser = Adviser(request, backups, commands, console)
+        self._lost_stores = lost_stores
+
+    def resolution(self, location: str, request: Request) -> Resolution:
+        return resolve(request, self.backups.catalog(location, request.may_need_earlier_clusters))
+
+    def choose(self, location: str) -> Point | Offer:
+        """Resolve the request in this backup, and those before it.  Raises BackupError."""
+        return self.adviser.accepted(self.resolution(location, self.request), location)
+
+    def blob_search(self, location: str) -> BlobSearch:
+        buckets = BucketSearch(self.backups.referenced(location), self.console.notify,
+                               self._lost_stores)
+        return BlobSearch(self.backups.directory(location), buckets, self.options.lost_blobs,
+                          self.options.standby)
+
+    def source(self, point: Point, blobs: BlobSearch | None = None, kept: int = 0) -> BackupSource:
+        """Return the point as a source, for a target that has it up to the transaction `kept`."""
+        location = point.backup.location
+        return BackupSource(self.backups.directory(location), point.branch, point.tid,
+                            self.request == Request(), blobs or self.blob_search(location),
+                            replace(self.options, kept=kept), self.console)
+
+    def copy(self, point: Point, kept: int, destination: Callable[[BackupSource], Destination],
+             how_to_empty: str = '') -> str:
+        """Copy and verify, and return the result in one line.  Raises MigrationError."""
+        source = self.source(point, kept=kept)
+        for warning in report.lost_settings(source.directory):
+            self.console.notify(warning)
+        try:
+            outcome = Job(source, destination(source), self.console).run()
+        except Damaged as error:
+            raise self.incomplete(error, point, source, how_to_empty)
+        if isinstance(outcome, Preview):
+            return printable(outcome.text)
+        return self._report(outcome, source)
+
+    def incomplete(self, error: Damaged, point: Point, source: BackupSource,
+                   how_to_empty: str = '') -> BackupError:
+        """Return the error of a restore that has met a damaged file of transactions."""
+        advice, intact = self.adviser.latest_intact(point.backup.location)
+        if intact and source.reached and how_to_empty:
+            branch, tid = intact
+            if source.reached > tid or branch.number != point.branch.number:
+                advice += '. First ' + how_to_empty
+        return BackupError('the restore is incomplete: %s. %s' % (error, advice))
+
+    def report_losses(self, source: BackupSource, name: str) -> str:
+        """List all losses, and return what the last line has to add."""
+        for text in source.left_behind():
+            self.console.notify(text)
+        if source.blobs.lost:
+            self.console.notify('%s has %s without a file: that data is lost'
+                                % (name, count(len(source.blobs.lost), 'blob')))
+        return source.exception()
+
+    def _report(self, done: Report, source: BackupSource) -> str:
+        notify = self.console.notify
+        for tid, lost in sorted(done.shortened.items()):
+            notify('%s cannot keep all metadata of transaction %#018x: %s'
+                   % (done.target, tid, lost))
+        for dropped in done.dropped:
+            notify('%s does not keep %s' % (done.target, dropped))
+        exception = self.report_losses(source, done.target)
+        if source.blobs.lost and done.is_target_a_cluster:
+            notify(LIST_LOST_BLOBS)
+        if source.branch.has_placeholders and self.options.history:
+            notify(PLACEHOLDERS)
+
+        outcome = 'has the incomplete data' if done.is_incomplete else 'is restored and compared'
+        amount = count(done.transactions, 'transaction')
+        if source.plan.kept:
+            amount += ' added'
+        contents = done.state or '%s, up to %s' % (amount, tid_text(done.last))
+        return '%s %s%s: %s' % (printable(done.target), outcome, exception, contents)

@@ -1,0 +1,109 @@
+"""The cluster whose data an in-place restore replaces.  It is changed only if it is still as it was
+when it was last read."""
+from collections.abc import Callable
+from itertools import islice
+
+from ...backup.source.source import BackupClient
+from ...backup.store.errors import BackupError
+from ...cli.confirmation import UNCHANGED
+from ...client.exception import RequestRefused
+from ...cluster.table.timeline_ids import Event, start_of
+from ...copying.cluster.client import ClusterClient
+from ...protocol.packets import BeginRestore, PlanRestore
+from ...protocol.types import Cut, HoldKind, RestoredFrom, RestorePlan, Room
+
+CHANGED = ('cluster %s has changed meanwhile, and was not restored. Stop the applications, and'
+           ' repeat this command')
+
+
+class ReplacedCluster:
+    """`plan` is the one that an earlier run has left."""
+
+    def __init__(self, entries: BackupClient, unavailable: Callable[[Exception], None]) -> None:
+        self.entries = entries
+        self._client = ClusterClient(entries.storage, unavailable)
+        self.state = self._client.retry(entries.read_state)
+        found = self._ask(PlanRestore(None))
+        self.plan = found.plan
+        self.is_unfinished = found.is_unfinished
+        self.can_append = found.can_append
+        self.was_truncated = False
+
+    def refresh(self) -> None:
+        """Notice the commits and packs since the last time."""
+        state = self._client.retry(self.entries.read_state)
+        if state.history != self.state.history:
+            raise BackupError(CHANGED % self.entries.name)
+        self.state = state
+
+    def _ask(self, request: PlanRestore) -> PlanRestore.Answer:
+        try:
+            answer: PlanRestore.Answer = self._client.ask(request)
+        except RequestRefused as error:
+            raise BackupError('cluster %s cannot be restored in place: %s'
+                              % (self.entries.name, error)) from error
+        return answer
+
+    def remember(self, plan: RestorePlan) -> None:
+        self.plan = self._ask(PlanRestore(plan)).plan
+
+    @property
+    def has_data(self) -> bool:
+        """Whether it has anything that a backup should save."""
+        return bool(self.state.last) and not self.is_unfinished
+
+    def is_restoring(self, wanted: RestorePlan) -> bool:
+        """Return whether this restore has begun, and can be resumed."""
+        if self.plan is None or not self.is_unfinished:
+            return False
+        if (self.plan.point, self.plan.state_only) != (wanted.point, wanted.state_only):
+            return False
+        # After another truncation or a forced start, nothing proves what it has kept.
+        cuts = [cut for cut in self.state.cuts if _begins_restore(cut)]
+        return not (cuts and cuts[-1].tid) or cuts[-1].history == self.state.history
+
+    @property
+    def appended_to(self) -> int:
+        """Return the last transaction that the unfinished restore has kept, or 0."""
+        return next((cut.tid for cut in self.state.cuts[-1:] if _begins_restore(cut)), 0)
+
+    def is_fresh_copy(self, source: RestoredFrom) -> bool:
+        """Return whether a restore of this point has finished, and nothing was committed since."""
+        state = self.state
+        return state.restored_from == source and state.last <= source.point and not state.incomplete
+
+    def hold_packs(self) -> None:
+        self._client.hold(HoldKind.IMPORT, 0)
+
+    def has(self, tid: int) -> bool:
+        return self._client.retry(self.entries.metadata, tid) is not None
+
+    def tids_after(self, tid: int, most: int) -> list[int]:
+        found = self._client.internals.history.stored_metadata(tid + 1, self.state.last + 1)
+        return [metadata.tid for metadata in islice(found, most)]
+
+    def rooms(self) -> tuple[Room, ...]:
+        return tuple(self._ask(PlanRestore(None)).rooms)
+
+    # -- the change -------------------------------------------------------------------------------
+    def truncate(self, plan: RestorePlan, kept: int, appends: bool = False) -> None:
+        """Remove the transactions after `kept`.  If that is 0, or if the restore `appends`, the
+        cluster counts as incomplete until the copy has finished."""
+        before = self.state
+        try:
+            self._client.ask(BeginRestore(plan, before.history, before.last, kept, appends))
+        except RequestRefused as error:
+            raise BackupError('%s: %s' % (UNCHANGED, error)) from error
+        after = self._client.retry(self.entries.read_state)
+        has_begun = after.history != before.history and self._ask(PlanRestore(None)).plan == plan
+        if not has_begun:
+            raise BackupError(CHANGED % self.entries.name)
+        self.was_truncated = True
+        if kept and not self.has(kept):
+            raise BackupError('cluster %s was rolled back, but lacks transaction %#018x. Repeat'
+                              ' this command' % (self.entries.name, kept))
+
+
+def _begins_restore(cut: Cut) -> bool:
+    start = start_of(cut.history)
+    return start is not None and start.event is Event.RESTORE

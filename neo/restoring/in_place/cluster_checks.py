@@ -1,0 +1,76 @@
+"""What the admin node's description says about a restore in place."""
+import time
+from contextlib import suppress
+
+from ...cli.identity import applications_of
+from ...cluster.table.blob_settings import live_buckets
+from ...cluster.table.partition_table import PartitionTable
+from ...commands.base.connection import Connection
+from ...commands.blobs.check import check_buckets
+from ...configuration.conf_syntax import UsageError
+from ...protocol.packets import DescribeCluster, DescribeHolds
+from ...protocol.types import ClusterState, HoldKind
+from ..recovery import NO_CLUSTER, risks_of_other_site
+
+POLL = .1                       # seconds
+SECOND_SITE = ('the second site follows this restore: it removes the same data, and so cannot'
+               ' bring that back afterwards. Stop its applications too, or they may read partial'
+               ' data')
+
+
+def active_table(description: DescribeCluster.Answer) -> PartitionTable:
+    """Raise UsageError unless the cluster is running, and is no standby."""
+    if description.state != ClusterState.RUNNING or description.table is None:
+        raise UsageError('the cluster is not running: %s. See docs/emergencies.md'
+                         % (description.reason or 'try again'))
+    table: PartitionTable = PartitionTable.unpack(description.table)
+    if table.follows:
+        raise UsageError('this cluster is a standby, and gets its data from the other site:'
+                         ' restore that one')
+    return table
+
+
+def wait_for_applications(admin: Connection, seconds: float) -> None:
+    """Raise UsageError if any application is still connected after so many seconds."""
+    until = time.monotonic() + seconds
+    while True:
+        description = admin.describe()
+        applications = applications_of(description)
+        # During a failover, the description lists no client.
+        if description.state == ClusterState.RUNNING and not applications:
+            return
+        if time.monotonic() >= until:
+            active_table(description)
+            raise UsageError('applications are connected (%s): stop them, and repeat this command'
+                             % ', '.join(applications))
+        time.sleep(POLL)
+
+
+def second_site_warnings(admin: Connection, description: DescribeCluster.Answer,
+                         has_other_site: bool) -> list[str]:
+    """A standby counts also while it does not answer, and if it was set up by hand.  The other
+    site of a cluster that was rebuilt does not follow it, and usually has later data."""
+    if any(holder.kind == HoldKind.STANDBY for holder in admin.ask(DescribeHolds()).holders):
+        return [SECOND_SITE]
+    return risks_of_other_site(description, has_other_site)
+
+
+def time_of_last_backup(admin: Connection) -> float:
+    backup = admin.describe().backup
+    return backup.last.time if backup and backup.last else 0
+
+
+def has_intact_copies(description: DescribeCluster.Answer) -> bool:
+    """A comparison cannot check this: it reads only one copy."""
+    if active_table(description).corrupted:
+        return False
+    return not any(node.broken or node.lacks_files for node in description.nodes)
+
+
+def has_intact_buckets(admin: Connection, description: DescribeCluster.Answer) -> bool:
+    """A comparison cannot check this: it reads no object in a bucket."""
+    if not live_buckets(active_table(description).policies.blobs):
+        return True
+    with suppress(*NO_CLUSTER):
+        return not check_buckets(admin, contents=False).status
+    return False

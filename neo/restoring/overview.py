@@ -1,0 +1,75 @@
+"""From when to when the site can be restored, and the events between.  It asks the same lookup as a
+restore does, so the two cannot disagree."""
+from collections.abc import Iterator
+
+from ..backup.verifying import checking, report
+from ..cluster.ids import tid_text, time_of, utc
+from ..cluster.table.timeline_ids import Event, start_of
+from .backups import Backups
+from .catalog import Catalog, ClusterBackup
+from .eras import lineage
+from .lookup import Lookup
+
+EVENTS = {Event.CREATION: 'a new cluster was created',
+          Event.TRUNCATION: 'the cluster was truncated',
+          Event.ROLLBACK: 'a restore rolled the cluster back',
+          Event.RESTORE: 'a restore began',
+          Event.FORCED_START: 'the start of the cluster was forced',
+          Event.PROMOTION: 'the standby was promoted',
+          Event.SWITCHOVER: 'a switchover made this the active site',
+          Event.FOLLOWING: 'the cluster removed what the other site lacks'}
+
+
+def overview(catalog: Catalog) -> Iterator[str]:
+    ranges = list(_known_ranges(catalog))
+    if not ranges:
+        return
+    lines = [(first, 1, 'from %s to %s' % (_time(first), _time(last))) for first, last in ranges]
+    lines += [(time, 0, '  %s: %s' % (_time(time), text))
+              for backup in catalog for time, text in _events(backup, backup is catalog[0])
+              if time > ranges[0][0]]
+    yield 'the site can be restored to any time'
+    for *_, line in sorted(lines):
+        yield '  ' + line
+
+
+def listing(backups: Backups, location: str, now: float, has_overview: bool) -> Iterator[str]:
+    """Yield what `neobackup --list` shows."""
+    directory = backups.directory(location)
+    yield from report.lines(directory, now)
+    yield from report.problems(directory)
+    yield from checking.find_missing(directory, directory.contents.marked())
+    if has_overview:
+        yield from overview(backups.catalog(location, with_earlier=True))
+
+
+def _known_ranges(catalog: Catalog) -> Iterator[tuple[int, int]]:
+    lookup = Lookup(catalog)
+    start = 0
+    for edge in lookup.edges():
+        is_known = lookup.state((edge, edge)) is not None
+        if is_known and not start:
+            start = edge
+        elif start and not is_known:
+            yield start, edge - 1
+            start = 0
+
+
+def _events(backup: ClusterBackup, is_oldest: bool) -> Iterator[tuple[int, str]]:
+    branch_points = {point.history: point for point in backup.timelines.branch_points}
+    histories = {history for side in backup.eligible_sides[:1] for history in lineage(backup, side)}
+    for history in histories:
+        start = start_of(history)
+        if start is None or is_oldest and start.event is Event.CREATION:
+            continue
+        text = EVENTS[start.event]
+        if start.event in (Event.TRUNCATION, Event.ROLLBACK) and history in branch_points:
+            text += ' to ' + tid_text(branch_points[history].tid)
+        yield start.time, text
+    for restore in backup.timelines.restores:
+        if restore.history in histories:
+            yield restore.time, 'the cluster was restored to ' + tid_text(restore.last)
+
+
+def _time(tid: int) -> str:
+    return str(utc(time_of(tid)))

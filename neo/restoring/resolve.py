@@ -1,0 +1,215 @@
+"""The first step of a restore: which state does the operator mean?  It never guesses."""
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import NamedTuple
+
+from ..backup.store.branches import Branch, OrLatest, Span, Time, candidates, choose, choose_among
+from ..backup.store.errors import BackupError
+from ..backup.store.idle_periods import has_intact_end
+from ..backup.store.sides import Side
+from ..cluster.ids import tid_text, time_of, utc
+from .catalog import Catalog, ClusterBackup, Point
+from .lookup import Claim, Lookup, agreed
+
+
+class Request(NamedTuple):
+    """`at` is a Time, an OrLatest, or a plain Span for a tid.  None means the latest state."""
+    at: Span | None = None
+    branch: int | None = None
+
+    @property
+    def may_need_earlier_clusters(self) -> bool:
+        return self.at is not None and self.branch is None
+
+
+class Offer(NamedTuple):
+    """The backup ends before the requested time.  The operator may accept its last commit."""
+    point: Point
+    reason: str
+
+
+class Fork(NamedTuple):
+    """Several states may be meant.  If the sides of a backup await a decision, that is `undecided`,
+    and each of its branches is a candidate."""
+    reason: str
+    candidates: tuple[Point, ...] = ()
+    undecided: ClusterBackup | None = None
+
+
+class Refusal(NamedTuple):
+    """Either the state `is_unknown`, or no backup has it.  `before` and `after` are the nearest
+    states, unless the reason names them."""
+    reason: str
+    is_unknown: bool = False
+    before: Point | None = None
+    after: Point | None = None
+
+
+Resolution = Point | Offer | Fork | Refusal
+
+UNDECIDED = 'the backup has forked, and this restore depends on the branch'
+
+
+def resolve(request: Request, catalog: Catalog) -> Resolution:
+    newest = catalog[-1]
+    wanted = request.at
+    if request.branch is not None or not newest.eligible_sides:
+        return _in_branch(newest, wanted, request.branch)
+    if newest.has_lost_decision:
+        return Fork(UNDECIDED, undecided=newest)
+    if wanted is None:
+        return _by_tid(newest, None)
+    if isinstance(wanted, Time):
+        return _by_time(catalog, wanted)
+    if isinstance(wanted, OrLatest):
+        found = _by_time(catalog, wanted)
+        is_after_all = all(branch.end < wanted.first for backup in catalog
+                           for side in backup.eligible_sides for branch in side)
+        if is_after_all and not isinstance(found, Point):
+            return _by_tid(newest, None)
+        return found
+    return _by_tid_or_time(catalog, wanted)
+
+
+# -- tids and branches ----------------------------------------------------------------------------
+def _in_branch(backup: ClusterBackup, wanted: Span | None, number: int | None) -> Resolution:
+    try:
+        return Point(backup, *choose(backup.branches, wanted, number))
+    except BackupError as error:
+        refusal = Refusal(str(error))
+    for branch in candidates(backup.branches, number):
+        if wanted and branch.end < wanted[0] and has_intact_end(branch):
+            period = backup.idle.get(branch.number)
+            if period and period.since <= wanted[1] and wanted[0] <= period.until:
+                return Point(backup, branch, branch.last)
+            return _offer(backup, branch, wanted)
+    return refusal
+
+
+def _by_tid_or_time(catalog: Catalog, wanted: Span) -> Resolution:
+    """A tid names a transaction.  If the newest backup has no such one, it stands for its time."""
+    newest = catalog[-1]
+    by_tid = _by_tid(newest, wanted)
+    if isinstance(by_tid, Point):
+        has_one_history = len(catalog) == len(newest.branches) == 1
+        if has_one_history or by_tid.last_tid == by_tid.tid:
+            return by_tid
+    by_time = _by_time(catalog, wanted)
+    if isinstance(by_time, Point):
+        return by_time
+    if isinstance(by_time, Offer) and isinstance(by_tid, Refusal):
+        return by_time
+    return by_tid
+
+
+def _by_tid(backup: ClusterBackup, wanted: Span | None) -> Point | Fork | Refusal:
+    sides = backup.eligible_sides
+    found = [_on_side(backup, side, wanted) for side in sides]
+    first = found[0]
+    if len(sides) == 1:
+        return first
+    if isinstance(first, Point):
+        if all(isinstance(other, Point) and other.has_state_of(first) for other in found):
+            return first
+    # If no branch has the point, there is nothing to ask.
+    if wanted and not any(branch.problem or branch.best(wanted) for branch in backup.branches):
+        if all(wanted[0] <= max(branch.end for branch in side) for side in sides):
+            return first
+    return Fork(UNDECIDED, undecided=backup)
+
+
+def _on_side(backup: ClusterBackup, side: Side, wanted: Span | None) -> Point | Refusal:
+    try:
+        return Point(backup, *choose_among(side, wanted))
+    except BackupError as error:
+        refusal = Refusal(str(error))
+    if wanted is None:
+        return refusal
+    if point := backup.borrowed(side, wanted):
+        return point
+    for branch in reversed(backup.branches):
+        if tid := branch.best(wanted):
+            return Refusal('only a rejected branch has the state at %s. To restore it anyway, add'
+                           ' --branch %d' % (tid_text(tid), branch.number))
+    return refusal
+
+
+# -- times ----------------------------------------------------------------------------------------
+def _by_time(catalog: Catalog, wanted: Span) -> Resolution:
+    lookup = Lookup(catalog)
+    claims = lookup.claims(wanted)
+    if point := agreed(claims):
+        return point
+    claim = claims[0]
+    time = utc(time_of(wanted[1]))
+    states = [state for it in claims if (state := it.point or it.last_saved)]
+    if len(claims) > 1 and states:
+        return _fork(catalog, wanted, states)
+    if offer := _offer_for(claim, wanted):
+        return offer
+    if claim.is_unknown:
+        reason = 'NEO cannot know the state at %s: %s' % (time, claim.reason)
+    else:
+        reason = 'the backup does not have the state at %s: %s' % (time, claim.reason)
+    return Refusal(reason, claim.is_unknown, *_nearest(catalog, lookup, wanted))
+
+
+def _fork(catalog: Catalog, wanted: Span, states: list[Point]) -> Fork:
+    for state in states:
+        if len(state.backup.eligible_sides) > 1:
+            return Fork(UNDECIDED, undecided=state.backup)
+    # Earlier releases have chosen this one, so a script may have relied on it.
+    by_tid = _by_tid(catalog[-1], (wanted[0], wanted[1]))
+    if isinstance(by_tid, Point):
+        states = [*states, by_tid]
+    distinct: list[Point] = []
+    for state in states:
+        if not any(map(state.has_state_of, distinct)):
+            distinct.append(state.at_last_transaction())
+    return Fork('NEO cannot know the state at %s: nothing records which timeline the site was on'
+                % utc(time_of(wanted[1])), tuple(distinct))
+
+
+def _offer_for(claim: Claim, wanted: Span) -> Offer | None:
+    """Offer only the intact end of the backup: neither damage nor incomplete data may hide a later
+    state."""
+    last = claim.last_saved
+    if last is None or not claim.is_after_end:
+        return None
+    with suppress(BackupError):
+        newest, _ = choose(last.backup.branches, None)
+        if has_intact_end(newest) and newest.last == last.tid:
+            return _offer(last.backup, newest, wanted)
+    return None
+
+
+def _offer(backup: ClusterBackup, branch: Branch, wanted: Span) -> Offer:
+    last = tid_text(branch.last)
+    if len(backup.branches) > 1:
+        last += ' in branch %d' % branch.number
+    unknown = 'later'
+    period = backup.idle.get(branch.number)
+    if period and period.until < wanted[0]:
+        unknown = 'after ' + utc(time_of(period.until))
+    return Offer(Point(backup, branch, branch.last),
+                 'the backup does not have the state at %s: its last transaction is %s, and it'
+                 ' cannot tell what was committed %s' % (tid_text(wanted[1]), last, unknown))
+
+
+def _nearest(catalog: Catalog, lookup: Lookup, wanted: Span) -> tuple[Point | None, Point | None]:
+    """Return the last known state before a time, and the first one after it."""
+    edges = lookup.edges()
+    before = _first_known(lookup, [edge - 1 for edge in reversed(edges) if edge <= wanted[0]])
+    after = _first_known(lookup, [edge for edge in edges if edge > wanted[1]])
+    # Restored history may reach closer, where the backup of its own cluster is missing.
+    by_tid = _by_tid(catalog[-1], (wanted[0], wanted[1]))
+    if isinstance(by_tid, Point) and (before is None or before.last_tid < by_tid.last_tid):
+        before = by_tid.at_last_transaction()
+    return before, after
+
+
+def _first_known(lookup: Lookup, times: Iterable[int]) -> Point | None:
+    for time in times:
+        if point := lookup.state((time, time)):
+            return point.at_last_transaction()
+    return None

@@ -1,1 +1,0 @@
-"""The work of `neoctl restore --in-place` (docs/design/setup.md, "Restoring in place")."""

@@ -1,1 +1,0 @@
-"""The backup that `neoctl init --backup s3://` sets up, and `neoctl restore`."""

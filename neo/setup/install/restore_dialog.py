@@ -1,0 +1,170 @@
+"""`neoctl restore` within the backup job: it asks through the pipe of job_process.py, and prints."""
+import json
+import logging
+import shlex
+import sys
+import time
+from argparse import Namespace
+from dataclasses import replace
+
+from transaction.interfaces import TransientError
+from ZODB.POSException import POSError
+
+from ...backup.source.connector import Connector
+from ...cli.identity import portrait
+from ...cli.progress import Progress
+from ...cluster.formatting import printable
+from ...cluster.ids import tid_text
+from ...commands.base.connection import connection_by_file, settings_by_file
+from ...configuration import options as node_options
+from ...configuration.client_options import complete_client, credentials
+from ...configuration.conf_syntax import UsageError
+from ...copying.console import Console, Stop
+from ...copying.plan import Plan as CopyOptions
+from ...history.errors import Interrupted, MigrationError, reason
+from ...restoring.advice import offer_text
+from ...restoring.backups import Backups
+from ...restoring.copier import Copier
+from ...restoring.generations import Generations
+from ...restoring.in_place.steps import InPlaceRestore, Site
+from ...restoring.new_cluster import NewCluster
+from ...restoring.overview import listing
+from ...restoring.places import Access
+from ...restoring.procedure import Plan, execute, plan
+from ...restoring.recovery import to_restore
+from ...restoring.resolve import Offer, Request
+from .job_process import CONSENT, QUESTION, NeedsOperator
+
+
+class RestoreDialog:
+    """`options` are those of the backup job.  It also supplies the commands that advice names."""
+
+    listing = '--dry-run'
+
+    def __init__(self, options: Namespace) -> None:
+        logging.basicConfig(format='%(asctime)s %(levelname)s %(name)s: %(message)s')
+        self._options = options
+        self._location: str = options.url.rstrip('/')
+        self._admin = connection_by_file(options.file)
+        client = settings_by_file(options.file)
+        complete_client(client, writes=not options.dry_run)
+        self._connect = Connector(client.cluster, client.masters, credentials(client))
+        admin = node_options.read('neoadmin', '', ['-f', options.file, '-s', 'admin'])
+        self._has_other_site = bool(admin.upstream_cluster)
+
+        self._console = Console('neobackup', Progress(sys.stderr), Stop(), self.show, self.show,
+                                self._unavailable, _refuse)
+        self._backups = Backups(Access(options.encryption_key), self._console,
+                                state=self._connect.state)
+        self._copier = Copier(
+            Request(options.at, options.branch),
+            CopyOptions(history=not options.no_history, lost_blobs=options.lost_blobs),
+            self._backups, self, self._console, options.lost_store)
+
+    def close(self) -> None:
+        self._backups.close()
+
+    def run(self) -> None:
+        if self._options.in_place:
+            self._in_place()
+        else:
+            self._into_new_cluster()
+
+    # -- in place ---------------------------------------------------------------------------------
+    def _in_place(self) -> None:
+        site = Site(self._location, self._admin, self._connect, self._has_other_site)
+        restore = InPlaceRestore(site, self._copier, self._options.source, self._options.wait)
+        if self._options.dry_run:
+            restore.preview()
+        else:
+            restore.run(self._ask)
+
+    def _ask(self, plan: Plan) -> None:
+        """Return if the operator agrees.  Otherwise, neoctl exits and closes the input."""
+        about = portrait(self._admin.describe())
+        print(QUESTION + json.dumps(['\n'.join(plan.risks), about]), flush=True)
+        if sys.stdin.readline() != CONSENT:
+            raise KeyboardInterrupt
+
+    # -- into a new cluster -----------------------------------------------------------------------
+    def _into_new_cluster(self) -> None:
+        generations = Generations(self._location)
+        if self._options.dry_run:
+            self._list(generations)
+        source = to_restore(generations, self._options.source, self._copier)
+        chosen = self._copier.choose(source.url)
+        point = chosen.point if isinstance(chosen, Offer) else chosen
+        target = NewCluster(self._copier, self._connect, self._admin, generations,
+                            self._has_other_site)
+        planned = plan(point, target)
+        if isinstance(chosen, Offer):
+            offer = 'This restores the last commit instead, because ' + offer_text(chosen)
+            planned = replace(planned, risks=(offer, *planned.risks))
+        url = point.backup.location
+        if self._options.dry_run:
+            for line in *planned.risks, 'would restore %s from %s' % (tid_text(point.tid), url):
+                self.show(line)
+            return
+
+        try:
+            report = execute(planned, lambda plan: self._check_accepted(plan, target))
+        except (MigrationError, POSError, TransientError, OSError) as error:
+            self.show(reason(error))
+            raise UsageError('the restore of %s has not finished. Keep the applications stopped,'
+                             ' and repeat this command: it takes --at, --branch, --lost-blobs and'
+                             ' --lost-store too' % url) from error
+        self.show(report.result)
+        if url != target.recovery.own.url:
+            self.show('Backups now go to %s. Nothing in %s expires any more: delete it once the new'
+                      ' backup is complete, and you no longer need its points in time'
+                      % (target.recovery.own.url, url))
+        self.show('Next, start the applications')
+
+    def _list(self, generations: Generations) -> None:
+        for generation in generations.written:
+            self.show(generation.url + ':')
+            is_last = generation is generations.written[-1]
+            try:
+                for line in listing(self._backups, generation.url, time.time(), is_last):
+                    self.show(line)
+            except (MigrationError, POSError, OSError) as error:
+                self.show(reason(error))
+
+    def _check_accepted(self, plan: Plan, target: NewCluster) -> None:
+        """neoctl asks after this job has exited, and repeats it with the risk that was accepted."""
+        risk = '. '.join(plan.risks)
+        if printable(risk) != self._options.accepted:
+            for line in target.recovery.portrait.splitlines():  # it ages, so it is no part of that
+                self.show(line)
+            raise NeedsOperator(risk)
+
+    # -- output -----------------------------------------------------------------------------------
+    def show(self, line: str) -> None:
+        self._console.progress.clear()
+        print(printable(line), flush=True)
+
+    def restoring(self, location: str, branch: int, tid: int | None = None,
+                  state_only: bool = False) -> str:
+        at = self._options.at_text if tid is None else '%#018x' % tid
+        words = ['--at', at] if at else []
+        words += ['--branch', str(branch)]
+        if location != self._location:
+            words += ['--from', location]
+        if state_only:
+            words.append('--no-history')
+        if self._options.in_place:
+            return '`neoctl restore --in-place %s`' % shlex.join(words)
+        return '`neoctl restore %s`' % shlex.join(words)
+
+    def opening(self, location: str) -> str:
+        key_file = self._options.encryption_key
+        return shlex.join([location, '--encryption-key', key_file] if key_file else [location])
+
+    def _unavailable(self, error: Exception) -> None:
+        if self._console.stop():
+            raise Interrupted
+        self.show('trying again: %s' % reason(error))
+
+
+def _refuse(cluster: str, loss: str) -> None:
+    raise AssertionError('only a refresh and --object ask within the copy job')
