@@ -3,6 +3,7 @@ import logging
 from typing import Any
 
 from ..cluster.nodes.node import Refused
+from ..cluster.table.timeline_ids import Event, new_timeline
 from ..cluster.table.timelines import LEFT_OUT, is_left_out, knows
 from ..protocol.types import ErrorCode, NodeKind
 
@@ -56,9 +57,11 @@ class Cluster:
         self.id, self.history = known.cluster_id, known.history
         self.rivals = False
 
-    def create(self):
+    def create(self, now):
+        """`now` is the time by the clock that will give tids."""
         rnd = self._node.rnd
-        self.id, self.history = rnd.randbytes(16), rnd.randbytes(16)
+        self.id = rnd.randbytes(16)
+        self.history = new_timeline(Event.CREATION, now, rnd)
 
     def forget(self):
         self.id = self.history = None

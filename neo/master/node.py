@@ -160,7 +160,7 @@ class Master(MasterWithServing):
             self, status, members, tables, start_requests, self.acknowledged, self.serve)
         self.recovery = Recovery(
             self, status, members, tables, self.candidate, start_requests, self.creation,
-            Forcing(self, state, members, tables, start_requests, self.acknowledged),
+            Forcing(self, state, members, tables, start_requests, self.acknowledged, self.notes),
             self.verification, self.acknowledged)
 
         # Which of several masters leads.
@@ -499,6 +499,7 @@ class Master(MasterWithServing):
         self.serving = serving = Serving(self, last_told, last_given, next_oid,
                                          commit_handlers.finish, commands.add)
         serving.awaited_restore.review()
+        serving.finished_restores.forget_uncommitted()
         self.status.change(RUNNING)
         self.creation.compare(tables.in_force)
         for peer in [*tables.holders(), *members.admins.values()]:

@@ -1312,10 +1312,10 @@ class ReportDivergence:
 @request(code=637, route='client -> master', since=NEO_2_7)
 class DescribeIdle:
     """Return the `last` transaction of the timeline `history`, and a tid `until` which no other one
-    can follow, by the cluster's clock.  That is 0 unless the cluster is the active site, or if
-    `last` was imported other than by a finished restore.  `now` is the present by the clock that
-    gives tids, which can be later.  `restores` are the last ones that have finished, oldest first.
-    Read-only clients may send this."""
+    can follow, by the cluster's clock.  That is 0 unless the cluster is the active site, during a
+    restore, and if `last` was imported other than by a finished restore (for NEO 2.7: at all).
+    `now` is the present by the clock that gives tids, which can be later.  `restores` are the last
+    ones that have finished, oldest first.  Read-only clients may send this."""
     class Answer:
         history: Uuid
         last: Tid
@@ -1384,7 +1384,8 @@ class SetUpstream:
     table change sets `upstream`, removes everything above `keep`, and starts `pack`, if there is
     one.  `message` is for the operator who waits for STARTING_BACKUP.  The sender has checked that
     the cluster can be a standby with `last_pack`, and that this pack left the state at `keep`
-    intact."""
+    intact.  A cluster that is a standby already gets `upstream_last` only if the upstream's new
+    timeline holds a restore that appends: it is then incomplete, as during its first copy."""
     upstream: Upstream
     last_tid: Tid
     keep: Optional(Tid)

@@ -22,7 +22,7 @@ from . import gaps
 from .batch import Batch, Reading
 from .connection import Site, State
 from .joining import DRILL_THERE, RESYNC, Joining
-from .lineage import cuts_since, is_packed_beyond, left_of, may_be_in_both
+from .lineage import begins_appending_restore, cuts_since, is_packed_beyond, left_of, may_be_in_both
 from .packs import AwaitedPack, may_miss_unnoticed
 from .pin import Pin
 from .watch import Watch
@@ -300,9 +300,11 @@ class Follower:
         if last < shown and (last < most or any(cut.kept for cut in cuts)):
             text += '. ' + self._joining.removal(last, shown, self._keep_once(here, last, shown))
         self._as_of = self._missing = None
+        # The restore may have finished by now, so no report would say that this is only a part.
+        goal = there.last if any(map(begins_appending_restore, cuts)) else 0
         self._set(here, upstream._replace(history=there.history,
                                           whole=None if last <= shown else upstream.whole),
-                  last if last < here.last else None, message=text)
+                  last if last < here.last else None, message=text, upstream_last=goal)
 
     # -- packs ------------------------------------------------------------------------------------
     def _hold(self, here: State, last: int) -> None:

@@ -2,6 +2,7 @@
 after a truncation, and a copy by `neomigrate` has the same tids but other blob chunks."""
 from functools import partial
 
+from ..cluster.table.timeline_ids import Event, start_of
 from ..cluster.table.timelines import since
 from ..protocol.packets import Sync
 from ..protocol.types import MAX_TID, Cut
@@ -11,6 +12,12 @@ from .connection import Site, State
 def cuts_since(state: State, history: bytes) -> tuple[Cut, ...] | None:
     """Return the branch points since that timeline, or None if the cluster does not know it."""
     return () if history == state.history else since(state.table.cuts, history) or None
+
+
+def begins_appending_restore(cut: Cut) -> bool:
+    """Return whether the transactions that this cut has kept are only a part of the data."""
+    start = start_of(cut.history)
+    return cut.tid > 0 and start is not None and start.event is Event.RESTORE
 
 
 def left_of(state: State, history: bytes) -> int:

@@ -2,9 +2,8 @@
 
 It is thus exactly as durable as the timeline, and survives a primary of an earlier release."""
 from enum import IntEnum
-from random import Random
 from struct import Struct
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from ...protocol.types import MAX_TID
 from ..ids import tid_at
@@ -28,6 +27,10 @@ class Event(IntEnum):
 class Start(NamedTuple):
     time: int                   # as a tid
     event: Event
+
+
+class Random(Protocol):
+    def randbytes(self, n: int, /) -> bytes: ...
 
 
 def new_timeline(event: Event, now: float, rnd: Random, former: bytes = b'',

@@ -32,6 +32,7 @@ from .history.automatic_packs import AutomaticPacks
 from .history.awaited_restore import AwaitedRestore
 from .history.collecting import Collecting
 from .history.completeness import Completeness
+from .history.finished_restores import FinishedRestores
 from .history.hold_limits import LimitedHolds
 from .history.holds import Holds
 from .history.in_place_note import InPlaceNote
@@ -146,10 +147,13 @@ class Serving:
         self.staging = StagingMark(tables, master.notes)
         self.in_place = InPlaceNote(tables, master.notes)
         self.restore_record = RestoreRecord(tables, master.notes)
+        self.finished_restores = FinishedRestores(
+            tables, master.notes, transactions, self.clock, self.oids, self.commands,
+            self.completeness, self.restore_record, self.staging)
         self.truncation = Truncation(node, tables, transactions, self.packing, master.truncations,
-                                     master.notes)
-        self.standby = Standby(node, members, tables, transactions, self.packing,
-                                   self.truncation, self.commands, self.holds, self.completeness)
+                                     master.notes, self.clock)
+        self.standby = Standby(node, members, tables, transactions, self.packing, self.truncation,
+                               self.commands, self.holds, self.completeness, master.notes)
         self.sites: Sites = Sites(node, master.cluster.id, tables, transactions, self.standby,
                                   self.commands, self.holds, master.notes, self.completeness,
                                   lambda: master.handle_late(finish, transactions.take_parked()))
@@ -229,6 +233,7 @@ class Serving:
 
     def table_changed(self) -> None:
         self.awaited_restore.review()
+        self.finished_restores.table_changed()
         self.confirmation.renew()
         self.replication.table_changed()
         self.packing.table_changed()

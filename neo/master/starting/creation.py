@@ -12,6 +12,7 @@ from ...protocol import limits
 from ...protocol.types import Policies
 from ..cluster import Cluster
 from ..members import Members
+from ..new_timelines import time_for_tids
 from ..notes import Notes
 from ..status import Status
 from .obstacles import unsound
@@ -130,7 +131,7 @@ class Creation:
 
     def _create(self, term: int) -> PartitionTable:
         members = self._members
-        self._cluster.create()
+        self._cluster.create(time_for_tids(self._node, members.storages.values()))
         members.forget()
         for peer in members.storages.values():
             members.enlist(peer)

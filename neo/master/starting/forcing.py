@@ -17,12 +17,15 @@ from ...cluster.nodes.node import Node, Refused
 from ...cluster.placement import Placement
 from ...cluster.table.facts import packed_so_far
 from ...cluster.table.partition_table import READABLE, PartitionTable
+from ...cluster.table.timeline_ids import Event
 from ...cluster.table.timelines import as_of_now
 from ...protocol.limits import MAX_NODES
 from ...protocol.types import MAX_TID, CellState, Cut, Dispute, ErrorCode, RecordPosition, Table
 from ..acknowledged import Acknowledged, Tids
 from ..leading.state import State
 from ..members import Members
+from ..new_timelines import next_timeline, time_for_tids
+from ..notes import Notes
 from ..tables import Tables
 from . import in_doubt
 from .in_doubt import Grant, States
@@ -40,9 +43,10 @@ SHOWN = 3                       # lost records that a message names
 class Forcing:
 
     def __init__(self, node: Node, state: State, members: Members, tables: Tables,
-                 orders: StartRequests, acknowledged: Acknowledged) -> None:
+                 orders: StartRequests, acknowledged: Acknowledged, notes: Notes) -> None:
         self._node, self._state, self._acknowledged = node, state, acknowledged
         self._members, self._tables, self._orders = members, tables, orders
+        self._notes = notes
 
     def _expected(self) -> Tids:
         table = self._tables.newest
@@ -75,7 +79,9 @@ class Forcing:
             members.enlist(members.storages[id])
         last = max([cut.last for cut in former.cuts] + [_last(state) for state in states.values()]
                    + [*expected.values()])
-        cut = Cut(self._tables.history_of(former), node.rnd.randbytes(16),
+        now = time_for_tids(node, [members.storages[id] for id in states])
+        timeline = next_timeline(node, self._tables, self._notes, Event.FORCED_START, now, last)
+        cut = Cut(self._tables.history_of(former), timeline,
                   MAX_TID if plan.tid is None else plan.tid, 0 if plan.tid is None else last,
                   tuple(sorted(peer.data.identity for peer in members.obedient()))
                   + (self._state.identity,))

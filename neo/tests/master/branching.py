@@ -2,8 +2,8 @@
 from typing import Any
 
 from neo.protocol import packets
-from neo.protocol.types import (NO_PACK, ClusterState, Imported, Incomplete, Lag, Pack, RowTid,
-                                Upstream)
+from neo.protocol.types import (NO_PACK, ClusterState, Imported, Incomplete, Lag, Pack, RestorePlan,
+                                RowTid, Upstream)
 
 from .conversation import grant
 from .timed import Timed
@@ -41,7 +41,7 @@ class Branching(Timed):
         self.answer_all()
         for storage in self.storages:
             storage.say(packets.PackProgress(table.last_pack, 1000, 0))
-        self.client = self.talk.client()
+        self.client = self.talk.client(database='worker')
 
     def order(self, packet: Any) -> Any:
         self.admin.say(packet)
@@ -50,6 +50,11 @@ class Branching(Timed):
 
     def mark_restore(self, restoring: bool) -> None:
         self.ask(self.client, packets.AdoptFacts(0, 0, 0, restoring))
+
+    def begin_restore(self, plan: RestorePlan, kept: int, appends: bool = False) -> None:
+        last = self.serving.transactions.last
+        self.client.say(packets.BeginRestore(plan, self.tables.history, last, kept, appends))
+        self.settle()
 
     # -- as a standby -----------------------------------------------------------------------------
     def begin_to_follow(self, keep: int | None = None, upstream_last: int = 0) -> None:

@@ -167,6 +167,24 @@ def test_an_incomplete_standby_stays_incomplete_when_it_repeats_a_truncation() -
     assert site.reason() == Incomplete.UPSTREAM
 
 
+@pytest.mark.parametrize('removes', [False, True])
+def test_a_standby_is_incomplete_until_it_has_all_of_a_restore_that_appends(removes: bool) -> None:
+    site = Branching()
+    site.follow()
+    restored, goal = PARIS._replace(history=b'r' * 16), site.last + 2
+    request = site.upstream_pack(NO_PACK, site.first if removes else None)
+    request.upstream, request.upstream_last = restored, goal - 1
+    site.client.say(request)
+    site.upstream_reports()             # of the timeline before
+    site.settle()
+    assert site.reason() == Incomplete.FIRST_COPY
+    site.upstream_reports(history=restored.history, last_tid=goal)
+    site.copy(goal - 1)
+    assert site.reason() == Incomplete.FIRST_COPY
+    site.copy(goal)
+    assert site.reason() == Incomplete.NO
+
+
 def test_transactions_that_are_being_removed_do_not_complete_the_first_copy() -> None:
     site = Branching()
     site.follow()

@@ -1,8 +1,9 @@
 """A start that the operator forces: with whom, from what, and what is removed for it."""
 import pytest
 
-from neo.cluster.ids import tid_at
+from neo.cluster.ids import tid_at, time_of
 from neo.cluster.table.partition_table import PartitionTable
+from neo.cluster.table.timeline_ids import Event, start_of
 from neo.protocol.limits import ABSENT_GRACE
 from neo.protocol.packets import (Error, FindTransactions, ForceStart, PlanForcedStart,
                                   RemoveAbove, SetClusterState, Settle, WriteTable)
@@ -71,6 +72,15 @@ def test_who_is_away_is_left_out():
     assert told == ('the cluster is running. S2 (storage_02, 10.0.0.2:1234) is left out:'
                     ' transactions that are only there are lost')
     assert alone.talk.node.serving.transactions.last_told == 50
+
+
+@pytest.mark.parametrize('last, began', [(-7200, -3600), (7200, 7200)])
+def test_the_timeline_starts_by_the_clock_for_tids_and_after_them(last: int, began: int) -> None:
+    last_tid = tid_at(1e9 + last)
+    written, *_ = Alone(last_tid=last_tid, clock=-3600.0).starts(last_tid)
+    start = start_of(written.cuts[-1].history)
+    assert start and start.event is Event.FORCED_START and start.time > last_tid
+    assert time_of(start.time) == pytest.approx(1e9 + began, abs=1)
 
 
 def test_what_would_be_lost_is_told_and_nothing_changes():

@@ -5,10 +5,12 @@ import pytest
 
 from neo.cluster.nodes.roles import FOLLOWER
 from neo.protocol.limits import FREE_SPACE_RESERVE
-from neo.protocol.packets import (AdoptFacts, BeginRestore, DiskUseChanged, Error, PlanRestore,
-                                  ReserveOids, Truncate, WriteTable)
-from neo.protocol.types import NO_SITE, BackupPoint, Cut, DiskUse, RestorePlan
+from neo.protocol.packets import (AdoptFacts, BeginRestore, DiskUseChanged, Drill, Error,
+                                  NoteRestore, PlanRestore, ReserveOids, Takeover, Truncate,
+                                  WriteTable)
+from neo.protocol.types import NO_SITE, BackupPoint, Cut, DiskUse, Incomplete, RestorePlan
 
+from .branching import Branching
 from .conversation import Desk, write_all
 from .test_staging import Stage
 
@@ -92,7 +94,7 @@ def test_a_plan_alone_keeps_nobody_out_and_ends_with_its_timeline(cluster: Produ
     cluster.recover()
     cluster.mark_restore(True)
     assert cluster.plan(PLAN) == (PLAN, False)
-    cluster.node.serving.in_place.put_next(b'n' * 16, OTHER, erases=True)      # it never begins
+    cluster.node.serving.in_place.put_next(b'n' * 16, OTHER, copies=True)      # it never begins
     assert cluster.plan() == (PLAN, False)
     cluster.admin.say(Truncate(0))
     cluster.recover()
@@ -136,6 +138,58 @@ def test_refusals(cluster: Production) -> None:
     cluster.tool = cluster.talk.client(role='client')
     assert 'operator certificate' in cluster.refused()
     assert 'operator certificate' in refusal_of_plan()
+
+
+@pytest.mark.parametrize('keeps_all', [False, True])
+def test_a_restore_that_appends_keeps_out_as_an_erasure_does(keeps_all: bool) -> None:
+    site = Branching()
+    kept = site.last if keeps_all else site.first
+    site.begin_restore(PLAN, kept, appends=True)
+    assert site.table.cuts[-1].tid == kept and site.reason() == Incomplete.RESTORE
+    found = site.ask(site.client, PlanRestore(None))
+    assert (found.plan, found.is_unfinished, found.can_append) == (PLAN, True, True)
+    for label in '', 'read-only backup':
+        assert 'has not finished' in site.talk.client(database=label).take(Error)[0].message
+    site.mark_restore(False)
+    assert not site.talk.client().hears(Error)
+
+
+def test_a_restore_cannot_append_to_nothing(cluster: Production) -> None:
+    assert 'can append only' in cluster.refused(appends=True)
+
+
+def test_a_restore_does_not_inherit_a_checkpoint() -> None:
+    site = Branching()
+    site.mark_restore(True)
+    site.ask(site.client, NoteRestore((1, 2)))
+    site.begin_restore(PLAN, site.first, appends=True)
+    assert site.ask(site.client, NoteRestore(())).numbers == ()
+
+
+def test_state_only_is_noted_where_neo_2_7_ignores_it(cluster: Production) -> None:
+    plan = PLAN._replace(state_only=True)
+    assert cluster.plan(plan) == (plan, False)
+    cluster.node.serving.in_place.put_next(b'n' * 16, OTHER, copies=True)      # it never begins
+    assert cluster.plan() == (plan, False)
+    cluster.plan(OTHER)
+    cluster.erase(plan=plan)
+    assert cluster.plan() == (plan, True)
+    records = cluster.node.notes.records('in place', 3, 7)
+    assert [numbers for _, numbers in records] == [(1, 5, 2, 9, 9, 1000, 1),
+                                                   (1, 5, 0, 0, 9, 1000, 0)]
+    cluster.node.notes.put_records('in place', records)     # as NEO 2.7 writes it
+    assert cluster.plan() == (PLAN, True)
+
+
+def test_a_standby_in_a_drill_is_not_restored() -> None:
+    site = Branching()
+    site.follow()
+    site.order(Drill(False, False))
+    for request in PlanRestore(PLAN), BeginRestore(PLAN, site.tables.history, site.last, 0):
+        assert 'in a drill: restore cluster paris' in site.refusal(site.client, request)
+    assert site.ask(site.client, PlanRestore(None)).plan is None and not site.tables.pending
+    site.order(Takeover(False))
+    assert site.ask(site.client, PlanRestore(PLAN)).plan == PLAN
 
 
 def test_the_room_of_storages_that_share_a_disk() -> None:

@@ -4,6 +4,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.ids import standby_key
+from neo.cluster.table.timeline_ids import Event, start_of
 from neo.master.serving.history.collection_schedule import NOTE
 from neo.protocol import packets
 from neo.protocol.limits import (MAX_EPOCH_STEP, RESTART_IDLE, SWITCH_LAG, SWITCH_PAUSE,
@@ -176,3 +177,10 @@ def test_a_takeover_between_equal_versions_does_not_warn_of_them() -> None:
     site = Standby()
     site.relay()
     assert 'finalized' not in site.order(Takeover(True)).message
+
+
+def test_the_timeline_of_a_switchover_says_that_nothing_was_lost() -> None:
+    site = Promotion()
+    assert site.decides_within(10)
+    start = start_of(site.tables.newest.cuts[-1].history)
+    assert start and start.event is Event.SWITCHOVER

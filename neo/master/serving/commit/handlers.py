@@ -10,6 +10,7 @@ from ....protocol.limits import MAX_IMPORTED, MAX_OIDS_AHEAD, MAX_TTIDS_AHEAD
 from ....protocol.packets import (ClientIsSilent, DescribeIdle, Finish, Lock, MayBeAhead, Sync,
                                   TakeOids, TakeTtids, WhatBecameOf)
 from ....protocol.types import ClusterState, ErrorCode, NodeKind
+from ....protocol.versions import NEO_2_8
 from ... import outdating
 from ...status import SERVING
 from ..parts import MasterWithServing
@@ -60,14 +61,18 @@ def describe_idle(master: MasterWithServing, peer: Peer, packet: DescribeIdle,
     serving = master.serving
     table = master.tables.in_force
     last = serving.transactions.last_told
+    restores = serving.finished_restores
+    # An older client knows no `restores`, and would count the time before the restore as idle.
+    is_restored = peer.version >= NEO_2_8 and restores.has_restored(last)
+    is_imported = 0 < last <= master.imports.last.remaining() and not is_restored
     # Another site, or the source of an import, may have commits that have not arrived yet.
-    may_lag = role_of(table) is not SiteRole.ACTIVE or 0 < last <= master.imports.last.remaining()
+    may_lag = role_of(table) is not SiteRole.ACTIVE or table.restoring or is_imported
     until = 0
     if not may_lag:
         until = serving.transactions.idle_until(serving.clock.cautious_time())
     now = tid_at(serving.clock.time())
     # The confirmation only shows that no other primary has committed before the request arrived.
-    answer = DescribeIdle.Answer(master.tables.history_of(table), last, until, now)
+    answer = DescribeIdle.Answer(master.tables.history_of(table), last, until, now, restores.read())
 
     def confirmed() -> None:
         if peer.connection in master.peers:

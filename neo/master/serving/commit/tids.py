@@ -12,6 +12,7 @@ from ....protocol import limits
 from ....protocol.limits import CLOCK_TOLERANCE, MAX_TTIDS_AHEAD
 from ....protocol.packets import DropLocked, Error, Finish, Lock
 from ....protocol.types import ErrorCode, Spent
+from ...new_timelines import clock_correction
 from ...tables import Tables
 
 # Why a storage does not lock what its client has not stored there as it says.
@@ -224,9 +225,8 @@ class Clock:
         votes = sorted([0.0, *offsets])
         self._behind = min(0.0, votes[(len(votes) - 1) // 2])
         self.is_behind = votes[len(votes) // 2] > CLOCK_TOLERANCE       # … half of the nodes
-        self._offset = 0.0                      # what is added to the clock of this master
-        if self._ahead < -CLOCK_TOLERANCE:
-            self._offset = self._ahead
+        self._offset = clock_correction(offsets)    # what is added to the clock of this master
+        if self._offset:
             node.log('the clock of this master is %.0f s ahead of those of all storages: it is not'
                      ' used for tids', -self._ahead, level=logging.WARNING)
         elif min(offsets) > CLOCK_TOLERANCE:

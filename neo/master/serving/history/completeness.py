@@ -68,13 +68,17 @@ class Completeness:
         elif role_of(table) in (SiteRole.ACTIVE, SiteRole.FENCED):
             self._notes.put(GOAL)
 
+    def follow_restore(self, upstream_last: int) -> None:
+        """Record that the upstream has begun to restore on top of the transactions that it kept."""
+        self._notes.put(GOAL, upstream_last, MAX_TID)
+
     def learn_upstream(self, report: SiteReport) -> None:
         """Adopt the upstream's state.  The report may be of any age: a restore or a migration marks
         its cluster before the first transaction, so an unmarked state with data is complete."""
         table = self._tables.in_force
         if table.cuts != self._tables.newest.cuts or not table.follows:
             return
-        if report.history != table.upstream.history:
+        if not report.history == table.upstream.history == self._tables.newest.upstream.history:
             return                      # the report describes other data than this standby has
         goal = max(self._notes.get(GOAL), default=0)
         if is_partial(incomplete_in(report)):

@@ -6,6 +6,7 @@ from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.partition_table import PartitionTable
+from ....cluster.table.timeline_ids import Event
 from ....protocol.limits import FREE_SPACE_RESERVE
 from ....protocol.packets import BeginRestore, PlanRestore
 from ....protocol.types import ClusterState, NodeKind, Room
@@ -13,6 +14,8 @@ from ...announcements import ordered
 from ...handlers import answer_when_durable
 from ...members import Members
 from ..parts import MasterWithServing
+from ..settings.facts import CHECKPOINT
+from ..sites.drill import Drills
 from .staging import check_clients
 
 
@@ -24,6 +27,7 @@ def plan_restore(master: MasterWithServing, peer: Peer, packet: PlanRestore,
         _check_role(peer)
         master.check_no_change()
         master.check_writable()
+        _check_no_drill(master.serving.sites.drills, master.tables.in_force)
         if note.is_unfinished():
             raise refused('another restore has begun meanwhile')
         note.put(packet.plan)
@@ -42,6 +46,9 @@ def begin_restore(master: MasterWithServing, peer: Peer, packet: BeginRestore,
     _check_role(peer)
     master.check_no_change()
     master.check_writable()
+    _check_no_drill(master.serving.sites.drills, master.tables.in_force)
+    if packet.appends and not packet.kept:
+        raise refused('a restore can append only to a transaction that it keeps')
     if (packet.history, packet.last_tid) != (master.tables.history, serving.transactions.last):
         master.answer(peer, request_id, BeginRestore.Answer())
         return
@@ -50,14 +57,22 @@ def begin_restore(master: MasterWithServing, peer: Peer, packet: BeginRestore,
     point = packet.plan.point
     ordered(master, peer, 'removing all transactions after %#018x, to restore %s from %s',
             packet.kept, tid_text(point.tid), printable(point.location))
-    timeline = master.rnd.randbytes(16)
-    erases = not packet.kept
-    serving.in_place.put_next(timeline, packet.plan, erases)
+    copies = packet.appends or not packet.kept
+    timeline = serving.truncation.new_timeline(Event.RESTORE if copies else Event.ROLLBACK)
+    serving.in_place.put_next(timeline, packet.plan, copies)
     table = master.tables.newest.suspending_deletion('a restore')
-    if erases:
+    if copies:
+        master.notes.put(CHECKPOINT)    # that of an earlier restore, whose tids may come back
         table = table.amended(restoring=True)
     # The term ends with this table.  The client reconnects, and repeats its request.
     serving.truncation.cut(table, packet.kept, timeline)
+
+
+def _check_no_drill(drills: Drills, table: PartitionTable) -> None:
+    """The end of the drill would remove the restored data."""
+    if drills.is_running:
+        raise refused('this cluster is a standby in a drill: restore cluster %s',
+                      printable(table.upstream.cluster))
 
 
 def _check_role(peer: Peer) -> None:

@@ -12,13 +12,15 @@ from typing import Any, NamedTuple
 from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.table.partition_table import PartitionTable, read_only_text
+from ....cluster.table.timeline_ids import Event
 from ....cluster.table.timelines import PACKED, binding
 from ....protocol.packets import FindLast, Truncate
 from ....protocol.types import NO_PACK, Cut, ErrorCode
 from ...announcements import ordered
+from ...new_timelines import next_timeline
 from ...notes import Notes
 from ...tables import Tables
-from ..commit.tids import Transactions
+from ..commit.tids import Clock, Transactions
 from .packing import Packing
 
 CLEAN_CUTS = 'clean cuts'       # note: the timelines that they began
@@ -37,9 +39,10 @@ class Truncation:
     """The truncations of one term; `orders` are the unanswered ones, from earlier terms too."""
 
     def __init__(self, node: Node, tables: Tables, transactions: Transactions, packing: Packing,
-                 orders: list[Order], notes: Notes) -> None:
+                 orders: list[Order], notes: Notes, clock: Clock) -> None:
         self._node, self._tables, self._notes = node, tables, notes
         self._transactions, self._packing, self._orders = transactions, packing, orders
+        self._clock = clock
 
     def check(self, tid: int) -> None:
         last_told, table = self._transactions.last_told, self._tables.newest
@@ -77,8 +80,13 @@ class Truncation:
         table = table.suspending_deletion('a truncation')
         if table.restoring and not last:
             table = table.with_restore(False, table.policies)
-        cut = self.cut(table, last, node.rnd.randbytes(16))
+        cut = self.cut(table, last, self.new_timeline(Event.TRUNCATION))
         self._orders.append(Order(peer, request_id, cut))
+
+    def new_timeline(self, event: Event) -> bytes:
+        """Return the id of a timeline that begins now."""
+        return next_timeline(self._node, self._tables, self._notes, event, self._clock.time(),
+                             self._transactions.last_given)
 
     def cut(self, table: PartitionTable, last: int, history: bytes) -> Cut:
         """Write a successor of `table` that branches to timeline `history` after tid `last`."""

@@ -133,6 +133,7 @@ def _adopt_pruning(master: MasterWithServing, peer: Peer, pruned: int, request_i
 
 
 def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, request_id: int) -> None:
+    restores = master.serving.finished_restores
     table = master.tables.newest
     master.check_writable()
     master.check_no_change()
@@ -141,8 +142,11 @@ def _mark_restore(master: MasterWithServing, peer: Peer, restoring: bool, reques
     if restoring:
         master.serving.completeness.begin_restore()
         master.serving.restore_record.remove()      # this one may have another source
+        restores.forget_uncommitted()
     if (restoring, policies) == (table.restoring, table.policies):
         master.answer(peer, request_id, AdoptFacts.Answer())
+        return
+    if not restoring and restores.defers_end(peer, restoring, request_id, _mark_restore):
         return
     if not table.restoring:
         master.notes.put(CHECKPOINT)

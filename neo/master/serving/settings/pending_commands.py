@@ -26,6 +26,18 @@ class PendingCommands:
         parked, self._parked = self._parked, []
         return parked
 
+    def defer(self, peer: Peer, packet: Any, request_id: int,
+              handler: Callable[..., None]) -> Callable[[], None]:
+        """Return a function that passes this request to `handler`, unless the term has ended."""
+        key = peer, request_id
+        self._waiting[key] = None
+
+        def resume() -> None:
+            if key in self._waiting:
+                del self._waiting[key]
+                self._node.handle_late(handler, [(peer, packet, request_id)])
+        return resume
+
     def write(self, peer: Peer, request_id: int, table: PartitionTable, answer: Any,
               then: Callable[[], None] | None = None,
               told: Mapping[str, Peer] | None = None) -> None:

@@ -52,6 +52,8 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
         return
     if packet.plan not in (None, plan):
         raise refused('the suspensions have changed meanwhile: repeat the command')
+    if accepts and master.serving.finished_restores.defers_end(peer, packet, request_id, resume):
+        return
     answer = ResumePolicies.Answer('resumed: ' + effects + rest, True, plan)
     ordered(master, peer, '%s', answer.message)
     if accepts:

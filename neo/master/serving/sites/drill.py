@@ -9,9 +9,8 @@ from ...announcements import ordered
 from ...notes import Notes
 from ...tables import Tables
 from ..history.holds import Holds
-from .standby import Standby
+from .standby import FOLLOWED, Standby
 
-FOLLOWED = 'followed promotion'     # note: the key of a promotion that the other site has followed
 ELSEWHERE = 'drill of standby'      # note: the standby's key and name
 
 

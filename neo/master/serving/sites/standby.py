@@ -9,11 +9,13 @@ from ....cluster.nodes.roles import may_send_commands
 from ....cluster.table.incomplete import REASONS
 from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.sites import RESCUER, is_paused, without_fence
+from ....cluster.table.timeline_ids import Event
 from ....protocol.limits import FOLLOWER_WAIT
 from ....protocol.packets import Drill, PlanFollowing, ReportRescue, SetClusterState, SetUpstream
 from ....protocol.types import NO_PACK, ErrorCode, Lag, Pack, Site, as_reason
 from ...announcements import ordered
 from ...members import Members
+from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
 from ..history.completeness import Completeness
@@ -24,6 +26,7 @@ from ..settings.pending_commands import PendingCommands
 from .hidden import Hidden
 
 START = 'start following'       # timer
+FOLLOWED = 'followed promotion'     # note: the key of a promotion that the other site has followed
 FRESH = 2.0                     # seconds for which it is believed that nothing is missing
 UNKNOWN = Lag(None, None, False, '')
 MARKED = '. Its data stays marked as incomplete, because %s'
@@ -41,11 +44,12 @@ class Standby:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  packing: Packing, truncation: Truncation, commands: PendingCommands,
-                 holds: Holds, completeness: Completeness) -> None:
+                 holds: Holds, completeness: Completeness, notes: Notes) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._packing = transactions, packing
         self._truncation, self._commands, self._holds = truncation, commands, holds
         self._completeness = completeness
+        self._notes = notes
         self._hidden = Hidden(node)
         self._appointed: Peer | None = None
         self._gives_way = False                     # it has reported a problem, and may be replaced
@@ -200,7 +204,9 @@ class Standby:
         Begin this site `epoch`, if one is given.  `operator` is a peer, request id and answer."""
         node, table, last = self._node, self._tables.newest, self.last_shown
         self._holds.promoted(table.upstream, last, is_drill=epoch is None)
-        history = node.rnd.randbytes(16)
+        self._notes.put(FOLLOWED)       # promotions within one minute have the same key
+        event = Event.SWITCHOVER if operator is None else Event.PROMOTION
+        history = self._truncation.new_timeline(event)
         table = table.with_upstream(table.upstream._replace(whole=last, ended=history))
         if epoch is not None:
             table = table.with_site(Site(epoch, history, False, int(node.now), None))
@@ -270,14 +276,17 @@ class Standby:
             if operator[0].connection in self._node.peers:
                 self._node.answer(*operator, answer)
             return
-        if packet.keep is not None:
+        if before.follows and packet.upstream_last:
+            self._completeness.follow_restore(packet.upstream_last)
+        elif packet.keep is not None:
             self._completeness.follow(packet.keep, packet.upstream_last)
         elif not before.follows:
             self._completeness.follow(packet.last_tid, packet.upstream_last)
         if packet.message:
             ordered(self._node, peer, '%s', packet.message)
         if packet.keep is not None:     # its client is closed with the term
-            cut = self._truncation.cut(table, packet.keep, self._node.rnd.randbytes(16))
+            timeline = self._truncation.new_timeline(Event.FOLLOWING)
+            cut = self._truncation.cut(table, packet.keep, timeline)
             if operator is not None:
                 self._truncation.answer_later(Order(*operator, cut, answer))
             return
