@@ -1312,10 +1312,10 @@ class ReportDivergence:
 @request(code=637, route='client -> master', since=NEO_2_7)
 class DescribeIdle:
     """Return the `last` transaction of the timeline `history`, and a tid `until` which no other one
-    can follow, by the cluster's clock.  That is 0 unless the cluster is the active site, during a
-    restore, and if `last` was imported other than by a finished restore (for NEO 2.7: at all).
-    `now` is the present by the clock that gives tids, which can be later.  `restores` are the last
-    ones that have finished, oldest first.  Read-only clients may send this."""
+    can follow, by the cluster's clock.  That is 0 except in the active site, and also during a
+    restore, and if `last` was imported, except by a finished restore if the client knows
+    `restores`.  Those are the last ones that have finished, oldest first.  `now` is the present by
+    the clock that gives tids, which can be later.  Read-only clients may send this."""
     class Answer:
         history: Uuid
         last: Tid

@@ -3,6 +3,7 @@ from contextlib import closing, suppress
 from typing import Any
 
 import pytest
+from msgpack import packb
 
 from neo.client.core.primary_requests import Question
 from neo.client.exception import NEOStorageError
@@ -23,7 +24,9 @@ def ask(site: Site, request: Any) -> None:
 
 
 def copy(site: Site, tids: range, data: bytes) -> None:
-    source = [(tid, ' ', b'', data, b'', [(tid, data, None)]) for tid in tids]
+    """Import transactions that each write the object of their number, and list it in the root."""
+    source = [(tid, ' ', b'', data, b'', [(0, packb([(tid, tid, data)]), None), (tid, data, None)])
+              for tid in tids]
     copier = Copier(site.application, source)
     thread = site.do(site.application.run(copier.import_, len(source)))
     site.sim.wait(thread)
@@ -64,5 +67,5 @@ def test_a_standby_and_an_absent_storage_get_the_new_data(kept: int, is_away: bo
         assert sites.run_for(30, lambda: b.sim.primary() and not incomplete(b))
         assert b.sim.primary().serving.transactions.last_told == 8
         assert sites.judge() == []
-        assert b.sim.past().data == {(tid, tid): b'old' if tid <= kept else b'new'
-                                     for tid in range(1, 9)}
+        data = b.sim.past().data
+        assert [data[tid, tid] for tid in range(1, 9)] == [b'old'] * kept + [b'new'] * (8 - kept)
