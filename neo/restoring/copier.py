@@ -1,5 +1,5 @@
 """Running the copy job for a point in time, and saying what it has left out."""
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container
 from dataclasses import replace
 
 from ..backup.store.errors import BackupError, Damaged
@@ -26,7 +26,7 @@ class Copier:
     and prefixes that it may do without."""
 
     def __init__(self, request: Request, options: Options, backups: Backups, commands: Commands,
-                 console: Console, lost_stores: Iterable[tuple[str, str]] = ()) -> None:
+                 console: Console, lost_stores: Container[tuple[str, str]] = ()) -> None:
         self.request = request
         self.options = options
         self.backups = backups

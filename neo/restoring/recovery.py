@@ -33,6 +33,7 @@ class Recovery:
         self._admin = admin
         self._written = generations.written
         self._describe()
+        assert self._found.cluster_id is not None
         self.own = generations.of(self._found.cluster_id)
         self._first, self._is_in_use = 0, False
         if self._found.last_tid and self._written and not self.own.last:

@@ -1,4 +1,4 @@
-"""`neoctl restore` within the backup job: it asks through the pipe of job_process.py, and prints."""
+"""`neoctl restore` within the backup job.  It only asks, through job_process.py, and prints."""
 import json
 import logging
 import shlex
@@ -16,8 +16,7 @@ from ...cli.progress import Progress
 from ...cluster.formatting import printable
 from ...cluster.ids import tid_text
 from ...commands.base.connection import connection_by_file, settings_by_file
-from ...configuration import options as node_options
-from ...configuration.client_options import complete_client, credentials
+from ...configuration.client_options import complete_client, connection_settings, credentials
 from ...configuration.conf_syntax import UsageError
 from ...copying.console import Console, Stop
 from ...copying.plan import Plan as CopyOptions
@@ -49,8 +48,8 @@ class RestoreDialog:
         client = settings_by_file(options.file)
         complete_client(client, writes=not options.dry_run)
         self._connect = Connector(client.cluster, client.masters, credentials(client))
-        admin = node_options.read('neoadmin', '', ['-f', options.file, '-s', 'admin'])
-        self._has_other_site = bool(admin.upstream_cluster)
+        settings = connection_settings(client, 'admin', {}, 'upstream-cluster')
+        self._has_other_site = bool(settings.value('upstream-cluster', str))
 
         self._console = Console('neobackup', Progress(sys.stderr), Stop(), self.show, self.show,
                                 self._unavailable, _refuse)
