@@ -298,9 +298,22 @@ storage that was not `added` is not part of the cluster yet, or has `left` it.""
                 topology=Default(Machine, ''), left=Default(DepartureType, 0))
 DiskShortage = Struct('DiskShortage', """A storage's disk is `full`, or nearly so.  `text` is the
 part of its condition that reports this.""", full=Bool, text=Text)
+Pricing = Struct('Pricing', """What data costs in a storage's engine, in bytes.  A `page` has
+`usable` space for rows.  A row has a `header` beside its data, and takes `index` more in other
+trees.  Data longer than `inline` has a row of its own.  A row longer than `local` continues on
+pages that hold `overflow` each, and leaves a `stub` behind; with `splits`, also what would not fill
+such a page.  Values from `in_file` on may be padded to a `block`.  Pages of records may be only
+`fill` percent full.  A restore needs up to `working` space besides, and a `promise` for each row in
+flight.""",
+                 page=Count, usable=Count, header=Count, index=Count, inline=Count, local=Count,
+                 overflow=Count, stub=Count, splits=Bool, in_file=Count, block=Count, fill=Count,
+                 working=Count, promise=Count)
 DiskUse = Struct('DiskUse', """The `size` of a storage's disk, the bytes that are `free` for more
-data, and those that its data has `used`.  None: unknown.""",
-                 size=Optional(Count), free=Optional(Count), used=Optional(Count))
+data, and those that its data has `used`.  None: unknown.  Of the free bytes, so many are `unused`
+inside the database.""",
+                 size=Optional(Count), free=Optional(Count), used=Optional(Count),
+                 unused=New(Optional(Count), None, since=NEO_2_8),
+                 pricing=New(Optional(Pricing), None, since=NEO_2_8))
 UNKNOWN_DISK = DiskUse(None, None, None)
 DatabaseServer = Struct('DatabaseServer', """The machine of a storage's database server, as the
 server reports it.  The `id` distinguishes machines that have the same `host` name.""",
@@ -432,7 +445,11 @@ on the timeline `history`, whose `last` transaction was then this one.  `time` i
 gives tids, and above `last`, the timeline's start, and the time of any earlier restore.""",
                     history=Uuid, time=Tid, last=Tid, source=Uuid)
 Room = Struct('Room', """A `storage` could hold its part of a database of `size` bytes, in place of
-its present data.  None: unknown.""", storage=StorageId, size=Optional(Count))
+its present data.  None: unknown.  It has `cells` of the `partitions`, and is one of so many
+`tenants` of its `disk`.""", storage=StorageId, size=Optional(Count),
+              disk=New(Optional(DiskUse), None, since=NEO_2_8),
+              tenants=New(Count, 1, since=NEO_2_8), cells=New(Count, 1, since=NEO_2_8),
+              partitions=New(Count, 1, since=NEO_2_8))
 SentAlert = Struct('SentAlert', """The last alert that was delivered to a `destination` about a
 problem, which `subject` and `kind` identify.  It `is_open` unless that alert reported its end.
 `time` is in seconds since 1970, and `times` counts how often the problem was reported.  Damage

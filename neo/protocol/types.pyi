@@ -346,10 +346,28 @@ class DiskShortage(NamedTuple):
     full: bool
     text: str
 
+class Pricing(NamedTuple):
+    page: int
+    usable: int
+    header: int
+    index: int
+    inline: int
+    local: int
+    overflow: int
+    stub: int
+    splits: bool
+    in_file: int
+    block: int
+    fill: int
+    working: int
+    promise: int
+
 class DiskUse(NamedTuple):
     size: int | None
     free: int | None
     used: int | None
+    unused: int | None = ...
+    pricing: Pricing | None = ...
 
 UNKNOWN_DISK: DiskUse
 
@@ -577,6 +595,10 @@ class RestoreEnd(NamedTuple):
 class Room(NamedTuple):
     storage: str
     size: int | None
+    disk: DiskUse | None = ...
+    tenants: int = ...
+    cells: int = ...
+    partitions: int = ...
 
 class SentAlert(NamedTuple):
     destination: int

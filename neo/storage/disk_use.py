@@ -25,9 +25,13 @@ class DiskUseReports:
             low = low_disks(space)
             free = low[0].free if low else space.free + space.volume.free
             space = space._replace(free=free, size=space.size + space.volume.size)
-        self._measured = DiskUse(space and space.size or None, space and space.free,
-                                 self._node.engine.used())
-        if any(map(_differs, self._measured, self._reported)):
+        engine = self._node.engine
+        new = DiskUse(space and space.size or None, space and space.free, engine.used())
+        if engine.pricing is not None:
+            new = new._replace(unused=engine.unused(), pricing=engine.pricing)
+        self._measured = new
+        old = self._reported
+        if any(map(_differs, (new.size, new.free, new.used), (old.size, old.free, old.used))):
             self.report()
 
     def report(self) -> None:

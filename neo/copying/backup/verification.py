@@ -1,26 +1,58 @@
 """Reads all that a restore would read, and measures what it would store.  A file or a blob that
 several points in time share is read once."""
-from collections.abc import Callable
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import dropwhile
 from typing import NamedTuple
 
 from ...backup.store.branches import Branch
 from ...backup.store.directory import Directory
-from ...backup.store.entries import CHUNK, METADATA, REMOVED, STORED, Entry
+from ...backup.store.entries import (CHUNK, METADATA, REMOVED, STORED, STORED_BLOB, Entry,
+                                     by_transaction, selected)
 from ...backup.store.errors import DamagedContent
 from ...backup.store.file_format import Name, Summary
 from ...cli.progress import Progress
+from ...protocol.limits import BLOB_CHUNK, MiB
+from ..latest import Latest
 from .blob_search import BlobSearch
+from .changes import changes_in
 
-OVERHEAD = 120                  # bytes with which a database stores and indexes a row
+OID = 8                         # bytes
+ENTRY = 48                      # bytes of an entry in a backup file, beside its data
+PLACE = 128                     # bytes with which a blob's record may name its place in a bucket
+BLOCK = 4096                    # bytes to which a file system pads a file
+STRETCH = MiB                   # bytes
 
 
-class Size(NamedTuple):
-    """Bytes.  The blobs may go to a bucket."""
-    records: int = 0
-    blobs: int = 0
+class Stretch(NamedTuple):
+    """Consecutive records and metadata: how many, and about how many bytes."""
+    rows: int
+    length: int
 
-    def plus(self, other: 'Size') -> 'Size':
-        return Size(self.records + other.records, self.blobs + other.blobs)
+
+@dataclass
+class Size:
+    """What a restore would store.  The counters map a length in bytes to how often it occurs."""
+    records: Counter[int] = field(default_factory=Counter)
+    metadata: Counter[int] = field(default_factory=Counter)     # of transactions
+    blobs: Counter[int] = field(default_factory=Counter)
+    stretches: list[Stretch] = field(default_factory=list)      # in the order of the history
+    most_records: int = 0       # in one transaction
+    most_bytes: int = 0         # of the records of one transaction
+    in_files: int = 0           # bytes in backup files
+    contents: int = 0           # bytes in a backup's files of blobs
+
+    def add(self, other: 'Size') -> None:
+        self.records.update(other.records)
+        self.metadata.update(other.metadata)
+        self.blobs.update(other.blobs)
+        self.stretches += other.stretches
+        self.most_records = max(self.most_records, other.most_records)
+        self.most_bytes = max(self.most_bytes, other.most_bytes)
+        self.in_files += other.in_files
+        self.contents += other.contents
 
 
 class Verification:
@@ -31,49 +63,75 @@ class Verification:
         self.blobs = blobs
         self._progress = progress
         self._notify = notify
-        self._sizes: dict[tuple[Name, int], Size] = {}      # of files, up to a tid
+        self._sizes: dict[tuple[Name, int, int], Size] = {}     # of files, between two tids
         self._digests: set[bytes] = set()
         self._transactions = 0
 
-    def verify(self, branch: Branch, point: int, doing: str) -> Size:
-        """Raises BackupError unless this point in time can be restored."""
-        links = [(file, min(last, point)) for file, last in branch.chain if file.name.after < point]
-        unread = [file for file, last in links if (file.name, last) not in self._sizes]
+    def verify(self, branch: Branch, point: int, doing: str, after: int = 0) -> Size:
+        """Measure the transactions above `after`, up to this point in time.  Raises BackupError
+        unless they can be restored."""
+        parts = [(file, max(after, file.name.after), last)
+                 for file, last in _links(branch, point) if last > after]
+        unread = [file for file, start, last in parts
+                  if (file.name, start, last) not in self._sizes]
         self._transactions = 0
         self._progress.start(doing, 0, sum(file.transactions for file in unread), False)
+        packed = max([hole.stop for hole in branch.packed_holes()], default=0)
         size = Size()
-        for file, last in links:
-            while (file.name, last) not in self._sizes:
-                self._try_to_read(file, last)
-            size = size.plus(self._sizes[file.name, last])
+        for file, start, last in parts:
+            while (file.name, start, last) not in self._sizes:
+                self._try_to_read(file, start, last, packed)
+            size.add(self._sizes[file.name, start, last])
         self._progress.clear()
         return size
 
-    def _try_to_read(self, file: Summary, last: int) -> None:
+    def state_size(self, branch: Branch, point: int) -> Size:
+        """Measure the latest revisions at this point in time.  This reads the files twice, but no
+        blob, and keeps an index of the objects in a temporary file."""
+        links = _links(branch, point)
+        self._transactions = 0
+        total = 2 * sum(file.transactions for file, _ in links)
+        self._progress.start('measuring the state without history', 0, total, False)
+
+        def entries() -> Iterator[Entry]:
+            return self._counted(self._directory.stored_entries(links, point))
+
+        with tempfile.TemporaryDirectory() as spool, Latest(spool) as latest:
+            # Garbage counts as present: whether its pack has finished does not matter much.
+            for past, oids in changes_in(entries(), collected=0):
+                latest.add(past.tid, oids)
+            latest.complete()
+            size = _measure(selected(entries(), latest.oids_of), packed=point, lists_oids=False)
+        self._progress.clear()
+        size.in_files = min(size.in_files, self._directory.size([file.name for file, _ in links]))
+        return size
+
+    def _try_to_read(self, file: Summary, after: int, last: int, packed: int) -> None:
         try:
-            self._sizes[file.name, last] = self._read(file, last)
+            size = _measure(self._read(file, after, last), packed)
         except DamagedContent as error:
             if not self.blobs.can_retry(error):
                 raise
             self._notify('%s. Looking for another copy' % error)
+        else:
+            # The file is compressed, but it may also have other transactions.
+            size.in_files = min(size.in_files, self._directory.size([file.name]))
+            self._sizes[file.name, after, last] = size
 
-    def _read(self, file: Summary, last: int) -> Size:
-        records = blobs = 0
-        for entry in self.blobs.available(self._directory.stored_entries([(file, last)], last)):
-            kind = entry[0]
-            if kind == METADATA:
+    def _read(self, file: Summary, after: int, last: int) -> Iterator[Entry]:
+        entries = self._counted(self._directory.stored_entries([(file, last)], last))
+        wanted = dropwhile(lambda entry: entry[0] != METADATA or entry[1] <= after, entries)
+        for entry in self.blobs.available(wanted):
+            if entry[0] >= STORED_BLOB and entry[7] is not None:
+                self._read_blob(entry)
+            yield entry
+
+    def _counted(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        for entry in entries:
+            if entry[0] == METADATA:
                 self._transactions += 1
                 self._progress.update(self._transactions, self._transactions)
-                records += OVERHEAD + sum(map(len, entry[4:7]))
-            elif kind == CHUNK:
-                blobs += len(entry[1])
-            elif kind != REMOVED:
-                is_undo = entry[5] is not None      # it shares the data of an earlier revision
-                records += OVERHEAD if is_undo else OVERHEAD + len(entry[4] or b'')
-                if kind != STORED and entry[7] is not None:
-                    self._read_blob(entry)
-                    blobs += 0 if is_undo else entry[6]
-        return Size(records, blobs)
+            yield entry
 
     def _read_blob(self, entry: Entry) -> None:
         digest = entry[7]
@@ -82,3 +140,52 @@ class Verification:
                 self._progress.add_blobs(len(piece))
                 self._progress.update(self._transactions, self._transactions)
             self._digests.add(digest)
+
+
+def _links(branch: Branch, point: int) -> list[tuple[Summary, int]]:
+    return [(file, min(last, point)) for file, last in branch.chain if file.name.after < point]
+
+
+def _measure(entries: Iterable[Entry], packed: int, lists_oids: bool = True) -> Size:
+    """Measure entries, without regard to compression.  An undo shares the blob of an earlier
+    revision only if that is above `packed`.  Unless the metadata `lists_oids` as they will be
+    stored, a transaction lists only its records among the entries."""
+    size = Size()
+    rows = stretch = 0
+    for metadata, own in by_transaction(entries):
+        count = length = 0
+        for entry in own:
+            kind = entry[0]
+            if kind == CHUNK:           # format 1 does not tell the size of a blob beforehand
+                size.blobs[len(entry[1])] += 1
+                size.contents += len(entry[1]) + BLOCK
+                continue
+            data = 0
+            if kind != REMOVED and entry[4] is not None:
+                data = len(entry[4])    # an undo has its own copy
+            if kind > STORED:
+                data += PLACE
+                is_shared = entry[5] is not None and entry[5] > packed
+                if entry[7] is not None and not is_shared:
+                    data += OID * (entry[6] // BLOB_CHUNK)
+                    size.blobs[entry[6]] += 1
+                    if kind == STORED_BLOB:
+                        size.contents += entry[6] + BLOCK
+            size.records[data] += 1
+            count += 1
+            length += data
+            rows += 1
+            stretch += ENTRY + data
+            if stretch >= STRETCH:
+                size.stretches.append(Stretch(rows, stretch))
+                rows = stretch = 0
+        oids = max(count, len(metadata.oids)) if lists_oids else count
+        texts = len(metadata.user) + len(metadata.description) + len(metadata.extension)
+        size.metadata[texts + OID * oids] += 1
+        size.most_records = max(size.most_records, count)
+        size.most_bytes = max(size.most_bytes, length)
+        size.in_files += ENTRY + texts + OID * oids + ENTRY * count + length
+        rows += 1
+        stretch += ENTRY + texts
+    size.stretches.append(Stretch(rows, stretch))
+    return size

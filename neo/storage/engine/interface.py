@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from ...cluster.placement import Placement
 from ...protocol.limits import FREE_SPACE_RESERVE, MAX_OBJECT, MiB
-from ...protocol.types import MAX_ID, NO_PACK, Pack
+from ...protocol.types import MAX_ID, NO_PACK, Pack, Pricing
 
 # Bytes: `free` for more data, on the disk and in unused pages of the file; `reserved` beside that,
 # so that a commit never meets a full disk; `promised` to open transactions.
@@ -100,6 +100,7 @@ class Engine(ABC):
 
     wants_calls = False     # is `space` to be asked for now and then, whatever it says?
     has_exact_size = False  # `used` and `measure` follow each change at once
+    pricing: Pricing | None = None      # from which a restore computes the room that it needs
     longest_metadata = MAX_OBJECT       # bytes of those of one transaction, with 9 for each oid
     # What may take seconds calls this again and again, unless it hangs.  Who drives the storage
     # replaces it.

@@ -8,6 +8,7 @@ from neo.protocol.limits import FREE_SPACE_RESERVE
 from neo.protocol.packets import (AdoptFacts, BeginRestore, DiskUseChanged, Error, PlanRestore,
                                   ReserveOids, Truncate, WriteTable)
 from neo.protocol.types import NO_SITE, BackupPoint, Cut, DiskUse, RestorePlan
+from neo.storage.engine.sqlite.sqlite_pricing import PRICING
 
 from .conversation import Desk, write_all
 from .test_staging import Stage
@@ -153,3 +154,14 @@ def test_the_room_of_storages_that_share_a_disk() -> None:
     assert rooms(DiskUse(900, 100, None), DiskUse(1000, 100, 20)) == [None, 240]
     full = DiskUse(900, 0, FREE_SPACE_RESERVE + 10)
     assert rooms(full, DiskUse(1000, 0, 20)) == [20, 0]
+
+
+def test_a_room_has_what_its_storage_has_reported() -> None:
+    desk = Desk(2, partitions=2)
+    tool = desk.talk.client(database='worker')
+    disk = DiskUse(1000, 100, 10, 5, PRICING)
+    for storage in desk.storages:
+        storage.say(DiskUseChanged(disk))
+    tool.say(PlanRestore(None))
+    room, _ = tool.take(PlanRestore.Answer)[0].rooms
+    assert (room.disk, room.tenants, room.cells, room.partitions) == (disk, 2, 1, 2)

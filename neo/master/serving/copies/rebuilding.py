@@ -150,7 +150,7 @@ class Rebuilding:
                         for id in table.readers() if id in present], default=0)
         room = {}
         for id in ids:
-            total, free, used = present[id].data.space
+            total, free, used, *_ = present[id].data.space
             if present[id].data.disk is not None:
                 room[id] = 0.0
             elif free is None or not size:

@@ -72,12 +72,14 @@ def _rooms(table: PartitionTable, members: Members) -> tuple[Room, ...]:
     sharing = Counter(disks.values())
     rooms = []
     for id, peer in sorted(storages.items()):
-        _, free, used = peer.data.space
+        space = peer.data.space
+        free, used = space.free, space.used
+        cells = len(table.rows_of(id))
         size = None
         if free is not None and used is not None:
             available = free // sharing[disks[id]] + used
             if not free:                # the storage may have to refill its reserve first
                 available = max(0, available - FREE_SPACE_RESERVE)
-            size = min(available * table.partitions // len(table.rows_of(id)), 2**63 - 1)
-        rooms.append(Room(id, size))
+            size = min(available * table.partitions // cells, 2**63 - 1)
+        rooms.append(Room(id, size, space, sharing[disks[id]], cells, table.partitions))
     return tuple(rooms)

@@ -71,6 +71,7 @@ class MysqlEngine(SqlEngine):
             is_there = _is_there(server)
             self._engine = engine = _engine_of(server, engine, is_there)
             check_settings(server, engine)
+            self.pricing = mysql_space.PRICING
             self.longest_metadata = server.packet // 4 * 3 - 2 * MiB
             if not is_there:
                 _create(server, engine)

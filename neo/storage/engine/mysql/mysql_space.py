@@ -14,7 +14,8 @@ from functools import partial
 from typing import Any
 
 from ....protocol.limits import FREE_SPACE_RESERVE, SPACE_BACK, SPACE_LOW, KiB, MiB
-from ..interface import FEWEST_ROWS, EngineError, Space
+from ....protocol.types import Pricing
+from ..interface import FEWEST_ROWS, SMALL, EngineError, Space
 from ..reserved_space import FILE_ROW, WORST_ROW
 from . import mysql_probe
 from .mysql_dialect import COMMENT
@@ -52,6 +53,12 @@ FULL = KEPT + MARGIN + AHEAD
 # The server does not report the space inside the files, which never shrink.  Once something was
 # removed, it is tried: the disk may become fuller by so much, if as much as a pack needs is left.
 TRIED = SPACE_BACK + AHEAD
+
+# InnoDB leaves a sixteenth of a page free.  Revisions arrive in the middle of their table, where
+# pages are split in halves.  RocksDB needs less.
+PRICING = Pricing(page=16 * KiB, usable=15_200, header=64, index=128, inline=SMALL, local=8100,
+                  overflow=16_300, stub=84, splits=False, in_file=0, block=1, fill=50,
+                  working=64 * MiB, promise=2 * FILE_ROW)
 
 # A plugin of MariaDB reports this to users with the FILE privilege.
 DISK_OF = ("SELECT 1024 * available, 1024 * total FROM information_schema.disks"

@@ -34,6 +34,7 @@ from .sqlite_large import CLAIMED, STATE, URGENT, LargeValues, is_in_file, size_
 from .sqlite_matching import check_matching
 from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_leftovers, ids_of, is_busy,
                              is_full, uri_of)
+from .sqlite_pricing import PRICING
 from .sqlite_tables import TOGETHER, Tables, insert_together
 
 LOGGER = logging.getLogger(__name__)
@@ -98,6 +99,8 @@ def _setting(database, key, value):
 class SqliteEngine(SqlEngine):
     """`database` is a path or a `file:` URI; a file is made if there is none, its folder is not.
     If it is `shared`, readers can open it too, provided that it has a write-ahead log."""
+
+    pricing = PRICING
 
     Error = sqlite3.Error
     has_exact_size = True

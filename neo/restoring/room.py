@@ -1,0 +1,143 @@
+"""Whether a restore, and the backup that follows it, fit on their disks."""
+import os
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from ..cluster.formatting import size_text
+from ..copying.backup.verification import Size
+from ..protocol.limits import DISK_USE_STEP, FREE_SPACE_RESERVE
+from ..protocol.types import NO_BUCKETS, DiskUse, Room
+from . import price
+
+UNEVEN = 105                    # percent of its share that a storage with some partitions may get
+# A storage counts its reserve file as free, except for what it keeps.
+RESERVE_FILE = 4 * FREE_SPACE_RESERVE
+
+
+class Disk(NamedTuple):
+    """The file system of a backup directory, in bytes."""
+    size: int
+    free: int
+
+
+def backup_disk(path: str | None) -> Disk | None:
+    """Measure the file system of a backup directory, which need not exist yet.  Return None for a
+    bucket, or if that is unknown.  No other function here does I/O."""
+    if path is None or '://' in path:
+        return None
+    path = os.path.realpath(path)
+    while not os.path.exists(path):
+        path = os.path.dirname(path)
+    try:
+        found = os.statvfs(path)
+    except OSError:
+        return None
+    if not found.f_blocks:              # some network file systems report no size
+        return None
+    return Disk(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)
+
+
+def shortage(rooms: Sequence[Room], size: Size, *, erases: bool, blobs_in_bucket: bool,
+             disk: Disk | None, new_backup: bool, above: int = NO_BUCKETS.above) -> str | None:
+    """Return a sentence about the first storage that lacks room, or None.
+
+    If the restore `erases` the present data, its space is available.  `disk` is that of the
+    backup, and `new_backup` says that the next one starts a directory of its own.  Only blobs of
+    more than `above` bytes go to a bucket.
+
+    An erased database keeps its pages, which a backup cannot use: ask `backup_shortage` too.
+    """
+    largest_blob = above if blobs_in_bucket else None
+    for room in rooms:
+        if room.size is None:
+            continue
+        if room.disk is None:
+            if not erases:
+                return 'a primary of NEO 2.7 does not report the free space of the storages'
+            available = room.size
+            shares = disk is not None and _may_share(room.size, len(rooms), disk)
+        else:
+            shares = disk is not None and _shares(room.disk, disk)
+            available = _available(room, erases, disk if shares else None)
+        data = _needed(room, size, largest_blob)
+        backup = _next_backup(size, new_backup) // room.tenants if shares else 0
+        if data + backup <= available:
+            continue
+        text = 'the restored data needs about %s' % size_text(data)
+        if backup:
+            how = 'may be' if room.disk is None else 'is'
+            text += ', and the next backup, which %s on the same disk, %s' % (
+                how, size_text(backup))
+        return '%s, but storage %s has room only for %s' % (
+            text, room.storage, size_text(available))
+    return None
+
+
+def backup_shortage(size: Size, disk: Disk | None, *, new_backup: bool) -> str | None:
+    """Return a sentence if the backup's file system lacks room for the next backup, or None."""
+    needed = _next_backup(size, new_backup)
+    if disk is None or needed <= disk.free:
+        return None
+    return 'the next backup needs about %s, but its disk has only %s free' % (
+        size_text(needed), size_text(disk.free))
+
+
+def unknown(rooms: Sequence[Room], size: Size, *, blobs_in_bucket: bool,
+            above: int = NO_BUCKETS.above) -> str | None:
+    """Return a sentence that names the storages that cannot see their disk, or None."""
+    blind = [room for room in rooms if room.size is None]
+    if not blind:
+        return None
+    largest_blob = above if blobs_in_bucket else None
+    needed = max(_needed(room, size, largest_blob) for room in blind)
+    return 'the free space of storage %s is unknown. The restored data needs about %s there' % (
+        ', '.join(room.storage for room in blind), size_text(needed))
+
+
+def _needed(room: Room, size: Size, largest_blob: int | None) -> int:
+    """Return the bytes that this storage needs during the restore."""
+    pricing = price.DEFAULT
+    if room.disk is not None and room.disk.pricing is not None:
+        pricing = room.disk.pricing
+    total = price.stored(size, pricing, largest_blob)
+    own = min(total, total * room.cells * UNEVEN // (100 * room.partitions))
+    return own + price.working(size, pricing, own)
+
+
+def _available(room: Room, erases: bool, shared: Disk | None) -> int:
+    use = room.disk
+    assert use is not None and use.free is not None and use.used is not None
+    free = use.free
+    if shared is not None and use.unused is not None:
+        # The storage may have reported before the last backup was written.
+        free = min(free, shared.free + use.unused)
+    available = free // room.tenants
+    if erases:
+        available += use.used
+    if not free:                        # the storage may have to refill its reserve first
+        available = max(0, available - FREE_SPACE_RESERVE)
+    return available
+
+
+def _next_backup(size: Size, new_backup: bool) -> int:
+    """Blobs are shared with the earlier backups of the same directory."""
+    return size.in_files + size.contents if new_backup else size.in_files
+
+
+def _shares(use: DiskUse, disk: Disk) -> bool:
+    """Return whether a storage is on this file system.  Containers disagree on names and devices,
+    but not on its size.  Another of the same size is recognized only if it is too empty to hold
+    the storage's data."""
+    if use.size != disk.size or use.free is None or use.used is None:
+        return False
+    slack = RESERVE_FILE + DISK_USE_STEP * disk.size
+    holds_the_data = disk.size - disk.free + slack >= use.used
+    # A file system that compresses holds more than it seems to.
+    is_as_full = disk.free <= use.free + slack
+    return holds_the_data or is_as_full
+
+
+def _may_share(room: int, storages: int, disk: Disk) -> bool:
+    """Return whether a storage on this file system could have the room that a primary of NEO 2.7
+    reports.  That is scaled by the storage's share of the partitions, and of its disk."""
+    return (disk.free - RESERVE_FILE) // storages <= room <= disk.size * storages
