@@ -136,7 +136,8 @@ class InPlaceTarget(ClusterTarget):
             risks.append('%s, so applications cannot connect afterwards. %s'
                          % (gap.warning, ACCEPT))
         risks += source.left_behind()
-        doubts = [room.unknown(self._cluster.rooms(), size, blobs_in_bucket=bool(blobs.current)),
+        doubts = [room.unknown(self._cluster.rooms(), size, blobs_in_bucket=bool(blobs.current),
+                               above=blobs.above),
                   room.backup_shortage(size, self._backup_disk(), new_backup=self._is_new())]
         risks += filter(None, doubts)
         return method
@@ -171,7 +172,7 @@ class InPlaceTarget(ClusterTarget):
     def _shortage(self, size: Size, blobs: BlobSettings, erases: bool) -> str | None:
         return room.shortage(self._cluster.rooms(), size, erases=erases,
                              blobs_in_bucket=bool(blobs.current), disk=self._backup_disk(),
-                             new_backup=self._is_new())
+                             new_backup=self._is_new(), above=blobs.above)
 
     def _backup_disk(self) -> room.Disk | None:
         location = self._site_backup.location

@@ -3,7 +3,7 @@ from pathlib import Path
 from typing import Any
 
 from ...backup.store.directory import Directory
-from ...setup.backups.places import SiteDirectory
+from ...restoring.places import SiteDirectory
 from .handmade import add, summary
 
 

@@ -16,7 +16,7 @@ from ...cluster.ids import tid_text
 from ...cluster.monitoring import health
 from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ...protocol.packets import DescribeCluster, SetPolicy
-from ...scripts.setup.in_place import backups
+from ...restoring.in_place import site_backup
 from ...setup.install.job_process import QUESTION
 from ..advice import advised
 from ..daemons import wait_for
@@ -253,7 +253,7 @@ def test_a_commit_during_the_question_is_kept(site: Installation) -> None:
 def test_the_loss_is_named_if_the_present_data_cannot_be_saved(
         site: Installation, monkeypatch: pytest.MonkeyPatch) -> None:
     last_night, _ = have_a_bad_day(site)
-    monkeypatch.setattr(backups, 'BUSY', 0)
+    monkeypatch.setattr(site_backup, 'BUSY', 0)
     with site.application().open().alone():
         assert 'another neobackup is using' in site.restore_in_place(status=1)
 

@@ -17,10 +17,10 @@ from neo.backup.store.sides import NEW_SIDE, followed, head_of
 from neo.backup.verifying import report
 from neo.cluster.ids import tid_at
 from neo.cluster.table.facts import Facts
-from neo.copying.backup.choice import Undecided, choose_point
 from neo.copying.backup.facts import facts_at
 
 from .handmade import add, begun, corrupt, path_of, summary
+from .resolving import Undecided, choose_point
 
 KEEP = 3600
 

@@ -16,9 +16,9 @@ from ...client.blobs.bucket.prefix import BucketClient
 from ...cluster.table.blob_settings import url_of
 from ...history.facts import ClusterFacts
 from ...protocol.packets import DescribeCluster
+from ...restoring.generations import Generations
 from ...scripts import neoctl
 from ...scripts.setup import backup_job
-from ...setup.backups.generations import Generations
 from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
 from ..advice import advised
 from ..backup.installation import Installation, job_options, question_in, undoing
