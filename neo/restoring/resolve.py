@@ -97,7 +97,7 @@ def _by_tid_or_time(catalog: Catalog, wanted: Span) -> Resolution:
     by_time = _by_time(catalog, wanted)
     if isinstance(by_time, Point):
         return by_time
-    if isinstance(by_time, Offer) and isinstance(by_tid, Refusal):
+    if isinstance(by_time, Offer) and not any(branch.best(wanted) for branch in newest.branches):
         return by_time
     return by_tid
 

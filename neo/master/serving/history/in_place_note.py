@@ -1,5 +1,4 @@
-"""What the cluster remembers of an in-place restore (docs/design/setup.md, "Restoring in
-place")."""
+"""What the cluster remembers of an in-place restore (docs/design/restores.md, "In place")."""
 from ....cluster.table.timelines import since
 from ....protocol.types import BackupPoint, ClientKind, RestorePlan
 from ...notes import Notes, Record
