@@ -1,4 +1,4 @@
-"""A restore of a time after the last commit (docs/design/backups.md, "After the last commit")."""
+"""A restore of a time after the last commit (docs/design/restores.md, "The record")."""
 import pty
 import subprocess
 import sys
@@ -13,19 +13,19 @@ from ZODB.utils import u64
 
 from neo.backup.backup import idle_period
 from neo.backup.source.source import State
-from neo.backup.store.branches import OrLatest
+from neo.backup.store.branches import OrLatest, Time
 from neo.backup.store.directory import Directory
-from neo.backup.store.errors import AfterLastCommit, BackupError
 from neo.backup.store.idle_periods import NAME, IdlePeriod
 from neo.backup.store.sides import NEW_SIDE
 from neo.cluster.ids import tid_at
-from neo.copying.backup.choice import Undecided, choose_point
 from neo.protocol.packets import DescribeIdle
-from neo.protocol.types import Cut, Incomplete
+from neo.protocol.types import Cut, Incomplete, RestoreEnd
+from neo.restoring.resolve import Fork, Offer, Refusal
 
 from ..forkserver import ROOT
 from .handmade import add, begun, corrupt, path_of, summary
 from .media import on_both_media
+from .resolving import Undecided, choose_point, resolved
 from .sites import Site, succeeds
 
 
@@ -35,14 +35,20 @@ def record(folder: Directory, last: int, until: int, since: int = 0,
 
 
 def chosen(folder: Directory, at: int, number: int | None = None) -> tuple[int, int]:
-    branch, point = choose_point(folder, (at, at), number)
+    branch, point = choose_point(folder, Time(at, at), number)
     return branch.number, point
 
 
 def offered(folder: Directory, at: int) -> tuple[int, int]:
-    with pytest.raises(AfterLastCommit) as raised:
-        chosen(folder, at)
-    return raised.value.branch.number, raised.value.point
+    offer = resolved(folder, Time(at, at))
+    assert isinstance(offer, Offer)
+    return offer.point.branch.number, offer.point.tid
+
+
+def candidates(folder: Directory, at: int) -> set[tuple[int, int]]:
+    fork = resolved(folder, Time(at, at))
+    assert isinstance(fork, Fork)
+    return {(point.branch.number, point.tid) for point in fork.candidates}
 
 
 def test_a_period_counts_only_for_the_end_that_it_follows(folder: Directory) -> None:
@@ -74,26 +80,22 @@ def test_damage_is_never_taken_for_idleness(folder: Directory) -> None:
     record(folder, 20, until=50)
     corrupt(folder, last)
     folder.set_damaged(last, 'damaged')
-    with pytest.raises(BackupError) as raised:
-        chosen(folder, 30)
-    assert not isinstance(raised.value, AfterLastCommit)
+    assert isinstance(resolved(folder, Time(30, 30)), Refusal)
 
 
 def test_the_end_of_incomplete_data_is_not_offered(folder: Directory) -> None:
     add(folder, summary(0, 20, incomplete_after=10))
-    with pytest.raises(BackupError) as raised:
-        chosen(folder, 30)
-    assert not isinstance(raised.value, AfterLastCommit)
+    assert isinstance(resolved(folder, Time(30, 30)), Refusal)
 
 
-def test_a_time_before_a_rollback_selects_the_former_timeline(folder: Directory) -> None:
+def test_a_time_around_an_unrecorded_rollback(folder: Directory) -> None:
     add(folder, summary(0, 20), map(begun, [10, 20]))
     record(folder, 20, until=30)
     rolled_back = {'history': b'second', 'parent': 1, 'fork': 10, 'began': time.time()}
     add(folder, summary(10, 10, 2, **rolled_back))
     record(folder, 10, since=40, until=50, history=b'second')
     assert chosen(folder, 25) == (1, 20)
-    assert offered(folder, 35) == (1, 20)
+    assert candidates(folder, 35) == {(1, 20), (2, 10)}
     assert chosen(folder, 45) == (2, 10)
     assert offered(folder, tid_at(time.time() + 1)) == (2, 10)
     add(folder, summary(10, 60, 2, **rolled_back), [begun(60)])
@@ -132,12 +134,19 @@ def test_what_a_run_proves(until: int, changes: dict[str, Any],
     assert (period and (period.since, period.until)) == expected
 
 
+def test_a_period_of_a_restored_cluster_begins_with_the_end_of_the_restore() -> None:
+    restores = RestoreEnd(b'history', time=30, last=10, source=b'lost'),
+    idle = DescribeIdle.Answer(b'history', last=10, until=50, now=60, restores=restores)
+    state = State(time.time(), b'cluster', b'history', None, 10, (), 0, 0)
+    assert idle_period(idle, state) == IdlePeriod(b'history', 10, since=30, until=50)
+
+
 def test_a_period_counts_once_the_cautious_clock_has_reached_it(folder: Directory) -> None:
     add(folder, summary(0, 10))
     record(folder, 10, since=60, until=50)
     assert not folder.idle_periods.by_branch(folder.branches)
     record(folder, 10, since=80, until=70)
-    assert offered(folder, 59) == (1, 10)
+    assert isinstance(resolved(folder, Time(59, 59), 1), Offer)
     assert chosen(folder, 60) == (1, 10)
 
 
@@ -161,7 +170,7 @@ def test_a_new_full_backup_does_not_postpone_a_rollback(folder: Directory) -> No
     add(folder, summary(0, 20), map(begun, [10, 20]))
     add(folder, summary(10, 10, 2, history=b'second', parent=1, fork=10, began=began))
     add(folder, summary(0, 10, 3, 3, history=b'second', began=began + 120), [begun(10)])
-    assert offered(folder, tid_at(began - 60)) == (1, 20)
+    assert candidates(folder, tid_at(began - 60)) == {(1, 20), (3, 10)}
     assert offered(folder, tid_at(began + 60)) == (3, 10)
 
 
@@ -211,14 +220,21 @@ def test_the_last_commit_is_offered_on_a_terminal(single: Site, tmp_path: Path) 
         assert u64(restored.lastTransaction()) == last
 
 
-def test_a_period_begins_again_after_a_truncation(single: Site) -> None:
+def test_the_times_around_a_truncation_keep_their_states(single: Site) -> None:
     kept = single.commit({0: b'kept'})
-    removed = single.commit({0: b'removed'})
+    single.commit({0: b'removed'})
+    removed = single.contents()
     single.back_up()
     before = single.idle_moment()
     single.truncate(kept)
     single.back_up()
     after = single.idle_moment()
     single.back_up()
-    assert 'use --at %#018x --branch 1' % removed in single.refused('--at', before)
-    assert single.restored('--at', after) == single.contents()
+    rolled_back = single.contents()
+    for _ in range(2):
+        assert single.restored('--at', before) == removed
+        assert single.restored('--at', after) == rolled_back
+        single.commit({0: b'later'})
+        single.back_up()
+    listed = succeeds('--list', single.folder).partition('can be restored to any time')[2]
+    assert listed.count('from ') == 1 and 'was truncated to %#018x' % kept in listed

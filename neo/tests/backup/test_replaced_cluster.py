@@ -8,11 +8,12 @@ from ...backup.source.source import BackupClient
 from ...backup.store.errors import BackupError
 from ...cli.progress import Progress
 from ...client.tool_storages import WorkerStorage
-from ...copying.cluster.in_place import ReplacedCluster
 from ...history.facts import ClusterFacts
 from ...protocol.packets import DescribeCluster, Truncate
 from ...protocol.types import BackupPoint, RestorePlan
-from ...scripts.setup.in_place.cluster_checks import seems_intact
+from ...restoring.in_place.cluster import ReplacedCluster
+from ...restoring.in_place.cluster_checks import has_intact_copies
+from ...restoring.in_place.common_history import CommonHistory
 from .sites import Site, address, succeeds
 from .test_losses import lose
 
@@ -26,8 +27,8 @@ def opened(site: Site) -> ReplacedCluster:
 def rollback_point(site: Site, point: int) -> int:
     """The point is in the first branch."""
     with site.open().reading() as folder:
-        return opened(site).rollback_point(folder, folder.branches[0], point,
-                                           Progress(io.StringIO()), site.said.append)
+        common = CommonHistory(opened(site), Progress(io.StringIO()), site.said.append)
+        return common.last_kept(folder, folder.branches[0], point)
 
 
 def test_a_rollback_needs_all_data_of_that_point(single: Site) -> None:
@@ -53,7 +54,7 @@ def test_a_restored_cluster_has_the_branch_up_to_the_restored_point(single: Site
     single.truncate(0)
     succeeds('--restore', single.folder, *address(single.cluster), '--at', '%#x' % first)
     assert rollback_point(single, first) == first
-    assert not rollback_point(single, second)
+    assert rollback_point(single, second) == first
 
 
 def test_a_lost_transaction_is_no_point_for_a_rollback(single: Site) -> None:
@@ -99,11 +100,11 @@ def test_a_later_revision_does_not_hide_a_lost_one(single: Site, backs_up: bool)
 
 def test_damage_that_a_node_reports_rules_out_a_rollback(single: Site) -> None:
     description = single.cluster.ask(DescribeCluster())
-    assert seems_intact('neo.conf', description)
+    assert has_intact_copies(description)
     node, *others = description.nodes
     for damaged in node._replace(broken=1), node._replace(lacks_files=True):
         description.nodes = damaged, *others
-        assert not seems_intact('neo.conf', description)
+        assert not has_intact_copies(description)
 
 
 def test_only_the_state_that_was_opened_is_changed(single: Site) -> None:
