@@ -6,17 +6,17 @@ rows is unknown here.  The price assumes the worst one.
 from collections import Counter, deque
 
 from ..client.importing.batcher import BATCH_RECORDS, BATCH_TRANSACTIONS, LARGE, WINDOW
-from ..copying.backup.verification import Size, Stretch
-from ..protocol.limits import BLOB_CHUNK, KiB, MiB
+from ..copying.backup.verification import ENTRY, STRETCH, Size, Stretch
+from ..protocol.limits import BLOB_CHUNK, IMPORT_FACTOR, PENDING_IN_MEMORY, KiB, MiB
 from ..protocol.types import Pricing
 
 # For a storage that reports none.  No engine is more expensive.
-DEFAULT = Pricing(page=16 * KiB, usable=15_200, header=64, index=128, inline=4 * KiB, local=4 * KiB,
+DEFAULT = Pricing(page=17 * KiB, usable=15_200, header=64, index=128, inline=4 * KiB, local=4 * KiB,
                   overflow=16_300, stub=84, splits=False, in_file=0, block=1, fill=50,
                   working=64 * MiB, promise=8 * KiB + 256)
 LARGE_HEADER = 16               # bytes of the row of a large value, beside that value
 WAITING_ROW = 512               # bytes, beside its data, of a row of an open transaction
-IN_FLIGHT = 2 * LARGE           # bytes that a restore sends before it waits for a commit
+IN_MEMORY = PENDING_IN_MEMORY * IMPORT_FACTOR   # bytes of a batch, in a storage
 
 
 def stored(size: Size, pricing: Pricing, largest_blob: int | None = None) -> int:
@@ -45,27 +45,34 @@ def stored(size: Size, pricing: Pricing, largest_blob: int | None = None) -> int
 
 def working(size: Size, pricing: Pricing, total: int) -> int:
     """Return the bytes that the log and the open transactions take while `total` is stored."""
-    # The rows of a transaction wait in a table of their own until it is complete.
-    largest = size.most_bytes * 100 // pricing.fill + size.most_records * WAITING_ROW
+    def waiting(length: int, rows: int) -> int:
+        return length * 100 // pricing.fill + rows * WAITING_ROW
+
+    # The rows of a transaction wait in a table of their own until it is complete.  Two may be open.
+    largest = waiting(size.most_bytes, size.most_records)
+    pending = min(2 * largest, waiting(_bytes(size.records), size.records.total()))
     # A little data is at once in the log, and promised both for the log and for the file.
     log = min(pricing.working, 3 * total)
-    return log + largest + pricing.promise * _rows_in_flight(size)
+    return log + pending + pricing.promise * _rows_in_flight(size)
 
 
 def _rows_in_flight(size: Size) -> int:
     """Return how many rows a restore may send at once: most where the history has short ones."""
+    # Either of two batches may end with the largest transaction.  A storage writes what exceeds
+    # IN_MEMORY, which ends the promise for those rows.
+    batch = min(LARGE + size.most_bytes + ENTRY * size.most_records, IN_MEMORY + STRETCH)
     window: deque[Stretch] = deque()
     most = rows = length = 0
     for stretch in size.stretches:
         window.append(stretch)
         rows += stretch.rows
         length += stretch.length
-        while length - window[0].length >= IN_FLIGHT:
+        while length - window[0].length >= 2 * batch:
             oldest = window.popleft()
             rows -= oldest.rows
             length -= oldest.length
         most = max(most, rows)
-    return min(most, WINDOW * (BATCH_RECORDS + BATCH_TRANSACTIONS))
+    return min(most, WINDOW * (BATCH_RECORDS + BATCH_TRANSACTIONS) + 2 * size.most_records)
 
 
 def _chunks(blobs: Counter[int], largest: int | None) -> Counter[int]:

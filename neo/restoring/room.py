@@ -6,7 +6,7 @@ from typing import NamedTuple
 from ..cluster.formatting import size_text
 from ..copying.backup.verification import Size
 from ..protocol.limits import DISK_USE_STEP, FREE_SPACE_RESERVE
-from ..protocol.types import NO_BUCKETS, DiskUse, Room
+from ..protocol.types import NO_BUCKETS, Room
 from . import price
 
 UNEVEN = 105                    # percent of its share that a storage with some partitions may get
@@ -18,6 +18,13 @@ class Disk(NamedTuple):
     """The file system of a backup directory, in bytes."""
     size: int
     free: int
+
+
+class Space(NamedTuple):
+    """Bytes on a storage.  The log and the promises to open transactions must be `outside` the
+    database: the pages that an erasure frees are of no use to them."""
+    total: int
+    outside: int
 
 
 def backup_disk(path: str | None) -> Disk | None:
@@ -51,25 +58,24 @@ def shortage(rooms: Sequence[Room], size: Size, *, erases: bool, blobs_in_bucket
     for room in rooms:
         if room.size is None:
             continue
-        if room.disk is None:
-            if not erases:
-                return 'a primary of NEO 2.7 does not report the free space of the storages'
-            available = room.size
-            shares = disk is not None and _may_share(room.size, len(rooms), disk)
-        else:
-            shares = disk is not None and _shares(room.disk, disk)
-            available = _available(room, erases, disk if shares else None)
-        data = _needed(room, size, largest_blob)
+        if room.disk is None and not erases:
+            return 'a primary of NEO 2.7 does not report the free space of the storages'
+        shares = disk is not None and _shares(room, len(rooms), disk)
+        available = _available(room, erases, disk if shares else None)
+        need = _need(room, size, largest_blob)
         backup = _next_backup(size, new_backup) // room.tenants if shares else 0
-        if data + backup <= available:
-            continue
-        text = 'the restored data needs about %s' % size_text(data)
-        if backup:
-            how = 'may be' if room.disk is None else 'is'
-            text += ', and the next backup, which %s on the same disk, %s' % (
-                how, size_text(backup))
-        return '%s, but storage %s has room only for %s' % (
-            text, room.storage, size_text(available))
+        if need.total + backup > available.total:
+            text = 'the restored data needs about %s' % size_text(need.total)
+            if backup:
+                how = 'may be' if room.disk is None else 'is'
+                text += ', and the next backup, which %s on the same disk, %s' % (
+                    how, size_text(backup))
+            return '%s, but storage %s has room only for %s' % (
+                text, room.storage, size_text(available.total))
+        if need.outside > available.outside:
+            return ('the open transactions of the restore need about %s outside the database, but'
+                    ' storage %s has room only for %s there'
+                    % (size_text(need.outside), room.storage, size_text(available.outside)))
     return None
 
 
@@ -89,34 +95,40 @@ def unknown(rooms: Sequence[Room], size: Size, *, blobs_in_bucket: bool,
     if not blind:
         return None
     largest_blob = above if blobs_in_bucket else None
-    needed = max(_needed(room, size, largest_blob) for room in blind)
+    needed = max(_need(room, size, largest_blob).total for room in blind)
     return 'the free space of storage %s is unknown. The restored data needs about %s there' % (
         ', '.join(room.storage for room in blind), size_text(needed))
 
 
-def _needed(room: Room, size: Size, largest_blob: int | None) -> int:
-    """Return the bytes that this storage needs during the restore."""
+def _need(room: Room, size: Size, largest_blob: int | None) -> Space:
+    """Return what this storage needs during the restore."""
     pricing = price.DEFAULT
     if room.disk is not None and room.disk.pricing is not None:
         pricing = room.disk.pricing
     total = price.stored(size, pricing, largest_blob)
     own = min(total, total * room.cells * UNEVEN // (100 * room.partitions))
-    return own + price.working(size, pricing, own)
+    working = price.working(size, pricing, own)
+    return Space(own + working, working)
 
 
-def _available(room: Room, erases: bool, shared: Disk | None) -> int:
+def _available(room: Room, erases: bool, shared: Disk | None) -> Space:
+    """`shared` is the backup's file system, if the storage is on it."""
+    assert room.size is not None
     use = room.disk
-    assert use is not None and use.free is not None and use.used is not None
+    if use is None or use.free is None or use.used is None:     # from a primary of NEO 2.7
+        return Space(room.size, room.size)
     free = use.free
     if shared is not None and use.unused is not None:
         # The storage may have reported before the last backup was written.
         free = min(free, shared.free + use.unused)
-    available = free // room.tenants
+    total = free // room.tenants
     if erases:
-        available += use.used
+        total += use.used
     if not free:                        # the storage may have to refill its reserve first
-        available = max(0, available - FREE_SPACE_RESERVE)
-    return available
+        return Space(max(0, total - FREE_SPACE_RESERVE), 0)
+    # Half of the reserve may be in the database's unused pages.
+    outside = (free - (use.unused or 0)) // room.tenants + FREE_SPACE_RESERVE // 2
+    return Space(total, max(0, outside))
 
 
 def _next_backup(size: Size, new_backup: bool) -> int:
@@ -124,20 +136,19 @@ def _next_backup(size: Size, new_backup: bool) -> int:
     return size.in_files + size.contents if new_backup else size.in_files
 
 
-def _shares(use: DiskUse, disk: Disk) -> bool:
-    """Return whether a storage is on this file system.  Containers disagree on names and devices,
-    but not on its size.  Another of the same size is recognized only if it is too empty to hold
-    the storage's data."""
-    if use.size != disk.size or use.free is None or use.used is None:
+def _shares(room: Room, storages: int, disk: Disk) -> bool:
+    """Return whether one of so many storages may be on this file system.  Containers disagree on
+    names and devices, but not on its size.  Another of the same size is recognized only if it is
+    too empty to hold the storage's data."""
+    assert room.size is not None
+    use = room.disk
+    if use is None or use.free is None or use.used is None:
+        # A primary of NEO 2.7 scales the room by the storage's partitions and its part of the disk.
+        return (disk.free - RESERVE_FILE) // storages <= room.size <= disk.size * storages
+    if use.size != disk.size:
         return False
     slack = RESERVE_FILE + DISK_USE_STEP * disk.size
     holds_the_data = disk.size - disk.free + slack >= use.used
     # A file system that compresses holds more than it seems to.
     is_as_full = disk.free <= use.free + slack
     return holds_the_data or is_as_full
-
-
-def _may_share(room: int, storages: int, disk: Disk) -> bool:
-    """Return whether a storage on this file system could have the room that a primary of NEO 2.7
-    reports.  That is scaled by the storage's share of the partitions, and of its disk."""
-    return (disk.free - RESERVE_FILE) // storages <= room <= disk.size * storages

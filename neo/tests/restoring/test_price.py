@@ -23,6 +23,7 @@ SHAPES = {
     'typical': Shape(typical),
     'tiny transactions': Shape(lambda rnd: 50, records=1),
     'large transactions': Shape(lambda rnd: 1000, records=20_000),
+    'large transactions of short records': Shape(lambda rnd: 50, records=80_000),
     'pairs': Shape(lambda rnd: next(PAIRS)),
     '4.2 kB': Shape(lambda rnd: 4200),
     '8.2 kB': Shape(lambda rnd: 8200),
@@ -42,7 +43,7 @@ def reported_pricing(cluster: Cluster) -> Pricing:
 
 
 def total_of(name: str) -> int:
-    return 4 * MiB if name == 'tiny transactions' else 40 * MiB
+    return {'tiny transactions': 4, 'large transactions of short records': 20}.get(name, 40) * MiB
 
 
 def test_the_price_of_a_mixture_in_sqlite(tmp_path: Path) -> None:

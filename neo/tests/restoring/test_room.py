@@ -33,12 +33,19 @@ def lacks(room: Room, size: Size = SIZE, erases: bool = True, disk: Disk | None 
 def test_the_engine_prices_the_records() -> None:
     assert not lacks(room(9))
     assert lacks(room(8)) == (
-        'the restored data needs about 8.2 GiB, but storage S1 has room only for 8.0 GiB')
+        'the restored data needs about 8.1 GiB, but storage S1 has room only for 8.0 GiB')
 
 
 def test_only_an_erasure_frees_the_present_data() -> None:
     assert not lacks(room(1, used=8))
     assert lacks(room(1, used=8), erases=False)
+
+
+def test_erased_pages_are_of_no_use_to_open_transactions() -> None:
+    size = Size(records=SIZE.records, stretches=[Stretch(250, MiB)] * 4096)
+    assert not lacks(room(1, used=50), size)
+    assert 'outside the database' in str(lacks(room(0, used=50), size))
+    assert 'outside the database' in str(lacks(room(1, used=50, unused=1), size))
 
 
 def test_a_storage_needs_its_share_of_the_data_on_its_share_of_the_disk() -> None:
@@ -81,10 +88,10 @@ def test_only_a_new_backup_copies_the_blobs() -> None:
 
 def test_a_primary_of_2_7_reports_only_a_size() -> None:
     assert lacks(Room('S1', 9 * GiB))
-    assert not lacks(Room('S1', 17 * GiB))
-    assert lacks(Room('S1', 17 * GiB), erases=False)
-    assert 'may be on the same disk' in str(lacks(Room('S1', 17 * GiB), disk=Disk(DISK, 9 * GiB)))
-    assert not lacks(Room('S1', 17 * GiB), disk=Disk(DISK, 50 * GiB))
+    assert not lacks(Room('S1', 18 * GiB))
+    assert lacks(Room('S1', 18 * GiB), erases=False)
+    assert 'may be on the same disk' in str(lacks(Room('S1', 18 * GiB), disk=Disk(DISK, 9 * GiB)))
+    assert not lacks(Room('S1', 18 * GiB), disk=Disk(DISK, 50 * GiB))
 
 
 @pytest.mark.parametrize('length', [50, 1000, 2800, 4096, 4200, 8100, 8200, 17000, 33000, MiB])
@@ -109,7 +116,7 @@ def test_no_order_of_rows_costs_more_than_the_price() -> None:
         assert price.stored(size, SQLITE._replace(index=0)) >= pages * SQLITE.page
 
 
-def test_short_rows_in_a_row_need_more_room_in_flight() -> None:
+def test_consecutive_short_rows_need_more_room_in_flight() -> None:
     def working(*rows: int) -> int:
         return price.working(Size(stretches=[Stretch(count, MiB) for count in rows]), SQLITE, 0)
 
@@ -122,7 +129,7 @@ def test_a_storage_that_cannot_see_its_disk_is_named() -> None:
     assert not lacks(blind)
     assert not unknown([room(1)], SIZE, blobs_in_bucket=False)
     assert unknown([room(1), blind], SIZE, blobs_in_bucket=False) == (
-        'the free space of storage S2 is unknown. The restored data needs about 8.2 GiB there')
+        'the free space of storage S2 is unknown. The restored data needs about 8.1 GiB there')
 
 
 def test_the_disk_of_a_backup(tmp_path: Path) -> None:

@@ -54,9 +54,9 @@ FULL = KEPT + MARGIN + AHEAD
 # removed, it is tried: the disk may become fuller by so much, if as much as a pack needs is left.
 TRIED = SPACE_BACK + AHEAD
 
-# InnoDB leaves a sixteenth of a page free.  Revisions arrive in the middle of their table, where
-# pages are split in halves.  RocksDB needs less.
-PRICING = Pricing(page=16 * KiB, usable=15_200, header=64, index=128, inline=SMALL, local=8100,
+# InnoDB leaves a sixteenth of a page of 16 KiB free, and files have some pages to spare.  Revisions
+# arrive in the middle of their table, where pages are split in halves.
+PRICING = Pricing(page=17 * KiB, usable=15_200, header=64, index=128, inline=SMALL, local=8100,
                   overflow=16_300, stub=84, splits=False, in_file=0, block=1, fill=50,
                   working=64 * MiB, promise=2 * FILE_ROW)
 
