@@ -51,8 +51,6 @@ def shortage(rooms: Sequence[Room], size: Size, *, erases: bool, blobs_in_bucket
     If the restore `erases` the present data, its space is available.  `disk` is that of the
     backup, and `new_backup` says that the next one starts a directory of its own.  Only blobs of
     more than `above` bytes go to a bucket.
-
-    An erased database keeps its pages, which a backup cannot use: ask `backup_shortage` too.
     """
     largest_blob = above if blobs_in_bucket else None
     for room in rooms:
@@ -76,6 +74,9 @@ def shortage(rooms: Sequence[Room], size: Size, *, erases: bool, blobs_in_bucket
             return ('the open transactions of the restore need about %s outside the database, but'
                     ' storage %s has room only for %s there'
                     % (size_text(need.outside), room.storage, size_text(available.outside)))
+        # An erased database keeps its pages, which a backup cannot use.
+        if shares and (lacking := backup_shortage(size, disk, new_backup=new_backup)):
+            return lacking
     return None
 
 

@@ -3,6 +3,7 @@ a lost cluster."""
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from copy import copy
 
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
@@ -74,10 +75,11 @@ class SiteBackup:
 
     def _back_up(self, location: str) -> None:
         console = self._copier.console
+        connect = copy(self._connect)   # the original keeps asking the restore's own client
         with self._access.opened(location) as directory:
             refuse_any_blobs(directory.medium)
             with writing(location), directory.writing(), closing(Backup(
-                    directory, self._connect, console.progress, console.notify, console.stop,
+                    directory, connect, console.progress, console.notify, console.stop,
                     inform=console.inform)) as backup:
                 backup.copying.may_lack_blobs = self._copier.options.lost_blobs
                 backup.run()

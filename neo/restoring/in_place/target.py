@@ -35,7 +35,7 @@ from .site_backup import SiteBackup
 
 NO_UNDO = ('THIS CANNOT BE UNDONE, and what it removes may be lost forever. The present data is not'
            ' backed up: %s')
-ACTIONS = {Method.ROLL_BACK: 'rolled back', Method.APPEND: 'rolled back in part, and restored',
+ACTIONS = {Method.ROLL_BACK: 'rolled back', Method.APPEND: 'restored',
            Method.ERASE: 'erased, and restored'}
 
 

@@ -14,7 +14,7 @@ from .services import BACKUP, call, service_manager
 
 KEY_OPTION = '--encryption-key'
 UNTIL_STOPPED = '--wait=inf'    # the default on a terminal
-LATER_OPTIONS = '--wait', '--no-history'        # NEO 2.7 lacks them
+RECENT_OPTIONS = '--in-place', '--wait', '--no-history'         # earlier releases lack them
 Question = tuple[str, str]      # the loss, and some lines about the cluster
 
 
@@ -62,14 +62,12 @@ class InPlace:
             raise UsageError('cannot tell where the nightly backup is: the command in %s must name'
                              ' its directory first' % service_manager().files_of(BACKUP)[-1])
         usage = call(nightly.python, '-m', BACKUP_JOB, '--help').stdout
-        if '--in-place' not in usage:
-            raise UsageError("this machine's release of NEO cannot restore in place: first upgrade"
-                             ' it with `neoctl deploy`')
         if '--wait' not in usage:
             arguments = [word for word in arguments if word != UNTIL_STOPPED]
-            if any(word.startswith(LATER_OPTIONS) for word in arguments):
-                raise UsageError("this machine's release of NEO has neither --wait nor"
-                                 ' --no-history: first upgrade it with `neoctl deploy`')
+        for option in '--in-place', *[word.partition('=')[0] for word in arguments]:
+            if option in RECENT_OPTIONS and option not in usage:
+                raise UsageError("this machine's release of NEO cannot restore with %s: first"
+                                 ' upgrade it with `neoctl deploy`' % option)
         self._job = JobProcess(nightly.python, nightly.location,
                                ['--in-place', *nightly.options, *arguments])
 

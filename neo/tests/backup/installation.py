@@ -85,6 +85,21 @@ class Installation:
             return self.job('--in-place', *options, status=status)
 
 
+def damage(path: Path) -> bytes:
+    """Flip a bit, and return the intact bytes."""
+    intact = path.read_bytes()
+    data = bytearray(intact)
+    data[len(data) // 2] ^= 1
+    path.write_bytes(data)
+    return intact
+
+
+def file_of(site: Installation, text: bytes) -> Path:
+    """Return the backup's file of the blob that was committed with this text."""
+    path, = [path for path in site.folder.glob('blobs/*/*') if path.read_bytes() == text * 1000]
+    return path
+
+
 def question_in(said: str) -> str:
     loss, _ = json.loads(said.partition(QUESTION)[2].partition('\n')[0])
     return str(loss)

@@ -4,8 +4,8 @@ import os
 import signal
 import tempfile
 import time
-from collections.abc import Callable
-from contextlib import closing, redirect_stderr, redirect_stdout
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, redirect_stderr, redirect_stdout
 from pathlib import Path
 from typing import Any
 
@@ -108,12 +108,12 @@ class Site:
 
     # -- what happens to the cluster ------------------------------------------------------------
     def commit(self, records: dict[int, bytes | None], blobs: dict[int, bytes] | None = None,
-               undo: int | None = None) -> int:
-        """None deletes."""
+               undo: int | None = None, tid: int | None = None) -> int:
+        """None deletes.  A `tid` is imposed."""
         storage, transaction = self.storage, TransactionMetaData('anna', 'a change')
         if blobs:
             sync_with_primary(storage)      # the blob store may just have changed
-        storage.tpc_begin(transaction)
+        storage.tpc_begin(transaction, tid and p64(tid))
         try:
             if undo is not None:
                 storage.undo(id_of(undo), transaction)
@@ -171,12 +171,21 @@ class Site:
 
     def back_up_with(self, stop: Callable[[], bool], **options: Any) -> None:
         """`stop` is called after each transaction."""
+        with self._backup(stop, **options) as backup:
+            backup.run()
+
+    def follow_with(self, stop: Callable[[], bool], interval: float = 0) -> None:
+        with self._backup(stop) as backup:
+            backup.follow(interval)
+
+    @contextmanager
+    def _backup(self, stop: Callable[[], bool], **options: Any) -> Iterator[Backup]:
         def connect() -> BackupClient:
             return BackupClient('test', self.cluster.client(read_only=True, cache_size=0))
         with self.open().writing() as folder, closing(Backup(
                 folder, connect, Progress(io.StringIO()), self.said.append, stop,
                 **options)) as backup:
-            backup.run()
+            yield backup
 
     def expire(self, moment: float, removes: bool = True) -> None:
         """Run the chores of `--keep 90d`, 90 days after that time, until they have nothing left to

@@ -68,7 +68,7 @@ def test_a_restore_asks_and_the_answer_needs_no_cluster(single: Site, clone: Sit
     assert single.restored('--at', hex(shared[0][0])) == shared
     clone.cluster.stop()
 
-    succeeds(*advised(text, 'To restore this branch, run `neobackup %s`'))
+    succeeds(*advised(text.partition('To restore this branch')[2], '`neobackup %s`'))
     with closing(FileStorage(str(path), blob_dir=str(blobs), read_only=True)) as storage:
         assert contents(storage, Site.OIDS) == chosen
     assert is_undecided(single)

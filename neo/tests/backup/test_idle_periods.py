@@ -141,10 +141,10 @@ def test_a_period_of_a_restored_cluster_begins_with_the_end_of_the_restore() -> 
     assert idle_period(idle, state) == IdlePeriod(b'history', 10, since=30, until=50)
 
 
-def test_a_period_counts_once_the_cautious_clock_has_reached_it(folder: Directory) -> None:
+def test_a_named_branch_is_idle_only_from_the_start_of_its_period(folder: Directory) -> None:
     add(folder, summary(0, 10))
     record(folder, 10, since=60, until=50)
-    assert not folder.idle_periods.by_branch(folder.branches)
+    assert isinstance(resolved(folder, Time(50, 50), 1), Offer)
     record(folder, 10, since=80, until=70)
     assert isinstance(resolved(folder, Time(59, 59), 1), Offer)
     assert chosen(folder, 60) == (1, 10)

@@ -22,7 +22,7 @@ from ..advice import advised
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
 from .handmade import add, corrupt, summary
-from .installation import Installation, job_options, question_in, undoing
+from .installation import Installation, damage, file_of, job_options, question_in, undoing
 from .sites import Contents, Site, contents, fails, succeeds
 from .test_losses import standby_of
 
@@ -51,21 +51,6 @@ def at(state: Contents) -> str:
     return '--at=%#018x' % tid
 
 
-def damage(path: Path) -> bytes:
-    """Flip a bit, and return the intact bytes."""
-    intact = path.read_bytes()
-    data = bytearray(intact)
-    data[len(data) // 2] ^= 1
-    path.write_bytes(data)
-    return intact
-
-
-def file_of(site: Installation, text: bytes) -> Path:
-    """Return the backup's file of the blob that was committed with this text."""
-    path, = [path for path in site.folder.glob('blobs/*/*') if path.read_bytes() == text * 1000]
-    return path
-
-
 def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
     last_night, today = have_a_bad_day(site)
     assert '1 transaction would be removed' in site.restore_in_place('--dry-run')
@@ -83,7 +68,7 @@ def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
     assert 'already has that state' in again and undoing(again) == undoing(said)
 
     site.back_up()
-    assert 'erased, and restored' in question_in(site.restore_in_place(*undoing(said)))
+    assert '1 transaction added' in site.restore_in_place(*undoing(said))
     assert site.contents() == today
     assert 'already has that state' in site.restore_in_place(*undoing(said))
     assert 'diverged' not in site.back_up()

@@ -350,7 +350,7 @@ def test_the_latest_intact_point_is_named(single: Site, spare: Cluster, format: 
 
     def follow(destination: Destination) -> int:
         said = fails(*destination.command)
-        succeeds(*advised(said, 'To restore it, run `neobackup %s`'))
+        succeeds(*advised(said.partition('To restore it')[2], '`neobackup %s`'))
         assert destination.files() == {1: b'blob'}
         return destination.last()
     first, second, _ = site.files()
@@ -385,8 +385,9 @@ def test_a_restore_that_has_passed_the_intact_point(single: Site, spare: Cluster
     flip(site.files()[1], 8 * MiB)
     destination = Destination(site, spare)
     said = fails(*destination.command)
-    assert spare.ctl(*advised(said, 'First empty the cluster with `neoctl truncate 0x0`'))[1] == 0
-    succeeds(*advised(said, 'To restore it, run `neobackup %s`'))
+    assert spare.ctl(*advised(said, 'empty the cluster with `neoctl truncate 0x0`',
+                              'targets.py'))[1] == 0
+    succeeds(*advised(said.partition('To restore it')[2], '`neobackup %s`'))
     assert destination.last() == first
 
 

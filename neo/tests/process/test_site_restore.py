@@ -305,7 +305,7 @@ def test_a_damaged_file_of_transactions(machines: Machines, deletes: bool) -> No
     machines.replace()
     said = machines.restore(status=1)
     assert '--list' not in said
-    point, = re.findall(r'(?:--at|Nearest:) (0x\w+)', said)
+    point, = re.findall(r'--at (0x\w+)', said)
     machines.restore('--at', point)
     assert machines.contents()[0][1] == b'intact'
     machines.job()
@@ -395,7 +395,7 @@ def test_a_fork_is_met_before_the_cluster_is_emptied(machines: Machines) -> None
     before = machines.contents()
     said = machines.restore('-y', status=1).partition('branch 2:')[0]
     assert machines.contents() == before
-    _, *words = advised(said, 'To restore this branch, run `neoctl restore %s`')
+    _, *words = advised(said.partition('To restore this branch')[2], '`neoctl restore %s`')
     machines.restore(*words, '-y')
     assert machines.contents() == wanted
     assert not run(*advised(said, 'run `neobackup --make-default --branch %d %s`'))[0]
@@ -439,15 +439,20 @@ def test_restoring_in_place_with_blobs_in_a_bucket(machines: Machines, proxy: Fa
     last_night = machines.contents()
     machines.job()
     machines.commit(b'mistake')
-    assert 'rolled back' in question_in(machines.restore_in_place(agrees=False))
+    today = machines.contents()
+    said = machines.restore_in_place()
+    assert 'rolled back' in question_in(said)
+    assert '1 transaction added' in machines.restore_in_place(*undoing(said))
+    assert machines.contents() == today and not machines.cluster.ctl('blobs', 'check')[1]
+    monday = '--at=%#x' % last_night[0][0]
 
     blobs = machines.prefix._replace(prefix=machines.prefix.prefix + '-blobs')
     with closing(BucketClient(blobs)) as client:
         client.delete([found.key for found in client.list() if found.size == len(b'monday') * 1000])
     proxy.inject(denied, 'PUT', '-blobs')
-    assert 'cannot write blobs' in machines.restore_in_place(status=1)
+    assert 'cannot write blobs' in machines.restore_in_place(monday, status=1)
     proxy.heal()
-    assert 'erased' in question_in(machines.restore_in_place())
+    assert 'erased' in question_in(machines.restore_in_place(monday))
     assert machines.contents() == last_night
 
     machines.job()
