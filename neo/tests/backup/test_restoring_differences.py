@@ -191,7 +191,7 @@ class Deaf(Stop):
 @pytest.mark.parametrize('packs', [False, True])
 def test_what_happens_during_the_wait_is_noticed(site: Installation, packs: bool) -> None:
     def go_on() -> None:
-        site.commit(b'during the wait')
+        site.commit(b'during-the-wait')
         if packs:
             site.application().pack()
         present.update(site.contents())
@@ -232,7 +232,7 @@ def test_a_continuous_backup_runs_until_the_last_one(site: Installation) -> None
         yield
 
     def go_on() -> None:
-        site.commit(b'during the wait')
+        site.commit(b'during-the-wait')
         present.update(site.contents())
 
     monday = site.commit(b'monday')
