@@ -1,5 +1,6 @@
 """What the admin node's description says about a restore in place."""
 import time
+from collections.abc import Callable
 from contextlib import suppress
 
 from ...cli.identity import applications_of
@@ -13,6 +14,7 @@ from ...protocol.types import ClusterState, HoldKind
 from ..recovery import NO_CLUSTER, risks_of_other_site
 
 POLL = .1                       # seconds
+CHECK = 2.0
 SECOND_SITE = ('the second site follows this restore: it removes the same data, and so cannot'
                ' bring that back afterwards. Stop its applications too, or they may read partial'
                ' data')
@@ -30,9 +32,12 @@ def active_table(description: DescribeCluster.Answer) -> PartitionTable:
     return table
 
 
-def wait_for_applications(admin: Connection, seconds: float) -> None:
-    """Raise UsageError if any application is still connected after so many seconds."""
+def wait_for_applications(admin: Connection, seconds: float,
+                          check_wanted: Callable[[], None] = lambda: None) -> None:
+    """Raise UsageError if any application is still connected after so many seconds.  From time
+    to time, call `check_wanted`, which raises if nobody waits for the restore any more."""
     until = time.monotonic() + seconds
+    check_at = time.monotonic() + CHECK
     while True:
         description = admin.describe()
         applications = applications_of(description)
@@ -43,6 +48,9 @@ def wait_for_applications(admin: Connection, seconds: float) -> None:
             active_table(description)
             raise UsageError('applications are connected (%s): stop them, and repeat this command'
                              % ', '.join(applications))
+        if time.monotonic() >= check_at:
+            check_wanted()
+            check_at = time.monotonic() + CHECK
         time.sleep(POLL)
 
 

@@ -83,7 +83,8 @@ class InPlaceRestore:
             if self._cluster.has_data:
                 self._say(self._target.removal(chosen))
 
-    def run(self, consent: Consent) -> None:
+    def run(self, consent: Consent, check_wanted: Callable[[], None] = lambda: None) -> None:
+        """`check_wanted()` ends the wait for the applications if it raises."""
         with self._opened:
             self._open_cluster()
             if not self._wait:
@@ -95,7 +96,7 @@ class InPlaceRestore:
                 earlier = self._cluster.plan
                 self._conclude(Undoing(earlier.undo) if earlier and earlier.undo else None)
                 return
-            self._carry_out(self._final_plan(chosen), consent)
+            self._carry_out(self._final_plan(chosen, check_wanted), consent)
 
     # -- opening ----------------------------------------------------------------------------------
     def _open_cluster(self) -> None:
@@ -157,7 +158,7 @@ class InPlaceRestore:
             return False
         return self._cluster.is_fresh_copy(record_of(chosen.branch, chosen.tid))
 
-    def _final_plan(self, chosen: Point | Offer) -> Plan:
+    def _final_plan(self, chosen: Point | Offer, check_wanted: Callable[[], None]) -> Plan:
         site = self._site
         cluster = self._cluster
         applications = applications_of(site.admin.describe())
@@ -171,7 +172,7 @@ class InPlaceRestore:
             if early.method is Method.NOTHING and not self._has_changed():
                 return early
             self._say(WAITING % ', '.join(applications))
-            cluster_checks.wait_for_applications(site.admin, self._wait)
+            cluster_checks.wait_for_applications(site.admin, self._wait, check_wanted)
         if site.pause_backup:
             self._opened.enter_context(site.pause_backup())
         cluster.refresh()

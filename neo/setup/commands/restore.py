@@ -75,6 +75,8 @@ class Restore(SetupCommand):
         if self.wait is None and is_terminal():
             arguments.append(UNTIL_STOPPED)
         question = ask('begin_in_place', arguments)
+        while question == []:
+            question = ask('keep_waiting_in_place')
         if question is None:
             return
         loss, about = question

@@ -193,6 +193,9 @@ class Agent:
         self._in_place = InPlace(arguments)
         return self._in_place.begin()
 
+    def keep_waiting_in_place(self) -> Question | None:
+        return self._in_place.keep_waiting()
+
     def accept_in_place(self) -> None:
         self._in_place.accept()
 

@@ -15,7 +15,8 @@ from .services import BACKUP, call, service_manager
 KEY_OPTION = '--encryption-key'
 UNTIL_STOPPED = '--wait=inf'    # the default on a terminal
 RECENT_OPTIONS = '--in-place', '--wait', '--no-history'         # earlier releases lack them
-Question = tuple[str, str]      # the loss, and some lines about the cluster
+# The loss, and some lines about the cluster.  It is empty while the job waits for the applications.
+Question = list[str]
 
 
 class Nightly(NamedTuple):
@@ -74,10 +75,11 @@ class InPlace:
     def begin(self) -> Question | None:
         """Return what the operator has to accept, unless there is nothing more to do."""
         question = self._job.follow()
-        if question is None:
-            return None
-        loss, about = json.loads(question)
-        return loss, about
+        return None if question is None else list(json.loads(question))
+
+    def keep_waiting(self) -> Question | None:
+        self._job.consent()
+        return self.begin()
 
     def accept(self) -> None:
         self._job.consent()

@@ -32,6 +32,7 @@ from ...restoring.places import Access
 from ...restoring.procedure import Plan, execute, plan
 from ...restoring.recovery import to_restore
 from ...restoring.resolve import Offer, Request
+from .in_place import Question
 from .job_process import CONSENT, QUESTION, NeedsOperator
 
 
@@ -76,14 +77,12 @@ class RestoreDialog:
         if self._options.dry_run:
             restore.preview()
         else:
-            restore.run(self._ask)
+            # An empty question only shows that neoctl is still there.  Otherwise, Ctrl-C would
+            # leave this job waiting, and its machine locked.
+            restore.run(self._ask_for_consent, check_wanted=lambda: _ask([]))
 
-    def _ask(self, plan: Plan) -> None:
-        """Return if the operator agrees.  Otherwise, neoctl exits and closes the input."""
-        about = portrait(self._admin.describe())
-        print(QUESTION + json.dumps(['\n'.join(plan.risks), about]), flush=True)
-        if sys.stdin.readline() != CONSENT:
-            raise KeyboardInterrupt
+    def _ask_for_consent(self, plan: Plan) -> None:
+        _ask(['\n'.join(plan.risks), portrait(self._admin.describe())])
 
     # -- into a new cluster -----------------------------------------------------------------------
     def _into_new_cluster(self) -> None:
@@ -163,6 +162,13 @@ class RestoreDialog:
         if self._console.stop():
             raise Interrupted
         self.show('trying again: %s' % reason(error))
+
+
+def _ask(question: Question) -> None:
+    """Return if the operator agrees.  Otherwise, neoctl exits and closes the input."""
+    print(QUESTION + json.dumps(question), flush=True)
+    if sys.stdin.readline() != CONSENT:
+        raise KeyboardInterrupt
 
 
 def _refuse(cluster: str, loss: str) -> None:

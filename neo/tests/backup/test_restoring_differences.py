@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from ZODB.utils import p64
@@ -25,12 +26,13 @@ from ...restoring.in_place.steps import Site as InstalledSite
 from ...restoring.places import Access
 from ...restoring.procedure import Plan
 from ...restoring.resolve import Request
+from ...scripts.neomigrate import INTERRUPTED
 from .. import former
 from ..advice import advised
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
 from ..zodb import old_programs
-from .installation import Installation, damage, file_of, job_options, question_in, undoing
+from .installation import Installation, Operator, damage, file_of, job_options, question_in, undoing
 from .sites import Contents, address, succeeds
 
 pytestmark = pytest.mark.release
@@ -218,6 +220,8 @@ def test_the_wait_has_a_limit_and_keeps_the_default(site: Installation) -> None:
     assert 'backing up' not in site.job('--in-place', status=1)
     said = site.job('--in-place', '--wait=0.01', status=1)
     assert 'stop the applications now' in said and 'applications are connected' in said
+    with patch('sys.stdin', Operator(agrees=False, meanwhile=None)):    # neoctl has exited
+        site.job('--in-place', '--wait=inf', status=INTERRUPTED)
     site.commit(b'the site goes on')
     site.restore_in_place()
     assert site.contents() == last_night

@@ -54,6 +54,16 @@ def test_data_is_replaced_only_with_consent() -> None:
     assert requests[-1] == 'accept_in_place'
 
 
+def test_the_job_keeps_waiting_for_the_applications_only_while_neoctl_says_so() -> None:
+    def ask(request: str, *arguments: object) -> list[str]:
+        requests.append(request)
+        return [] if len(requests) < 3 else ['1 transaction is removed', 'Hosts: db1']
+
+    requests: list[str] = []
+    command_of('restore', '--in-place', '-y', '--wait', '60').replace_with_consent(ask, 'test')
+    assert requests == ['begin_in_place', *['keep_waiting_in_place'] * 2, 'accept_in_place']
+
+
 def test_the_machine_of_a_backup_directory_needs_no_extra() -> None:
     script = ('import sys; sys.modules.update(cryptography=None, boto3=None, botocore=None);'
               ' import neo.setup.deploy.restore, neo.scripts.setup.backup_job,'
