@@ -436,10 +436,8 @@ BackupPoint = Struct('BackupPoint', """The point in time `tid` of a `branch` in 
 `location`.""", location=Label, branch=Count, tid=Tid)
 RestorePlan = Struct('RestorePlan', """An in-place restore goes to `point`, and a restore of `undo`
 reverses it.  The backups that it makes have no tid above `newest`.  The last backup that it knows
-was `reported` with so many milliseconds after 1970.  With `state_only`, it copies one state,
-without history.""",
-                     point=BackupPoint, undo=Optional(BackupPoint), newest=Tid, reported=Count,
-                     state_only=New(Bool, False, since=NEO_2_8))
+was `reported` with so many milliseconds after 1970.""",
+                     point=BackupPoint, undo=Optional(BackupPoint), newest=Tid, reported=Count)
 RestoreEnd = Struct('RestoreEnd', """A restore from a backup of the cluster id `source` has finished
 on the timeline `history`, whose `last` transaction was then this one.  `time` is by the clock that
 gives tids, and above `last`, the timeline's start, and the time of any earlier restore.""",

@@ -584,7 +584,6 @@ class RestorePlan(NamedTuple):
     undo: BackupPoint | None
     newest: int
     reported: int
-    state_only: bool = ...
 
 class RestoreEnd(NamedTuple):
     history: bytes

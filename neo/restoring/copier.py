@@ -35,7 +35,13 @@ class Copier:
         self._lost_stores = lost_stores
 
     def resolution(self, location: str, request: Request) -> Resolution:
-        return resolve(request, self.backups.catalog(location, request.may_need_earlier_clusters))
+        with_earlier = request.may_need_earlier_clusters
+        found = resolve(request, self.backups.catalog(location, with_earlier))
+        if isinstance(found, Point) and found.backup.location != location:
+            # Only now are its merged files read, so that their originals can stand in for them.
+            self.backups.directory(found.backup.location)
+            return resolve(request, self.backups.catalog(location, with_earlier))
+        return found
 
     def choose(self, location: str) -> Point | Offer:
         """Resolve the request in this backup, and those before it.  Raises BackupError."""

@@ -2,7 +2,7 @@
 after a truncation, and a copy by `neomigrate` has the same tids but other blob chunks."""
 from functools import partial
 
-from ..cluster.table.timeline_ids import Event, start_of
+from ..cluster.table.timeline_ids import begins_restore
 from ..cluster.table.timelines import since
 from ..protocol.packets import Sync
 from ..protocol.types import MAX_TID, Cut
@@ -16,8 +16,7 @@ def cuts_since(state: State, history: bytes) -> tuple[Cut, ...] | None:
 
 def begins_appending_restore(cut: Cut) -> bool:
     """Return whether the transactions that this cut has kept are only a part of the data."""
-    start = start_of(cut.history)
-    return cut.tid > 0 and start is not None and start.event is Event.RESTORE
+    return cut.tid > 0 and begins_restore(cut.history)
 
 
 def left_of(state: State, history: bytes) -> int:

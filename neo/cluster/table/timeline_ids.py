@@ -50,3 +50,9 @@ def start_of(history: bytes) -> Start | None:
     if mark != MARK or event not in list(Event) or not 0 < time <= MAX_TID:
         return None
     return Start(time, Event(event))
+
+
+def begins_restore(history: bytes) -> bool:
+    """Return whether the data of this timeline was incomplete at first."""
+    start = start_of(history)
+    return start is not None and start.event is Event.RESTORE

@@ -3,6 +3,7 @@ several points in time share is read once."""
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import dropwhile
 from typing import NamedTuple
@@ -64,6 +65,7 @@ class Verification:
         self._progress = progress
         self._notify = notify
         self._sizes: dict[tuple[Name, int, int], Size] = {}     # of files, between two tids
+        self._states: dict[tuple[int, int], Size] = {}          # by branch and point
         self._digests: set[bytes] = set()
         self._transactions = 0
 
@@ -86,12 +88,19 @@ class Verification:
         return size
 
     def state_size(self, branch: Branch, point: int) -> Size:
-        """Measure the latest revisions at this point in time.  This reads the files twice, but no
-        blob, and keeps an index of the objects in a temporary file."""
+        """Measure the latest revisions at this point in time.  Raises BackupError unless they can
+        be restored."""
+        while (branch.number, point) not in self._states:
+            with self._looking_for_copies():
+                self._states[branch.number, point] = self._read_state(branch, point)
+        return self._states[branch.number, point]
+
+    def _read_state(self, branch: Branch, point: int) -> Size:
+        """This reads the files twice, and keeps an index of the objects in a temporary file."""
         links = _links(branch, point)
         self._transactions = 0
         total = 2 * sum(file.transactions for file, _ in links)
-        self._progress.start('measuring the state without history', 0, total, False)
+        self._progress.start('verifying the state without history', 0, total, False)
 
         def entries() -> Iterator[Entry]:
             return self._counted(self._directory.stored_entries(links, point))
@@ -101,27 +110,33 @@ class Verification:
             for past, oids in changes_in(entries(), collected=0):
                 latest.add(past.tid, oids)
             latest.complete()
-            size = _measure(selected(entries(), latest.oids_of), packed=point, lists_oids=False)
+            wanted = self._with_blobs_read(selected(entries(), latest.oids_of))
+            size = _measure(wanted, packed=point, lists_oids=False)
         self._progress.clear()
         size.in_files = min(size.in_files, self._directory.size([file.name for file, _ in links]))
         return size
 
     def _try_to_read(self, file: Summary, after: int, last: int, packed: int) -> None:
-        try:
-            size = _measure(self._read(file, after, last), packed)
-        except DamagedContent as error:
-            if not self.blobs.can_retry(error):
-                raise
-            self._notify('%s. Looking for another copy' % error)
-        else:
+        entries = self._counted(self._directory.stored_entries([(file, last)], last))
+        wanted = dropwhile(lambda entry: entry[0] != METADATA or entry[1] <= after, entries)
+        with self._looking_for_copies():
+            size = _measure(self._with_blobs_read(wanted), packed)
             # The file is compressed, but it may also have other transactions.
             size.in_files = min(size.in_files, self._directory.size([file.name]))
             self._sizes[file.name, after, last] = size
 
-    def _read(self, file: Summary, after: int, last: int) -> Iterator[Entry]:
-        entries = self._counted(self._directory.stored_entries([(file, last)], last))
-        wanted = dropwhile(lambda entry: entry[0] != METADATA or entry[1] <= after, entries)
-        for entry in self.blobs.available(wanted):
+    @contextmanager
+    def _looking_for_copies(self) -> Iterator[None]:
+        """Leave the block early if another attempt may find a damaged blob elsewhere."""
+        try:
+            yield
+        except DamagedContent as error:
+            if not self.blobs.can_retry(error):
+                raise
+            self._notify('%s. Looking for another copy' % error)
+
+    def _with_blobs_read(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        for entry in self.blobs.available(entries):
             if entry[0] >= STORED_BLOB and entry[7] is not None:
                 self._read_blob(entry)
             yield entry

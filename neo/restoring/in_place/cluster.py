@@ -4,13 +4,17 @@ from collections.abc import Callable
 from itertools import islice
 
 from ...backup.source.source import BackupClient
+from ...backup.store.branches import Branch
+from ...backup.store.commits import last_commit
+from ...backup.store.directory import Directory
 from ...backup.store.errors import BackupError
 from ...cli.confirmation import UNCHANGED
 from ...client.exception import RequestRefused
-from ...cluster.table.timeline_ids import Event, start_of
+from ...cluster.table.timeline_ids import begins_restore
 from ...copying.cluster.client import ClusterClient
+from ...copying.marks import point_of
 from ...protocol.packets import BeginRestore, PlanRestore
-from ...protocol.types import Cut, HoldKind, RestoredFrom, RestorePlan, Room
+from ...protocol.types import BackupPoint, HoldKind, RestoredFrom, RestorePlan, Room
 
 CHANGED = ('cluster %s has changed meanwhile, and was not restored. Stop the applications, and'
            ' repeat this command')
@@ -35,6 +39,7 @@ class ReplacedCluster:
         if state.history != self.state.history:
             raise BackupError(CHANGED % self.entries.name)
         self.state = state
+        self.can_append = self._ask(PlanRestore(None)).can_append
 
     def _ask(self, request: PlanRestore) -> PlanRestore.Answer:
         try:
@@ -52,20 +57,20 @@ class ReplacedCluster:
         """Whether it has anything that a backup should save."""
         return bool(self.state.last) and not self.is_unfinished
 
-    def is_restoring(self, wanted: RestorePlan) -> bool:
-        """Return whether this restore has begun, and can be resumed."""
-        if self.plan is None or not self.is_unfinished:
-            return False
-        if (self.plan.point, self.plan.state_only) != (wanted.point, wanted.state_only):
+    def is_restoring(self, point: BackupPoint) -> bool:
+        """Return whether a restore of this point has begun, and can be resumed."""
+        if self.plan is None or not self.is_unfinished or self.plan.point != point:
             return False
         # After another truncation or a forced start, nothing proves what it has kept.
-        cuts = [cut for cut in self.state.cuts if _begins_restore(cut)]
+        cuts = [cut for cut in self.state.cuts if begins_restore(cut.history)]
         return not (cuts and cuts[-1].tid) or cuts[-1].history == self.state.history
 
     @property
     def appended_to(self) -> int:
         """Return the last transaction that the unfinished restore has kept, or 0."""
-        return next((cut.tid for cut in self.state.cuts[-1:] if _begins_restore(cut)), 0)
+        if begins_restore(self.state.history):
+            return int(self.state.cuts[-1].tid)
+        return 0
 
     def is_fresh_copy(self, source: RestoredFrom) -> bool:
         """Return whether a restore of this point has finished, and nothing was committed since."""
@@ -82,6 +87,15 @@ class ReplacedCluster:
         found = self._client.internals.history.stored_metadata(tid + 1, self.state.last + 1)
         return [metadata.tid for metadata in islice(found, most)]
 
+    def is_one_state_of(self, directory: Directory, branch: Branch) -> bool:
+        """Return whether its history begins with a copy of one state, which the branch lacks."""
+        found = self._client.internals.history.stored_metadata(1, self.state.last + 1)
+        first = next(iter(found), None)
+        if first is None or not point_of(first.extension):
+            return False
+        saved = last_commit(directory, branch, first.tid)
+        return saved is None or (saved.tid, saved.extension) != (first.tid, first.extension)
+
     def rooms(self) -> tuple[Room, ...]:
         return tuple(self._ask(PlanRestore(None)).rooms)
 
@@ -90,20 +104,21 @@ class ReplacedCluster:
         """Remove the transactions after `kept`.  If that is 0, or if the restore `appends`, the
         cluster counts as incomplete until the copy has finished."""
         before = self.state
+        # An older master may have taken over.  It would truncate, but keep nobody out.
+        if appends and not self._ask(PlanRestore(None)).can_append:
+            raise BackupError(CHANGED % self.entries.name)
         try:
             self._client.ask(BeginRestore(plan, before.history, before.last, kept, appends))
         except RequestRefused as error:
             raise BackupError('%s: %s' % (UNCHANGED, error)) from error
         after = self._client.retry(self.entries.read_state)
-        has_begun = after.history != before.history and self._ask(PlanRestore(None)).plan == plan
-        if not has_begun:
+        found = self._ask(PlanRestore(None))
+        if after.history == before.history or found.plan != plan:
             raise BackupError(CHANGED % self.entries.name)
+        if appends and not found.is_unfinished:
+            raise BackupError('cluster %s was only rolled back, because an older master has taken'
+                              ' over. Repeat this command' % self.entries.name)
         self.was_truncated = True
         if kept and not self.has(kept):
             raise BackupError('cluster %s was rolled back, but lacks transaction %#018x. Repeat'
                               ' this command' % (self.entries.name, kept))
-
-
-def _begins_restore(cut: Cut) -> bool:
-    start = start_of(cut.history)
-    return start is not None and start.event is Event.RESTORE

@@ -41,12 +41,15 @@ class CommonHistory:
             # Below a pack or a collection, the cluster lacks a part of that state.
             if kept < state.whole_from or not self._cluster.has(kept):
                 return 0
+            # The comparison would take the missing history for the work of a pack.
+            if self._cluster.is_one_state_of(directory, branch):
+                return 0
             if kept < last and not self._may_append(directory, branch, point, kept):
                 return 0
+            return kept if self._is_equal(directory, branch, kept) else 0
         except (BackupError, NEOStorageError) as error:
             self._notify('a rollback is not possible: ' + reason(error))
             return 0
-        return kept if self._is_equal(directory, branch, kept) else 0
 
     def last_common_tid(self, directory: Directory, branch: Branch, last: int) -> int:
         """Return the last tid that both may have, or 0."""
@@ -84,14 +87,10 @@ class CommonHistory:
         key = (directory.location, branch.number, kept, state.history, state.packed,
                state.collected)
         if key not in self._verdicts:
-            try:
-                comparison = Comparison(directory, branch, self._cluster.entries, self._progress,
-                                        None, kept)
-                comparison.run()
-                problems = comparison.problems
-            except (BackupError, NEOStorageError) as error:
-                problems = [reason(error)]
-            if problems:
-                self._notify('a rollback is not possible: %s' % problems[0])
-            self._verdicts[key] = not problems
+            comparison = Comparison(directory, branch, self._cluster.entries, self._progress, None,
+                                    kept)
+            comparison.run()
+            for problem in comparison.problems[:1]:
+                self._notify('a rollback is not possible: ' + problem)
+            self._verdicts[key] = not comparison.problems
         return self._verdicts[key]

@@ -26,7 +26,7 @@ class Chooser:
         if isinstance(at, OrLatest):
             at = Time(*at)              # the next backup may have that time
         self._request = Request(at, branch)
-        self._location = location
+        self.location = location
         self._copier = copier
         self._cluster = cluster
         self._last_backup = last_backup
@@ -35,10 +35,10 @@ class Chooser:
         """Raises UsageError or BackupError.  After an Offer, a later backup may have the point."""
         if self._request.at is None and (fixed := self._fixed_earlier()):
             return fixed
-        found = self._copier.resolution(self._location, self._request)
+        found = self._copier.resolution(self.location, self._request)
         if repeated := self._repeated(found if isinstance(found, Point) else None):
             return repeated
-        return self._copier.adviser.accepted(found, self._location)
+        return self._copier.adviser.accepted(found, self.location)
 
     def again(self, point: Point) -> Point:
         """Return the same point, after its backup has changed."""
@@ -53,7 +53,7 @@ class Chooser:
     def later_end(self, point: Point) -> int:
         """Return the backup's end if an earlier run has fixed a default before it, or else 0."""
         if self._request.at is None and not self._cluster.is_unfinished:
-            end = self._copier.resolution(self._location, self._request)
+            end = self._copier.resolution(self.location, self._request)
             if isinstance(end, Point) and end.tid > point.tid:
                 return end.tid
         return 0
@@ -62,7 +62,7 @@ class Chooser:
         """Leave the default for the next run, also if this one goes to another point."""
         default: object = chosen
         if self._request.at is not None:
-            default = self._fixed_earlier() or self._copier.resolution(self._location, Request())
+            default = self._fixed_earlier() or self._copier.resolution(self.location, Request())
         if isinstance(default, Point):
             plan = self.plan_for(default)
             if is_site_running:
@@ -90,7 +90,7 @@ class Chooser:
     def _fixed_earlier(self) -> Point | None:
         """Return the point of an earlier run, unless that is outdated."""
         plan = self._cluster.plan
-        if plan is None or plan.point.location != self._location:
+        if plan is None or plan.point.location != self.location:
             return None
         if self._request.branch not in (None, plan.point.branch):
             return None
@@ -99,7 +99,7 @@ class Chooser:
         point = self._named(plan.point)
         if point is None and self._cluster.is_unfinished:
             raise UsageError('%s no longer has the state at %s, which was being restored: choose'
-                             ' another with --at' % (self._location, tid_text(plan.point.tid)))
+                             ' another with --at' % (self.location, tid_text(plan.point.tid)))
         return point
 
     def _repeated(self, resolved: Point | None) -> Point | None:
@@ -112,7 +112,7 @@ class Chooser:
         if self._request.branch not in (None, number):
             return None
         wanted: object = resolved
-        if resolved is None and location == self._location:
+        if resolved is None and location == self.location:
             wanted = self._copier.resolution(location, self._request._replace(branch=number))
         if not isinstance(wanted, Point) or wanted.backup.location != location:
             return None
@@ -133,5 +133,5 @@ class Chooser:
         return max(self._newest_saved(), self._cluster.state.last)
 
     def _newest_saved(self) -> int:
-        directory = self._copier.backups.directory(self._location)
+        directory = self._copier.backups.directory(self.location)
         return max(branch.last for branch in directory.branches)

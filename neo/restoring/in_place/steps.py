@@ -54,7 +54,6 @@ class InPlaceRestore:
     seconds for the applications to stop."""
 
     _cluster: ReplacedCluster           # all of these exist once `_open` has returned
-    _location: str
     _chooser: Chooser
     _target: InPlaceTarget
 
@@ -72,7 +71,7 @@ class InPlaceRestore:
         with self._opened:
             self._open_cluster()
             self._open_source()
-            for line in listing(self._copier.backups, self._location, time.time(), True):
+            for line in listing(self._copier.backups, self._chooser.location, time.time(), True):
                 self._say(line)
             chosen = self._chooser.choose()
             if isinstance(chosen, Offer):
@@ -116,12 +115,7 @@ class InPlaceRestore:
     def _open_source(self) -> None:
         cluster = self._cluster
         copier = self._copier
-        if self._source is not None:
-            location = self._source.rstrip('/')
-        elif cluster.plan and cluster.is_unfinished and not self._may_mean_site_backup():
-            location = cluster.plan.point.location
-        else:
-            location = self._site_backup.latest()
+        location = self._location_to_read()
         if not location.startswith((SCHEME, '/')) or len(location.encode()) > MAX_NAME:
             raise UsageError('%s is not an absolute path or a URL of up to %d bytes'
                              % (location, MAX_NAME))
@@ -130,19 +124,25 @@ class InPlaceRestore:
             raise UsageError('%s is a backup of cluster %s, and this is cluster %s'
                              % (location, file.cluster, cluster.entries.name))
         site = self._site
-        self._location = location
         self._chooser = Chooser(location, copier, cluster,
                                 partial(cluster_checks.time_of_last_backup, site.admin))
         self._target = InPlaceTarget(copier, site.connect, site.admin, cluster, self._chooser,
                                      self._site_backup)
 
-    def _may_mean_site_backup(self) -> bool:
-        """Return whether the unfinished restore reads the backup of an earlier cluster, while this
-        request, such as the one that undoes it, names another point of the site."""
-        assert self._cluster.plan is not None
-        if self._copier.request.at is None:
-            return False
-        return self._site_backup.contains(self._cluster.plan.point.location)
+    def _location_to_read(self) -> str:
+        if self._source is not None:
+            return self._source.rstrip('/')
+        unfinished = self._cluster.plan if self._cluster.is_unfinished else None
+        if unfinished is None:
+            return self._site_backup.latest()
+        at, branch = self._copier.request
+        undo = unfinished.undo
+        if undo and (at, branch) == ((undo.tid, undo.tid), undo.branch):
+            return str(undo.location)
+        # The site's latest backup leads to those of its earlier clusters, but not the reverse.
+        if at and branch is None and self._site_backup.contains(unfinished.point.location):
+            return self._site_backup.latest()
+        return str(unfinished.point.location)
 
     # -- before the question ----------------------------------------------------------------------
     def _fix_point(self) -> Point | Offer:
@@ -163,7 +163,6 @@ class InPlaceRestore:
         cluster = self._cluster
         applications = applications_of(site.admin.describe())
         if cluster.has_data:
-            cluster.hold_packs()
             self._chooser.remember_default(chosen, bool(applications))
         if applications:
             self._save(is_continuous=site.pause_backup is not None)
@@ -193,6 +192,7 @@ class InPlaceRestore:
         """Bring the backup of the present data up to date, unless another process does that."""
         if not self._cluster.has_data:
             return
+        self._cluster.hold_packs()
         location = self._site_backup.place_for(self._cluster.state.cluster_id)
         is_saved = True
         if not is_continuous:
@@ -203,9 +203,11 @@ class InPlaceRestore:
         self._chooser.note_own_backup()
 
     def _after_backup(self, chosen: Point | Offer) -> Point | Offer:
-        if isinstance(chosen, Offer):
-            return self._chooser.choose()
-        return self._chooser.again(chosen)
+        if isinstance(chosen, Point):
+            return self._chooser.again(chosen)
+        # That may have been the first backup of a new cluster.
+        self._chooser.location = self._location_to_read()
+        return self._chooser.choose()
 
     # -- the change -------------------------------------------------------------------------------
     def _carry_out(self, final: Plan, consent: Consent) -> None:
@@ -227,7 +229,7 @@ class InPlaceRestore:
                              ' this command: it takes --at, --branch, --lost-blobs and'
                              ' --lost-store too') from error
         self._say(report.result)
-        is_undecided = bool(self._copier.backups.directory(self._location).undecided)
+        is_undecided = bool(self._copier.backups.directory(self._chooser.location).undecided)
         if final.copies:
             self._set_aside(final.point)
         self._conclude(final.undoing, is_undecided)

@@ -21,7 +21,7 @@ from ...copying.backup.verification import Size, Verification
 from ...copying.endpoints import Destination
 from ...history.errors import reason
 from ...protocol.packets import DescribeCluster
-from ...protocol.types import BackupPoint, BlobSettings, RestorePlan
+from ...protocol.types import BackupPoint, BlobSettings
 from .. import blob_prefix, room
 from ..catalog import Point, title
 from ..copier import Copier
@@ -64,9 +64,9 @@ class InPlaceTarget(ClusterTarget):
         cluster = self._cluster
         self._description = self._admin.describe()
         cluster_checks.active_table(self._description)
-        note = self._note_for(point)
-        undoing = Undoing(note.undo) if note.undo else None
-        if cluster.is_restoring(note):
+        undo = self._chooser.plan_for(point).undo
+        undoing = Undoing(undo) if undo else None
+        if self._can_resume(point):
             return Plan(self, point, Method.COPY, cluster.appended_to, undoing,
                         ('the unfinished restore of %s would continue' % title(point.name),))
 
@@ -85,7 +85,7 @@ class InPlaceTarget(ClusterTarget):
     def remove(self, plan: Plan) -> None:
         self.copier.console.inform('truncating the cluster, which briefly closes its connections')
         undo = plan.undoing.point if plan.undoing else None
-        note = self._note_for(plan.point)._replace(undo=undo)
+        note = self._chooser.plan_for(plan.point)._replace(undo=undo)
         self._cluster.truncate(note, plan.kept, appends=plan.method is Method.APPEND)
 
     def destination(self, source: BackupSource) -> Destination:
@@ -100,10 +100,16 @@ class InPlaceTarget(ClusterTarget):
         return 'cluster %s is rolled back and compared, up to %s' % (self._cluster.entries.name,
                                                                      tid_text(plan.kept))
 
-    def _note_for(self, point: Point) -> RestorePlan:
-        return self._chooser.plan_for(point)._replace(state_only=not self.copier.options.history)
-
     # -- the method -------------------------------------------------------------------------------
+    def _can_resume(self, point: Point) -> bool:
+        """A copy of one state and a copy with history cannot continue each other."""
+        if not self._cluster.is_restoring(point.name):
+            return False
+        if not self._cluster.state.last:
+            return True
+        directory = self.copier.backups.directory(point.backup.location)
+        return self._cluster.is_one_state_of(directory, point.branch) != self.copier.options.history
+
     def _last_kept(self, point: Point) -> int:
         if not (self._cluster.has_data and self.copier.options.history):
             return 0
@@ -126,11 +132,12 @@ class InPlaceTarget(ClusterTarget):
         blobs = self._blobs(source)
         blob_prefix.check_writable(blobs)
 
-        method = Method.APPEND
-        size = self._verified_size(source, verification, kept)
-        if not kept or self._shortage(size, blobs, erases=False):
-            method = Method.ERASE
-            size = self._size_that_fits(point, source, verification, blobs)
+        try:
+            source.accept_losses(point.branch.losses(point.tid))
+            method, size = self._method_that_fits(point, kept, verification, blobs)
+        except BackupError as error:
+            raise UsageError('nothing was changed, because the state at %s cannot be restored: %s.'
+                             ' --dry-run lists the points in time' % (tid_text(point.tid), error))
 
         if gap := source.gap():
             risks.append('%s, so applications cannot connect afterwards. %s'
@@ -142,32 +149,30 @@ class InPlaceTarget(ClusterTarget):
         risks += filter(None, doubts)
         return method
 
-    def _verified_size(self, source: BackupSource, verification: Verification, after: int) -> Size:
-        try:
-            source.accept_losses(source.branch.losses(source.point))
-            return verification.verify(source.branch, source.point, 'verifying the backup', after)
-        except BackupError as error:
-            raise UsageError('nothing was changed, because the state at %s cannot be restored: %s.'
-                             ' --dry-run lists the points in time'
-                             % (tid_text(source.point), error))
-
-    def _size_that_fits(self, point: Point, source: BackupSource, verification: Verification,
-                        blobs: BlobSettings) -> Size:
-        """Return the size of a full restore, or raise UsageError."""
-        size = self._verified_size(source, verification, 0)
-        if self.copier.options.history and not self._shortage(size, blobs, erases=True):
-            return size
-        state_size = verification.state_size(point.branch, point.tid)
-        if shortage := self._shortage(state_size, blobs, erases=True):
+    def _method_that_fits(self, point: Point, kept: int, verification: Verification,
+                          blobs: BlobSettings) -> tuple[Method, Size]:
+        """Read what the restore would read.  Raise UsageError if there is no room for it."""
+        _, branch, tid = point
+        if kept:
+            size = verification.verify(branch, tid, 'verifying the backup', kept)
+            if not self._shortage(size, blobs, erases=False):
+                return Method.APPEND, size
+        of_history = None
+        if self.copier.options.history:
+            size = verification.verify(branch, tid, 'verifying the backup')
+            of_history = self._shortage(size, blobs, erases=True)
+            if not of_history:
+                return Method.ERASE, size
+        size = verification.state_size(branch, tid)
+        if of_state := self._shortage(size, blobs, erases=True):
             raise UsageError('even without its history, %s. Free some space, or enlarge the disk.'
-                             ' Nothing was changed' % shortage)
-        if not self.copier.options.history:
-            return state_size
-        raise UsageError(
-            '%s. Nothing was changed. Free some space, or enlarge the disk. There is room for that'
-            ' state without its history, which stays in the backup: run %s'
-            % (self._shortage(size, blobs, erases=True),
-               self.copier.adviser.commands.restoring(*point.name, state_only=True)))
+                             ' Nothing was changed' % of_state)
+        if of_history:
+            command = self.copier.adviser.commands.restoring(*point.name, state_only=True)
+            raise UsageError('%s. Nothing was changed. Free some space, or enlarge the disk. There'
+                             ' is room for that state without its history, which stays in the'
+                             ' backup: run %s' % (of_history, command))
+        return Method.ERASE, size
 
     def _shortage(self, size: Size, blobs: BlobSettings, erases: bool) -> str | None:
         return room.shortage(self._cluster.rooms(), size, erases=erases,
@@ -238,7 +243,7 @@ class InPlaceTarget(ClusterTarget):
                          ' --lost-blobs')
         # Otherwise, the undoing appends what this restore removes.
         shortage = None
-        if method is Method.ERASE:
+        if method is Method.ERASE or not self._cluster.can_append:
             blobs = cluster_checks.active_table(self._description).policies.blobs
             shortage = self._shortage(size, blobs, erases=True)
         if shortage:

@@ -167,21 +167,6 @@ def test_a_restore_does_not_inherit_a_checkpoint() -> None:
     assert site.ask(site.client, NoteRestore(())).numbers == ()
 
 
-def test_state_only_is_noted_where_neo_2_7_ignores_it(cluster: Production) -> None:
-    plan = PLAN._replace(state_only=True)
-    assert cluster.plan(plan) == (plan, False)
-    cluster.node.serving.in_place.put_next(b'n' * 16, OTHER, copies=True)      # it never begins
-    assert cluster.plan() == (plan, False)
-    cluster.plan(OTHER)
-    cluster.erase(plan=plan)
-    assert cluster.plan() == (plan, True)
-    records = cluster.node.notes.records('in place', 3, 7)
-    assert [numbers for _, numbers in records] == [(1, 5, 2, 9, 9, 1000, 1),
-                                                   (1, 5, 0, 0, 9, 1000, 0)]
-    cluster.node.notes.put_records('in place', records)     # as NEO 2.7 writes it
-    assert cluster.plan() == (PLAN, True)
-
-
 def test_a_standby_in_a_drill_is_not_restored() -> None:
     site = Branching()
     site.follow()

@@ -5,10 +5,8 @@ from ...notes import Notes, Record
 from ...tables import Tables
 
 # Records of a timeline and two locations; two branches and tids, `newest`, `reported`, and whether
-# that timeline has begun with incomplete data.  After all records comes `state_only` for each of
-# them, where NEO 2.7 ignores it.
+# that timeline has begun with incomplete data.
 NOTE = 'in place'
-NUMBERS = 7                     # of one record
 NO_POINT = BackupPoint('', 0, 0)
 KEPT_OUT = ClientKind.APPLICATION, ClientKind.BACKUP
 UNFINISHED = ('a restore has not finished. If `neoctl restore --in-place` is no longer running,'
@@ -28,8 +26,7 @@ class InPlaceNote:
         (_, location, undo_location), numbers = record
         branch, tid, undo_branch, undo_tid, newest, reported, _ = numbers
         undo = BackupPoint(undo_location, undo_branch, undo_tid) if undo_tid else None
-        return RestorePlan(BackupPoint(location, branch, tid), undo, newest, reported,
-                           self._is_state_only(record))
+        return RestorePlan(BackupPoint(location, branch, tid), undo, newest, reported)
 
     def is_unfinished(self) -> bool:
         record = self._record()
@@ -37,30 +34,19 @@ class InPlaceNote:
 
     def put(self, plan: RestorePlan) -> None:
         assert self._tables.history is not None
-        self._write([_record_of(self._tables.history, plan, False)], [plan.state_only])
+        self._notes.put_records(NOTE, [_record_of(self._tables.history, plan, False)])
 
     def put_next(self, timeline: bytes, plan: RestorePlan, copies: bool) -> None:
         """Add the plan of the next timeline.  The present one stays, in case that never begins."""
         present = self._record()
         kept = [present] if present else []
-        self._write([_record_of(timeline, plan, copies), *kept],
-                    [plan.state_only, *map(self._is_state_only, kept)])
+        self._notes.put_records(NOTE, [_record_of(timeline, plan, copies), *kept])
 
     def remove(self) -> None:
         self._notes.put(NOTE)
 
-    def _write(self, records: list[Record], state_only: list[bool]) -> None:
-        all_texts = [text for texts, _ in records for text in texts]
-        all_numbers = [number for _, numbers in records for number in numbers]
-        self._notes.put(NOTE, *all_numbers, *map(int, state_only), texts=tuple(all_texts))
-
-    def _is_state_only(self, record: Record) -> bool:
-        records = self._notes.records(NOTE, 3, NUMBERS)
-        flags = self._notes.get(NOTE)[NUMBERS * len(records):]
-        return (record, 1) in zip(records, flags)
-
     def _record(self) -> Record | None:
-        for record in self._notes.records(NOTE, 3, NUMBERS):
+        for record in self._notes.records(NOTE, 3, 7):
             if self._is_current(record) or self._is_unfinished(record):
                 return record
         return None

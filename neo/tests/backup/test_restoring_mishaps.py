@@ -1,4 +1,4 @@
-"""Restores in place that go wrong: each test states what should happen."""
+"""Restores in place of one state, from other backups, and across interruptions and releases."""
 import shutil
 import subprocess
 import sys
