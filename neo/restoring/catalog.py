@@ -144,4 +144,6 @@ def is_whole_at(branch: Branch, point: int) -> bool:
     not ask whether the cluster was on another timeline then."""
     if not branch.files or not branch.chain[0][0].first <= point <= branch.last:
         return False
-    return not any(hole.start <= point < hole.stop for hole in branch.packed_holes())
+    # The hole of a truncation ends with a commit.  One that goes further is an expired end.
+    return not any(hole.start <= point < hole.stop for hole in branch.holes
+                   if hole.packed or hole.stop > branch.last)
