@@ -35,7 +35,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError
 from ZODB.utils import p64, u64
 
-from benchmarks import scaling_work, site_work
+from benchmarks import restore_work, scaling_work, site_work
 from benchmarks.content.stopwatch import Stopwatch
 
 SIZE = 1024             # of each object
@@ -423,7 +423,7 @@ def main():
         worker = Work(peer, address, work)
         try:
             function = next((getattr(module, work) for module in (
-                site_work, scaling_work) if hasattr(module, work)), None)
+                site_work, scaling_work, restore_work) if hasattr(module, work)), None)
             result = (partial(function, worker) if function else getattr(worker, work))(*args)
         finally:
             worker.close()

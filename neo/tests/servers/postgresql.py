@@ -71,6 +71,11 @@ class PostgreSQL:
     def _runs(self, program: str, *options: str) -> bool:
         return self._start(program, *options).wait() == 0
 
+    def run(self, client: str, *options: str) -> None:
+        """Run a client such as pg_dump in the server's directory, or raise ClusterError."""
+        if not self._runs(client, '-h', self.directory, '-U', 'bench', *options):
+            raise ClusterError('%s failed:\n%s' % (client, self.said()))
+
     def start(self) -> None:
         data = os.path.join(self.directory, 'data')
         if not self._runs('initdb', '-D', data, '-A', 'trust', '-U', 'bench', '-E', 'UTF8',

@@ -1,0 +1,89 @@
+"""The backup job of a cluster, with an operator who answers at once."""
+import os
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from ..peers import NEO, BenchError, end_with_parent
+
+from neo.setup.bundles.config_files import BACKUP_JOB
+from neo.setup.install.job_process import CONSENT, QUESTION
+
+UNDO = 'To undo the restore, run `neoctl restore --in-place '
+
+
+def configure(peer: NEO) -> list[str]:
+    """Return the arguments that name the peer's backup and its configuration."""
+    assert peer.cluster is not None
+    path = Path(peer.dir, 'neo.conf')
+    path.write_text('[DEFAULT]\ncluster = bench\nmasters = %s\n[admin]\nbind = %s\n'
+                    % (peer.address, peer.cluster.admin_port))
+    return [os.path.join(peer.dir, 'backup'), '-f', str(path)]
+
+
+class Job:
+    """`lines` are its output so far, each with the time at which it has arrived."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self._process = process
+        self.began = time.perf_counter()
+        self.lines: list[tuple[float, str]] = []
+
+    def read_until(self, beginning: str) -> str:
+        """Return the next line with this beginning."""
+        for line in self._read():
+            if line.startswith(beginning):
+                return line
+        raise BenchError('the restore has not said %r:\n%s' % (beginning, self.transcript()))
+
+    def accept(self, method: str) -> None:
+        """Let the restore finish, provided that its question names this method."""
+        if 'it would be %s to ' % method not in self.read_until(QUESTION):
+            raise BenchError('the site would not be %s:\n%s' % (method, self.transcript()))
+        assert self._process.stdin is not None
+        self._process.stdin.write(CONSENT)
+        self._process.stdin.flush()
+        list(self._read())
+        if self._process.wait():
+            raise BenchError('the restore has failed:\n' + self.transcript())
+
+    def undoing(self) -> list[str]:
+        """Return the options that undo this restore."""
+        for _, line in self.lines:
+            if line.startswith(UNDO):
+                return shlex.split(line.removeprefix(UNDO).partition('`')[0])
+        raise BenchError('the restore cannot be undone:\n' + self.transcript())
+
+    def note(self, event: str) -> float:
+        """Add a line to the transcript, and return its time."""
+        now = time.perf_counter()
+        self.lines.append((now, event))
+        return now
+
+    def transcript(self) -> str:
+        return ''.join('%8.3f s  %s\n' % (at - self.began, line) for at, line in self.lines)
+
+    def _read(self) -> Iterator[str]:
+        assert self._process.stdout is not None
+        for line in self._process.stdout:
+            self.note(line.rstrip())
+            yield line
+
+
+@contextmanager
+def in_place(peer: NEO, *options: str) -> Iterator[Job]:
+    command = [sys.executable, '-u', '-m', BACKUP_JOB, *configure(peer), '--in-place', *options]
+    # `-m` finds the package in the working directory.
+    with subprocess.Popen(command, cwd=peer.root, text=True, stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          preexec_fn=end_with_parent) as process:
+        if peer.profiler:
+            peer.profiler.watch('%s-restore' % peer.name, process.pid)
+        try:
+            yield Job(process)
+        finally:
+            process.kill()

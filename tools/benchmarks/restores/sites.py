@@ -1,0 +1,136 @@
+"""The same site on NEO and on PostgreSQL, and the seconds that each kind of restore takes."""
+import os
+import shutil
+import sys
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from ..content.backups import import_once, run
+from ..peers import NEO, BenchError, Peer, RelStoragePostgreSQL
+from .job import Job, configure, in_place
+from .site import Source
+
+from neo.restoring.in_place.steps import WAITING
+
+WAIT = '3600'               # seconds for which the job waits for the applications
+FEW = 10                    # transactions
+
+
+def check_state(peer: Peer, expected: str) -> None:
+    """Read the site with a new client, in a process that has already imported its modules."""
+    if peer.ask('state_with_blobs') != expected:
+        raise BenchError('%s has the wrong state after a restore' % peer.name)
+
+
+class PostgreSQLSite:
+
+    def __init__(self, peer: RelStoragePostgreSQL, source: Source) -> None:
+        assert peer.server is not None
+        self._peer = peer
+        self._server = peer.server
+        self._state = source.state
+        peer.ask('copy_blobs', source.path, source.blobs)
+        self._server.run('pg_dump', '--format=custom', '--file=dump', 'bench')
+
+    def restore(self) -> float:
+        self._server.run('dropdb', '--force', 'bench')
+        self._server.run('createdb', 'bench')
+        os.sync()
+        began = time.perf_counter()
+        self._server.run('pg_restore', '--dbname=bench', 'dump')
+        seconds = time.perf_counter() - began
+        check_state(self._peer, self._state)
+        # Or the server would write and analyze its tables while NEO is measured.
+        self._server.run('psql', '--command=VACUUM ANALYZE', '--command=CHECKPOINT', 'bench')
+        return seconds
+
+
+class Stop(NamedTuple):
+    """Of a restore in place beside a running application."""
+    seconds: float
+    whole_command: float
+    replaced_state: str
+    job: Job
+
+
+class NEOSite:
+    """`day` is the number of a day's transactions.  The jobs' transcripts go into `logs`."""
+
+    def __init__(self, peer: NEO, source: Source, day: int, logs: Path | None) -> None:
+        self._peer = peer
+        self._source = source
+        self._day = day
+        self._logs = logs
+        import_once(peer, source.path.parent)
+        _back_up(peer)
+        # The site's own backup grows with each round.
+        self._first_backup = shutil.copytree(Path(peer.dir, 'backup'), Path(peer.dir, 'first'))
+
+    def go_back_and_undo(self) -> tuple[Stop, Stop]:
+        peer = self._peer
+        peer.ask('day_with_blobs', 1)
+        morning = peer.ask('state_with_blobs')
+        at = time.strftime('%Y-%m-%d %H:%M:%S', time.gmtime())
+        time.sleep(1)           # a time includes its whole second
+        _back_up(peer)
+        peer.ask('day_with_blobs', self._day)
+        back = self._stop('rolled back', morning, '--at', at)
+        undone = self._stop('rolled back in part, and restored', back.replaced_state,
+                            *back.job.undoing())
+        return back, undone
+
+    def _stop(self, method: str, expected: str, *options: str) -> Stop:
+        application = self._peer.work('serve_with_blobs')
+        application.hear()
+        os.sync()
+        with in_place(self._peer, '--wait', WAIT, *options) as job:
+            job.read_until(WAITING.partition('%s')[0])
+            application.say()
+            replaced_state = application.hear()
+            stopped = job.note('(the application disconnects)')
+            application.say()
+            application.answer()
+            job.accept(method)
+            ended = job.note('(the job has exited)')
+        check_state(self._peer, expected)
+        serving = job.note('(a new application has read the site)')
+        self._log(job)
+        return Stop(serving - stopped, ended - job.began, replaced_state, job)
+
+    def restore(self) -> float:
+        """Restore into an empty cluster."""
+        with type(self._peer)(self._peer.profiler) as empty:
+            return self._restore_into(empty)
+
+    def erase_and_restore(self) -> float:
+        """Go back to a state below a pack, in a copy of the site without applications."""
+        with type(self._peer)(self._peer.profiler) as peer:
+            self._restore_into(peer)
+            at = peer.ask('last_tid')
+            _back_up(peer)
+            peer.ask('day_with_blobs', FEW)
+            peer.ask('pack_with_blobs')
+            _back_up(peer)
+            with in_place(peer, '--at', at) as job:
+                job.accept('erased, and restored')
+                seconds = job.note('(the job has exited)') - job.began
+            check_state(peer, self._source.state)
+        self._log(job)
+        return seconds
+
+    def _restore_into(self, empty: NEO) -> float:
+        seconds = run(sys.executable, empty.root / 'neobackup', self._first_backup, '--restore',
+                      '-m', empty.address, '-c', 'bench')
+        check_state(empty, self._source.state)
+        return seconds
+
+    def _log(self, job: Job) -> None:
+        if self._logs:
+            self._logs.mkdir(parents=True, exist_ok=True)
+            with open(self._logs / (self._peer.name + '.log'), 'a') as log:
+                print(job.transcript(), file=log)
+
+
+def _back_up(peer: NEO) -> None:
+    run(sys.executable, peer.root / 'neobackup', *configure(peer))
