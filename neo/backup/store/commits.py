@@ -1,6 +1,6 @@
 """Looking up single transactions of a branch.  Each function may raise Damaged."""
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
 from ...protocol.types import StoredMetadata
@@ -15,6 +15,8 @@ class Entries(Protocol):
     def stored_entries(self, chain: Iterable[tuple[Summary, int]],
                        point: int) -> Iterator[Entry]: ...
 
+    def tids_up_to(self, file: Summary, last: int) -> Sequence[int]: ...
+
 
 def last_commit(directory: Entries, branch: Branch, point: int) -> StoredMetadata | None:
     """Return the last transaction up to this point."""
@@ -25,8 +27,10 @@ def last_commit(directory: Entries, branch: Branch, point: int) -> StoredMetadat
 
 
 def last_tid(directory: Entries, branch: Branch, point: int) -> int:
-    commit = last_commit(directory, branch, point)
-    return commit.tid if commit else 0
+    for link in reversed(branch.chain):
+        if tids := tids_in(directory, link, point):
+            return tids[-1]
+    return 0
 
 
 def next_tid(directory: Entries, branch: Branch, point: int) -> int:
@@ -50,9 +54,10 @@ def have_in_common(directory: Entries, own: Branch, other: Branch, point: int) -
     return last_tid(directory, own, point) == last_tid(directory, other, point)
 
 
-def tids_in(directory: Entries, link: tuple[Summary, int], point: int) -> list[int]:
+def tids_in(directory: Entries, link: tuple[Summary, int], point: int) -> Sequence[int]:
     """Return the tids in one file of a chain, up to this point."""
-    return [commit.tid for commit in _commits(directory, link, point)]
+    file, last = link
+    return directory.tids_up_to(file, min(last, point))
 
 
 def _commits(directory: Entries, link: tuple[Summary, int],

@@ -1,7 +1,8 @@
 """A backup directory: its files, and the locks for reading, adding and removing them."""
 import time
-from bisect import bisect_left
-from collections.abc import Collection, Generator, Iterable, Iterator
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Collection, Generator, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from functools import partial
 from typing import TypeVar
@@ -58,6 +59,7 @@ class Directory:
         self.identity = Identity(0, '', '')                     # set by `writing`
         self._stamps: dict[Name, Stamp | None] = {}     # at load
         self._listed: dict[str, Listed] = {}            # the last listing of a remote medium
+        self._tids: dict[Name, tuple[int, Sequence[int]]] = {}  # how far it was read, and its tids
         self._catalog = Catalog(self.medium, key)
         self._ahead = ReadAhead[Name](self._frames_for_entries, Damaged)
         self._is_writer = False
@@ -262,6 +264,7 @@ class Directory:
     def forget(self, name: Name) -> None:
         """Act as if the file did not exist, until the next `refresh`."""
         self._stamps.pop(name, None)
+        self._tids.pop(name, None)
         self.intact.pop(name, None)
         self.damaged.pop(name, None)
         self._branches = None
@@ -375,6 +378,7 @@ class Directory:
 
     def set_damaged(self, name: Name, error: str) -> None:
         """Stop using a file, until it changes."""
+        self._tids.pop(name, None)
         self.intact.pop(name, None)
         self.damaged[name], self._branches = error, None
 
@@ -391,6 +395,18 @@ class Directory:
                 if entry[0] == METADATA and entry[1] > last:
                     break
                 yield entry
+
+    def tids_up_to(self, file: Summary, last: int) -> Sequence[int]:
+        """Return the tids of a file's transactions up to `last`.  Raises Damaged.
+
+        They are remembered until the file changes.  A restore in place asks again while the site
+        is stopped, and each time would have to decompress the file."""
+        reached, tids = self._tids.get(file.name, (0, ()))
+        if reached < last:
+            entries = self.stored_entries([(file, last)], last)
+            tids = array('Q', (entry[1] for entry in entries if entry[0] == METADATA))
+            self._tids[file.name] = last, tids
+        return tids[:bisect_right(tids, last)]
 
     # -- changes ------------------------------------------------------------------------------
     def new_file(self, format: int = FORMAT) -> closing[Writer]:

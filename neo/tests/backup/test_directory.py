@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from neo.backup.medium.interface import UNFINISHED
+from neo.backup.store.commits import last_tid
 from neo.backup.store.directory import STEP_BYTES, Directory
 from neo.backup.store.entries import RECORD
 from neo.backup.store.errors import BackupError, Damaged
@@ -40,6 +41,18 @@ def test_files_are_still_intact_only_if_each_of_them_is(folder: Directory) -> No
     with pytest.raises(Damaged):
         folder.are_still_intact(names)
     assert not folder.are_still_intact(names)
+
+
+def test_the_tids_of_a_file_are_remembered_until_it_changes(folder: Directory) -> None:
+    name = add(folder, summary(0, 8), map(begun, [2, 4, 6, 8]))
+    branch, = folder.branches
+    assert [last_tid(folder, branch, point) for point in (3, 7)] == [2, 6]
+    corrupt(folder, name)
+    assert [last_tid(folder, branch, point) for point in (1, 4, 7)] == [0, 4, 6]
+    os.utime(path_of(folder, name), (0, 0))     # the clock may not have ticked
+    folder.refresh()
+    with pytest.raises(Damaged):
+        last_tid(folder, branch, 7)
 
 
 def test_a_refresh_notices_changes_and_keeps_the_rest(folder: Directory) -> None:
