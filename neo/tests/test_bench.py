@@ -124,6 +124,14 @@ def test_growth_of_some_jobs_beside_peers():
     assert found['pack of RelStorage']['mariadb1']['cpu'] > 0
 
 
+@only_in_test_long
+def test_restores():
+    pytest.importorskip('psycopg2')
+    found = json.loads(bench('day', 'full', 'erase', '--restores', '2', '--json'))['2']
+    assert list(found['RelStorage, PostgreSQL']) == ['pg_restore']
+    assert len(found['NEO']) == 6 and min(found['NEO'].values()) > 0
+
+
 def test_the_scaling_table():
     """This test starts the tool as its users do."""
     has_links = shutil.which('cc') and can_link()

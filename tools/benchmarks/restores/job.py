@@ -10,6 +10,8 @@ from pathlib import Path
 
 from ..peers import NEO, BenchError, end_with_parent
 
+from neo.restoring.in_place.target import ACTIONS
+from neo.restoring.procedure import Method
 from neo.setup.bundles.config_files import BACKUP_JOB
 from neo.setup.install.job_process import CONSENT, QUESTION
 
@@ -40,10 +42,11 @@ class Job:
                 return line
         raise BenchError('the restore has not said %r:\n%s' % (beginning, self.transcript()))
 
-    def accept(self, method: str) -> None:
+    def accept(self, method: Method) -> None:
         """Let the restore finish, provided that its question names this method."""
-        if 'it would be %s to ' % method not in self.read_until(QUESTION):
-            raise BenchError('the site would not be %s:\n%s' % (method, self.transcript()))
+        action = ACTIONS[method]
+        if 'it would be %s to ' % action not in self.read_until(QUESTION):
+            raise BenchError('the site would not be %s:\n%s' % (action, self.transcript()))
         assert self._process.stdin is not None
         self._process.stdin.write(CONSENT)
         self._process.stdin.flush()

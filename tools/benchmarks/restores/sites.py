@@ -12,6 +12,7 @@ from .job import Job, configure, in_place
 from .site import Source
 
 from neo.restoring.in_place.steps import WAITING
+from neo.restoring.procedure import Method
 
 WAIT = '3600'               # seconds for which the job waits for the applications
 FEW = 10                    # transactions
@@ -73,14 +74,14 @@ class NEOSite:
         morning = peer.ask('state_with_blobs')
         at = time.strftime('%Y-%m-%d %H:%M:%S', time.gmtime())
         time.sleep(1)           # a time includes its whole second
-        _back_up(peer)
+        # So that the morning's last transaction is in a large file, which a lookup reads.
+        _back_up(peer, '--full')
         peer.ask('day_with_blobs', self._day)
-        back = self._stop('rolled back', morning, '--at', at)
-        undone = self._stop('rolled back in part, and restored', back.replaced_state,
-                            *back.job.undoing())
+        back = self._stop(Method.ROLL_BACK, morning, '--at', at)
+        undone = self._stop(Method.APPEND, back.replaced_state, *back.job.undoing())
         return back, undone
 
-    def _stop(self, method: str, expected: str, *options: str) -> Stop:
+    def _stop(self, method: Method, expected: str, *options: str) -> Stop:
         application = self._peer.work('serve_with_blobs')
         application.hear()
         os.sync()
@@ -113,7 +114,7 @@ class NEOSite:
             peer.ask('pack_with_blobs')
             _back_up(peer)
             with in_place(peer, '--at', at) as job:
-                job.accept('erased, and restored')
+                job.accept(Method.ERASE)
                 seconds = job.note('(the job has exited)') - job.began
             check_state(peer, self._source.state)
         self._log(job)
@@ -132,5 +133,5 @@ class NEOSite:
                 print(job.transcript(), file=log)
 
 
-def _back_up(peer: NEO) -> None:
-    run(sys.executable, peer.root / 'neobackup', *configure(peer))
+def _back_up(peer: NEO, *options: str) -> None:
+    run(sys.executable, peer.root / 'neobackup', *configure(peer), *options)
