@@ -166,9 +166,10 @@ class InPlaceRestore:
             self._chooser.remember_default(chosen, bool(applications))
         if applications:
             self._save(is_continuous=site.pause_backup is not None)
+            cluster.refresh()           # that backup may have later commits than were known
             chosen = self._after_backup(chosen)
             early = plan(_point_of(chosen), self._target)
-            if early.method is Method.NOTHING and not self._has_changed():
+            if early.method is Method.NOTHING:
                 return early
             self._say(WAITING % ', '.join(applications))
             cluster_checks.wait_for_applications(site.admin, self._wait, check_wanted)
@@ -182,11 +183,6 @@ class InPlaceRestore:
         if isinstance(chosen, Offer):
             self._first_lines.append(NOT_THE_TIME)
         return plan(_point_of(chosen), self._target)
-
-    def _has_changed(self) -> bool:
-        before = self._cluster.state.last
-        self._cluster.refresh()
-        return self._cluster.state.last != before
 
     def _save(self, is_continuous: bool = False) -> None:
         """Bring the backup of the present data up to date, unless another process does that."""

@@ -7,6 +7,7 @@
 
 The key of a bucket is beside FILE.
 """
+import gc
 import sys
 from argparse import ArgumentParser, Namespace
 from contextlib import closing, suppress
@@ -177,4 +178,5 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 if __name__ == '__main__':
+    gc.freeze()                         # a restore's site waits for the exit, too
     sys.exit(main(sys.argv[1:]))

@@ -1,9 +1,7 @@
 """A restore in place that copies only what differs, and verifies while the site runs."""
 import io
 import os
-import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from unittest.mock import patch
@@ -150,7 +148,8 @@ class Watched:
     listing = '--list'
 
     def __init__(self, site: Installation, when_waiting: Callable[[], object]) -> None:
-        self.said: list[str] = []
+        self.has_waited = False
+        self.before_backup: Callable[[], object] = lambda: None
         self.plans: list[Plan] = []
         self._site = site
         self._when_waiting = when_waiting
@@ -166,8 +165,10 @@ class Watched:
             InPlaceRestore(installed, copier, None, wait=60).run(self.plans.append)
 
     def show(self, line: str) -> None:
-        self.said.append(line)
+        if line.startswith('backing up') and not self.has_waited:
+            self.before_backup()
         if line.startswith(WAITING.partition('(')[0]):
+            self.has_waited = True
             self._when_waiting()
             self._site.cluster.close_clients()
 
@@ -212,6 +213,16 @@ def test_what_happens_during_the_wait_is_noticed(site: Installation, packs: bool
     assert site.contents() == present
 
 
+def test_the_undoing_is_verified_before_the_site_stops(site: Installation) -> None:
+    """Damage shows what is read only afterwards."""
+    site.commit(b'monday')
+    site.back_up()
+    watched = Watched(site, when_waiting=lambda: damage(file_of(site, b'meanwhile')))
+    watched.before_backup = lambda: site.commit(b'meanwhile')
+    watched.restore(Request())
+    assert watched.undoing()
+
+
 def test_the_wait_has_a_limit_and_keeps_the_default(site: Installation) -> None:
     site.commit(b'monday')
     last_night = site.contents()
@@ -230,9 +241,8 @@ def test_the_wait_has_a_limit_and_keeps_the_default(site: Installation) -> None:
 def test_a_continuous_backup_runs_until_the_last_one(site: Installation) -> None:
     @contextmanager
     def pause() -> Iterator[None]:
-        assert present and not following.done()
-        stop.set()
-        following.result()
+        assert present
+        follower.stop()
         yield
 
     def go_on() -> None:
@@ -244,15 +254,11 @@ def test_a_continuous_backup_runs_until_the_last_one(site: Installation) -> None
     site.back_up()
     site.commit(b'mistake')
     present: Contents = {}
-    stop = threading.Event()
-    with ThreadPoolExecutor(1) as executor:
-        following = executor.submit(site.application().follow_with, stop.is_set)
-        try:
-            wait_for(lambda: len(site.application().files()) > 1, 'the backup follows')
-            watched = Watched(site, go_on)
-            watched.restore(Request((monday, monday)), pause)
-        finally:
-            stop.set()
+    follower = site.cluster.process('backup', 'neo.scripts.neobackup', site.folder,
+                                    *address(site.cluster), '--follow')
+    wait_for(lambda: len(list(site.folder.glob('*.neobackup'))) > 1, 'the backup follows')
+    watched = Watched(site, go_on)
+    watched.restore(Request((monday, monday)), pause)
     assert site.contents() == wanted
     site.restore_in_place(*watched.undoing())
     assert site.contents() == present
