@@ -2,8 +2,8 @@
 import os
 import re
 import shutil
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from ..advice import advised
@@ -13,6 +13,7 @@ from ..servers.s3_server import ADMINISTRATOR, REGION
 from ..servers.seaweedfs import SeaweedFS, isolate_aws
 from . import plone
 from .lab import Lab, wait_until
+from .machine import Machine
 from .mishaps import expect, neoctl
 from .steps import HOSTS, INSTALLATION, Site, open_site
 
@@ -21,6 +22,23 @@ RESTORE = 'advanced-backups', 'Restore after losing all machines'
 EXAMPLE = 'https://s3.example.com'
 CREDENTIALS = 'neo-cluster/backup-aws.conf'
 WITH_AWS = 'AWS_CONFIG_FILE=/etc/neo/aws.conf '
+AWS = '%sregion = %s\n' % (ADMINISTRATOR.profile(), REGION)
+
+
+@contextmanager
+def forwarded_to(lab: Lab, machine: Machine, store: SeaweedFS) -> Iterator[None]:
+    lab.substitute('the store is SeaweedFS, forwarded to the loopback of each machine')
+    with ExitStack() as stack:
+        with open('/proc/%d/ns/net' % machine.pid) as network:
+            stack.enter_context(forwarded(store.endpoint, partial(enter, network.fileno())))
+        yield
+
+
+def fill_in_credentials(machine: Machine) -> None:
+    values = dict(line.split(' = ') for line in AWS.splitlines()[1:])
+    machine.write(CREDENTIALS, re.sub(
+        r'(?m)^(\w+) =$', lambda empty: '%s %s' % (empty[0], values[empty[1]]),
+        machine.path(CREDENTIALS).read_text()), 0o600)
 
 
 class Disaster:
@@ -28,18 +46,15 @@ class Disaster:
     def __init__(self, site: Site, store: SeaweedFS, stack: ExitStack) -> None:
         self._site, self._lab, self._store, self._stack = site, site.lab, store, stack
         self._s3 = store.client()
-        self._aws = '%sregion = %s\n' % (ADMINISTRATOR.profile(), REGION)
         self._kept = self._lab.directory / 'kept.tar'
         self._connect(['zope'])
 
     def _connect(self, hosts: Sequence[str]) -> None:
-        self._lab.substitute('the store is SeaweedFS, forwarded to the loopback of each machine')
         for host in hosts:
-            with open('/proc/%d/ns/net' % self._lab.machines[host].pid) as network:
-                self._stack.enter_context(
-                    forwarded(self._store.endpoint, partial(enter, network.fileno())))
+            self._stack.enter_context(
+                forwarded_to(self._lab, self._lab.machines[host], self._store))
         if 'zope' in hosts:
-            self._site.zope.write('/srv/zope/aws.conf', self._aws)
+            self._site.zope.write('/srv/zope/aws.conf', AWS)
             self._site.zope.run('echo environment = AWS_CONFIG_FILE=/srv/zope/aws.conf'
                                 ' >>/etc/supervisor/conf.d/zope.conf')
 
@@ -64,11 +79,8 @@ class Disaster:
         self._connect(HOSTS)
         site.follow(*OFF_SITE, replace=endpoint)
         said = site.on('zope', '! neoctl deploy 2>&1')
-        values = dict(line.split(' = ') for line in self._aws.splitlines()[1:])
-        site.zope.write(CREDENTIALS, re.sub(
-            r'(?m)^(\w+) =$', lambda empty: '%s %s' % (empty[0], values[empty[1]]),
-            site.zope.path(CREDENTIALS).read_text()), 0o600)
-        site.zope.write('neo-cluster/settings/aws.conf', self._aws)
+        fill_in_credentials(site.zope)
+        site.zope.write('neo-cluster/settings/aws.conf', AWS)
         deploy = neoctl(advised(said, 'beside the bundles, and run `neoctl deploy`'))
         site.zope.run('sed -i "s/^aws_secret_access_key = /&wrong/" ' + CREDENTIALS)
         said = site.on('zope', '! %s 2>&1' % deploy)

@@ -20,6 +20,7 @@ PARTS = {
     'sites': 'story:sites',
     'restore': 'story:restore',
     'disaster': 'disaster:disaster',
+    'lives': 'lives:rehearse',
     'mishaps': 'mishaps:mishaps',
     'growth': 'mishaps:growth',
     'guide': 'guide:rehearse',
