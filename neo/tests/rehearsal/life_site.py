@@ -16,6 +16,7 @@ from .mishaps import expect, neoctl
 
 START = 'try-it', '1. Start a cluster'
 LOG = '/var/log/supervisor/neobackup-stdout*'
+CLEAR = 'truncate -cs0 ' + LOG  # `supervisorctl clear` skips a stopped program
 TIMEOUT = 120                   # seconds for a command whose output is read line by line
 # Prints the state that it finds.  Then commits each number that it reads, and prints the tid.
 APPLICATION = '''
@@ -66,11 +67,14 @@ class Application:
 
 class Site:
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, name: str) -> None:
         self._lab = lab
-        self.machine = lab.machine('db1', [lab.with_packages('git')])
+        self.machine = lab.machine(name, [lab.with_packages('git')])
         self._backup = BACKUP           # the arguments with which neobackup opens the latest one
         self._has_bucket = False
+
+    def say(self, text: str) -> None:
+        self._lab.say('%s: %s' % (self.machine.name, text.strip().replace('\n', '\n' + ' ' * 12)))
 
     def type(self, *commands: str) -> str:
         return self._lab.type(self.machine, commands)
@@ -107,8 +111,7 @@ class Site:
 
     def back_up(self) -> None:
         self._lab.substitute('a backup is started by hand, instead of waiting for the night')
-        self.machine.run('supervisorctl stop neobackup; supervisorctl clear neobackup;'
-                         ' supervisorctl start neobackup')
+        self.machine.run('supervisorctl stop neobackup; %s; supervisorctl start neobackup' % CLEAR)
         log = self.wait_for_backup()
         expect('the command failed' not in log, log)
 
@@ -121,10 +124,12 @@ class Site:
             self._backup = url + ' --encryption-key /etc/neo/backup.key'
         return log
 
-    def start_restore(self, words: list[str]) -> 'Popen[str]':
+    def start_restore(self, words: list[str], on_terminal: bool = False) -> 'Popen[str]':
         """Start neoctl with these arguments.  It ends by starting a backup."""
-        self.machine.run('supervisorctl clear neobackup')
+        self.machine.run(CLEAR)
         command = neoctl([*words, '-y'])
+        if on_terminal:
+            command = 'script -qec %s /dev/null' % shlex.quote(command)
         self._lab.say('%s# %s' % (self.machine.name, command))
         return self.machine.start('timeout %d %s' % (TIMEOUT, command))
 

@@ -2,8 +2,8 @@
 restored by its time, and compared with what the site had."""
 import os
 import re
-import textwrap
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from random import Random
 from typing import NamedTuple
@@ -17,6 +17,7 @@ from .life_site import Application, Site, read_rest, read_until
 from .mishaps import expect
 
 SEEDS = '1 2 3 4'               # even ones back up into a bucket
+AT_ONCE = 2                     # lives: they wait for much of the time
 IN_PLACE = ['restore', '--in-place']
 SECOND = timedelta(seconds=1)
 
@@ -30,8 +31,7 @@ class Target(NamedTuple):
 class Life:
     """Each event returns whether it was possible."""
 
-    def __init__(self, lab: Lab, site: Site, seed: int) -> None:
-        self._lab = lab
+    def __init__(self, site: Site, seed: int) -> None:
         self._site = site
         self._random = Random(seed)
         self._undoing: Target | None = None
@@ -59,7 +59,7 @@ class Life:
         self._back_up()
 
     def _note(self, event: str) -> None:
-        self._lab.say(str(self.model.note(event)))
+        self._site.say(str(self.model.note(event)))
 
     def _commit(self, application: Application, event: str) -> None:
         state = len(self.model.tids) + 1
@@ -121,6 +121,8 @@ class Life:
         return True
 
     def _lose_disk(self) -> bool:
+        if len(self.model.tids) < 4:    # the lost cluster must have a past to ask about
+            return False
         self._site.replace_disk()
         self.model.lose_disk()
         self._undoing = None            # it names a branch of the lost cluster
@@ -148,14 +150,17 @@ class Life:
     def _restore_beside_application(self, target: Target) -> str:
         """The application commits after the verification, and the undoing must have that too."""
         with self._site.application(self.model.state) as application:
-            restore = self._site.start_restore([*target.words, '--wait', '60'])
+            if self._random.random() < .7:
+                restore = self._site.start_restore([*target.words, '--wait', '60'])
+            else:
+                restore = self._site.start_restore(target.words, on_terminal=True)
             output = read_until(restore, 'stop the applications now')
             self._note('verification of a restore')
             self._commit(application, 'edit while a restore waits')
         return output + read_rest(restore)
 
     def _finish_restore(self, target: Target, output: str, event: str) -> None:
-        print(textwrap.indent(output, ' ' * 12), end='', flush=True)
+        self._site.say(output)
         self._site.wait_for_backup()
         self.model.restore(target.state)
         self.restored.append(self.model.tids[target.state])
@@ -187,10 +192,10 @@ def _parse(text: str) -> datetime:
     return datetime.fromisoformat(text).replace(tzinfo=UTC)
 
 
-def _judge(lab: Lab, site: Site, life: Life) -> list[str]:
+def _judge(site: Site, life: Life) -> list[str]:
     """Restore each moment, and return the faults."""
     listing = site.listing()
-    print(listing, flush=True)
+    site.say(listing)
     overview = Overview(listing)
     faults = ['the overview lacks the restore to ' + tid
               for tid in life.restored if tid not in overview.text]
@@ -198,7 +203,7 @@ def _judge(lab: Lab, site: Site, life: Life) -> list[str]:
     for moment in life.model.moments:
         answer = site.state_at(moment.text)
         if isinstance(answer, str):
-            lab.say('%s is refused: %s' % (moment, answer))
+            site.say('%s is refused: %s' % (moment, answer))
             if life.model.must_restore(moment):
                 faults.append('%s is refused, although a backup has it: %s' % (moment, answer))
             if overview.includes(moment.time):
@@ -210,25 +215,32 @@ def _judge(lab: Lab, site: Site, life: Life) -> list[str]:
             if overview.excludes(moment.time):
                 faults.append('%s is restored, although the overview excludes it' % moment)
     required = sum(map(life.model.must_restore, life.model.moments))
-    lab.say('%d of %d moments are restored, and %d had to be'
-            % (right, len(life.model.moments), required))
+    site.say('%d of %d moments are restored, and %d had to be'
+             % (right, len(life.model.moments), required))
+    return faults
+
+
+def _live(lab: Lab, store: SeaweedFS, site: Site, seed: int) -> list[str]:
+    with forwarded_to(lab, site.machine, store):
+        if seed % 2:
+            site.install()
+        else:
+            site.install_with_bucket('s3://neo/life-%d' % seed, store.endpoint)
+        life = Life(site, seed)
+        life.live()
+        faults = ['seed %d: %s' % (seed, fault) for fault in _judge(site, life)]
+    if not faults:
+        site.machine.power_off()
     return faults
 
 
 def rehearse(lab: Lab) -> None:
     isolate_aws(os.environ)
     expect(SeaweedFS.program(), 'there is no SeaweedFS: run tools/install-s3-servers')
-    faults = []
-    with SeaweedFS() as store:
-        for seed in map(int, os.environ.get('NEO_REHEARSAL_SEEDS', SEEDS).split()):
-            lab.say('the life of seed %d' % seed)
-            site = Site(lab)
-            with forwarded_to(lab, site.machine, store):
-                if seed % 2:
-                    site.install()
-                else:
-                    site.install_with_bucket('s3://neo/life-%d' % seed, store.endpoint)
-                life = Life(lab, site, seed)
-                life.live()
-                faults += ['seed %d: %s' % (seed, fault) for fault in _judge(lab, site, life)]
+    seeds = map(int, os.environ.get('NEO_REHEARSAL_SEEDS', SEEDS).split())
+    # Only one thread may add machines to the lab.
+    sites = {seed: Site(lab, 'life%d' % seed) for seed in seeds}
+    with SeaweedFS() as store, ThreadPoolExecutor(AT_ONCE) as pool:
+        lives = [pool.submit(_live, lab, store, site, seed) for seed, site in sites.items()]
+        faults = [fault for life in lives for fault in life.result()]
     expect(not faults, '\n'.join(faults))
