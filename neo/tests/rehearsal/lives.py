@@ -229,6 +229,7 @@ def _live(lab: Lab, store: SeaweedFS, site: Site, seed: int) -> list[str]:
         life = Life(site, seed)
         life.live()
         faults = ['seed %d: %s' % (seed, fault) for fault in _judge(site, life)]
+    site.say('\n'.join(faults) or 'all answers are right')
     if not faults:
         site.machine.power_off()
     return faults
