@@ -87,10 +87,12 @@ class Comparison:
     def _shared_range(self) -> int:
         """Return the tid up to which both should have the same transactions."""
         branch, state = self._branch, self._state
+        if self._kept:                  # the cluster may have been restored from another one
+            return self._kept
         if branch.origin is None or branch.origin.cluster_id != state.cluster_id:
             raise BackupError('%s does not hold a backup of this cluster %s, so they cannot be'
                               ' compared' % (self._directory.path, self._source.name))
-        shared = self._kept or shared_with(branch, state)
+        shared = shared_with(branch, state)
         if not shared:
             raise BackupError('branch %d has no transaction of the current timeline of the cluster:'
                               ' make a backup' % branch.number)

@@ -31,7 +31,7 @@ class CommonHistory:
         """Return the transaction to which the cluster can be truncated, so that the backup's later
         ones, up to this point, give its state.  Return 0 if the cluster has to be erased."""
         state = self._cluster.state
-        if state.incomplete or branch.files[0].cluster_id != state.cluster_id:
+        if state.incomplete:
             return 0
         if branch.losses(point):        # the comparison would pass over them
             return 0
@@ -71,6 +71,9 @@ class CommonHistory:
     def _may_append(self, directory: Directory, branch: Branch, point: int, kept: int) -> bool:
         """Return whether the rest is plain history, and quicker to append than all is to copy."""
         if not self._cluster.can_append or branch.is_incomplete_at(point):
+            return False
+        # Another cluster may have given the oids of the chunks that are kept to other blobs.
+        if branch.files[0].cluster_id != self._cluster.state.cluster_id:
             return False
         # A later pack has removed records from the rest, or from what is kept.
         if facts_at(directory, branch, point).whole_from > kept:

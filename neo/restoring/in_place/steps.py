@@ -226,8 +226,7 @@ class InPlaceRestore:
                              ' --lost-store too') from error
         self._say(report.result)
         is_undecided = bool(self._copier.backups.directory(self._chooser.location).undecided)
-        if final.copies:
-            self._set_aside(final.point)
+        self._set_aside(final.point)
         self._conclude(final.undoing, is_undecided)
 
     def _set_aside(self, point: Point) -> None:

@@ -52,7 +52,7 @@ def test_each_time_keeps_its_state(site: Installation) -> None:
 
 def test_times_before_a_lost_disk(site: Installation) -> None:
     site.commit(b'monday')
-    monday, _ = now(site)
+    monday, first = now(site)
     tuesday = site.commit(b'tuesday')
     wednesday, saved = now(site)
     site.back_up()
@@ -81,6 +81,7 @@ def test_times_before_a_lost_disk(site: Installation) -> None:
     assert site.contents() == saved
     site.restore_in_place(*undoing(said))
     assert site.contents() == friday
+    assert 'is rolled back' in site.restore_in_place(monday) and site.contents() == first
 
 
 def test_a_time_around_a_snapshot_rollback_names_both_branches(site: Installation) -> None:
