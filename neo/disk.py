@@ -120,3 +120,11 @@ def _try_as_owner(path: AnyPath) -> Iterator[tuple[int, str]]:
         _libc.setfsgid(os.getegid())
         _libc.prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(death_signal.value))
         os.close(directory)
+
+
+def file_system_id(file: AnyPath | int) -> str | None:
+    """Return a text that is the same for all files of one mounted file system, also in different
+    containers, and differs on other machines.  Return None where that is unknown."""
+    with suppress(OSError), open('/proc/sys/kernel/random/boot_id') as boot:
+        return '%s:%x' % (boot.read().strip(), os.stat(file).st_dev)
+    return None

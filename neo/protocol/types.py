@@ -310,10 +310,11 @@ flight.""",
                  working=Count, promise=Count)
 DiskUse = Struct('DiskUse', """The `size` of a storage's disk, the bytes that are `free` for more
 data, and those that its data has `used`.  None: unknown.  Of the free bytes, so many are `unused`
-inside the database.""",
+inside the database.  Other programs recognize the disk by its `file_system`.""",
                  size=Optional(Count), free=Optional(Count), used=Optional(Count),
                  unused=New(Optional(Count), None, since=NEO_2_8),
-                 pricing=New(Optional(Pricing), None, since=NEO_2_8))
+                 pricing=New(Optional(Pricing), None, since=NEO_2_8),
+                 file_system=New(Optional(Label), None, since=NEO_2_8))
 UNKNOWN_DISK = DiskUse(None, None, None)
 DatabaseServer = Struct('DatabaseServer', """The machine of a storage's database server, as the
 server reports it.  The `id` distinguishes machines that have the same `host` name.""",

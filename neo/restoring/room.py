@@ -5,19 +5,19 @@ from typing import NamedTuple
 
 from ..cluster.formatting import size_text
 from ..copying.backup.verification import Size
+from ..disk import file_system_id
 from ..protocol.limits import DISK_USE_STEP, FREE_SPACE_RESERVE
 from ..protocol.types import NO_BUCKETS, Room
 from . import price
 
 UNEVEN = 105                    # percent of its share that a storage with some partitions may get
-# A storage counts its reserve file as free, except for what it keeps.
-RESERVE_FILE = 4 * FREE_SPACE_RESERVE
 
 
 class Disk(NamedTuple):
     """The file system of a backup directory, in bytes."""
     size: int
     free: int
+    id: str | None = None
 
 
 class Space(NamedTuple):
@@ -41,7 +41,8 @@ def backup_disk(path: str | None) -> Disk | None:
         return None
     if not found.f_blocks:              # some network file systems report no size
         return None
-    return Disk(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)
+    return Disk(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize,
+                file_system_id(path))
 
 
 def shortage(rooms: Sequence[Room], size: Size, *, erases: bool, blobs_in_bucket: bool,
@@ -58,16 +59,14 @@ def shortage(rooms: Sequence[Room], size: Size, *, erases: bool, blobs_in_bucket
             continue
         if room.disk is None and not erases:
             return 'a primary of NEO 2.7 does not report the free space of the storages'
-        shares = disk is not None and _shares(room, len(rooms), disk)
+        shares = disk is not None and _shares(room, disk)
         available = _available(room, erases, disk if shares else None)
         need = _need(room, size, largest_blob)
         backup = _next_backup(size, new_backup) // room.tenants if shares else 0
         if need.total + backup > available.total:
             text = 'the restored data needs about %s' % size_text(need.total)
             if backup:
-                how = 'may be' if room.disk is None else 'is'
-                text += ', and the next backup, which %s on the same disk, %s' % (
-                    how, size_text(backup))
+                text += ', and the next backup, which is on the same disk, ' + size_text(backup)
             return '%s, but storage %s has room only for %s' % (
                 text, room.storage, size_text(available.total))
         if need.outside > available.outside:
@@ -137,19 +136,15 @@ def _next_backup(size: Size, new_backup: bool) -> int:
     return size.in_files + size.contents if new_backup else size.in_files
 
 
-def _shares(room: Room, storages: int, disk: Disk) -> bool:
-    """Return whether one of so many storages may be on this file system.  Containers disagree on
-    names and devices, but not on its size.  Another of the same size is recognized only if it is
-    too empty to hold the storage's data."""
-    assert room.size is not None
+def _shares(room: Room, disk: Disk) -> bool:
+    """Return whether a storage is on this file system.  If it cannot say, its size and its free
+    space have to agree: two volumes of the same size are common."""
     use = room.disk
-    if use is None or use.free is None or use.used is None:
-        # A primary of NEO 2.7 scales the room by the storage's partitions and its part of the disk.
-        return (disk.free - RESERVE_FILE) // storages <= room.size <= disk.size * storages
-    if use.size != disk.size:
+    if use is None or use.free is None:
         return False
-    slack = RESERVE_FILE + DISK_USE_STEP * disk.size
-    holds_the_data = disk.size - disk.free + slack >= use.used
-    # A file system that compresses holds more than it seems to.
-    is_as_full = disk.free <= use.free + slack
-    return holds_the_data or is_as_full
+    if use.file_system and disk.id:
+        return bool(use.file_system == disk.id)
+    # The storage reports only larger changes.
+    difference = abs(use.free - (use.unused or 0) - disk.free)
+    tolerance = FREE_SPACE_RESERVE + DISK_USE_STEP * use.free
+    return bool(use.size == disk.size and difference <= tolerance)

@@ -24,11 +24,12 @@ class DiskUseReports:
         if space is not None and space.volume is not None:
             low = low_disks(space)
             free = low[0].free if low else space.free + space.volume.free
-            space = space._replace(free=free, size=space.size + space.volume.size)
+            space = space._replace(free=free, size=space.size + space.volume.size, file_system=None)
         engine = self._node.engine
         new = DiskUse(space and space.size or None, space and space.free, engine.used())
         if engine.pricing is not None:
-            new = new._replace(unused=engine.unused(), pricing=engine.pricing)
+            new = new._replace(unused=engine.unused(), pricing=engine.pricing,
+                               file_system=space and space.file_system)
         self._measured = new
         old = self._reported
         if any(map(_differs, (new.size, new.free, new.used), (old.size, old.free, old.used))):

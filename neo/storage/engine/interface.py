@@ -20,10 +20,11 @@ from ...protocol.types import MAX_ID, NO_PACK, Pack, Pricing
 
 # Bytes: `free` for more data, on the disk and in unused pages of the file; `reserved` beside that,
 # so that a commit never meets a full disk; `promised` to open transactions.
-Space = namedtuple('Space', 'path free reserved promised size kept volume',
-                   defaults=[0, FREE_SPACE_RESERVE, None])
+Space = namedtuple('Space', 'path free reserved promised size kept volume file_system',
+                   defaults=[0, FREE_SPACE_RESERVE, None, None])
 Space.__doc__ = """In bytes; `size` is that of the whole disk, or 0; `kept` is what should
-be reserved; `volume` is the Space of another disk that has the large values."""
+be reserved; `volume` is the Space of another disk that has the large values; `file_system`
+identifies the disk, if that is possible."""
 
 # A revision; `has_data` is false for a deletion.
 Outline = namedtuple('Outline', 'tid encoding checksum has_data')

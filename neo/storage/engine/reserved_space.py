@@ -8,8 +8,9 @@ the file's space.
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from functools import cached_property
 
-from ...disk import open_as_owner
+from ...disk import file_system_id, open_as_owner
 from ...protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
 from .interface import Space
 
@@ -168,7 +169,12 @@ class Reserve:
         # for the file.
         there = self._left() + self.size
         free = there + self._unused() - self.kept - promised - self.turn
-        return Space(self.database, max(0, free), min(self.kept, there), promised, self._size())
+        return Space(self.database, max(0, free), min(self.kept, there), promised, self._size(),
+                     file_system=self._file_system)
+
+    @cached_property
+    def _file_system(self) -> str | None:
+        return file_system_id(self._descriptor)
 
     def _covers(self, need: int) -> bool:
         return need <= self.size or self._grow(-(-need // STEP) * STEP) or self._grow(need)

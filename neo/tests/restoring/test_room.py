@@ -19,8 +19,9 @@ DISK = 100 * GiB
 SIZE = Size(records=Counter({4200: MiB}), in_files=4 * GiB)
 
 
-def room(free: int, used: int = 0, unused: int = 0, **fields: int) -> Room:
-    disk = DiskUse(DISK, free * GiB, used * GiB, unused * GiB, SQLITE)
+def room(free: int, used: int = 0, unused: int = 0, file_system: str | None = None,
+         **fields: int) -> Room:
+    disk = DiskUse(DISK, free * GiB, used * GiB, unused * GiB, SQLITE, file_system)
     return Room('S1', (free + used) * GiB, disk, **fields)
 
 
@@ -66,13 +67,20 @@ def test_the_next_backup_counts_on_the_same_disk() -> None:
     assert not lacks(room(4, used=8), disk=Disk(DISK + 4096, 4 * GiB))
 
 
-def test_an_empty_disk_of_the_same_size_is_another_one() -> None:
-    assert not lacks(room(4, used=8), disk=Disk(DISK, DISK - GiB))
+def test_another_disk_of_the_same_size() -> None:
+    for free in 1, 90:
+        assert not lacks(room(4, used=8), disk=Disk(DISK, free * GiB))
+    assert not lacks(room(4, used=8, file_system='data'), disk=Disk(DISK, 4 * GiB, 'backup'))
 
 
 def test_a_stale_report_hides_neither_the_sharing_nor_the_last_backup() -> None:
-    assert lacks(room(20, used=8), disk=Disk(DISK, 4 * GiB))
-    assert not lacks(room(20, used=8, unused=16), disk=Disk(DISK, 4 * GiB))
+    disk = Disk(DISK, 4 * GiB, 'both')
+    assert lacks(room(20, used=8, file_system='both'), disk=disk)
+    assert not lacks(room(20, used=8, unused=16, file_system='both'), disk=disk)
+
+
+def test_erased_pages_are_of_no_use_to_the_next_backup() -> None:
+    assert 'the next backup needs' in str(lacks(room(3, used=50), disk=Disk(DISK, 3 * GiB)))
 
 
 def test_only_a_new_backup_copies_the_blobs() -> None:
@@ -90,8 +98,7 @@ def test_a_primary_of_2_7_reports_only_a_size() -> None:
     assert lacks(Room('S1', 9 * GiB))
     assert not lacks(Room('S1', 18 * GiB))
     assert lacks(Room('S1', 18 * GiB), erases=False)
-    assert 'may be on the same disk' in str(lacks(Room('S1', 18 * GiB), disk=Disk(DISK, 9 * GiB)))
-    assert not lacks(Room('S1', 18 * GiB), disk=Disk(DISK, 50 * GiB))
+    assert not lacks(Room('S1', 18 * GiB), disk=Disk(DISK, 9 * GiB))
 
 
 @pytest.mark.parametrize('length', [50, 1000, 2800, 4096, 4200, 8100, 8200, 17000, 33000, MiB])
