@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from ..backup.store import commits
 from ..backup.store.branches import Branch, Span
+from ..backup.store.decisions import NO_DECISION, Decision
 from ..backup.store.errors import Damaged
 from ..backup.store.idle_periods import IdlePeriod
 from ..backup.store.sides import Side, sides_of
@@ -26,6 +27,7 @@ class ClusterBackup:
     timelines: Timelines = Timelines()
     idle: Mapping[int, IdlePeriod] = field(default_factory=dict)
     has_lost_decision: bool = False
+    decision: Decision = NO_DECISION
     _last_tids: dict[tuple[int, int], int] = field(default_factory=dict)
     _next_tids: dict[tuple[int, int], int] = field(default_factory=dict)
 
@@ -42,6 +44,14 @@ class ClusterBackup:
     @property
     def cluster_id(self) -> bytes | None:
         return next((branch.origin.cluster_id for branch in self.branches if branch.origin), None)
+
+    @property
+    def lost_end(self) -> int:
+        """Return the last tid of the rejected branches that the site may have been on before the
+        chosen ones, and that have expired since.  Return 0 if there is none."""
+        present = {branch.number for branch in self.branches}
+        return max([end for number, end in self.decision.rejected.items()
+                    if number < min(self.decision.chosen) and number not in present], default=0)
 
     def known_until(self, branch: Branch) -> int:
         """Return the last point at which the branch is known to have had all commits."""
@@ -75,6 +85,21 @@ class ClusterBackup:
 
     def has(self, branch: Branch, tid: int) -> bool:
         return 0 < tid <= branch.last and self.last_tid(branch, tid) == tid
+
+    def parting(self, own: Branch, backup: 'ClusterBackup', other: Branch) -> int:
+        """Return the first point at which a branch differs from the `other` one of that `backup`,
+        as far as pruning has left their transactions."""
+        low = max(own.absent, other.absent)
+        high = min(own.last, other.last) + 1
+        while low < high:
+            middle = (low + high) // 2
+            tids = {self.last_tid(own, middle), backup.last_tid(other, middle)}
+            if len(tids) > 1:
+                high = max(tids)
+            else:
+                following = self.next_tid(own, middle + 1), backup.next_tid(other, middle + 1)
+                low = min([high, *filter(None, following)])
+        return high
 
     def borrowed(self, own: list[Branch], wanted: Span) -> 'Point | None':
         """A side begins with a full backup, which lacks what was packed.  Return such a point of

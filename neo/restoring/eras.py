@@ -25,6 +25,7 @@ class Era:
     given: int = 0              # the highest tid that the cluster had given until then
     branches: list[Branch] = field(default_factory=list)
     is_restored_from_other: bool = False        # from the backup of another cluster
+    has_branch_point: bool = False      # the one that began it is recorded
     is_down: bool = False       # a restore was under way, or awaited
     has_no_commit: bool = False
     end: BranchPoint | None = None      # by which the cluster has left it, if that is recorded
@@ -36,17 +37,21 @@ class Era:
         return max([self.base, *[branch.end for branch in self.branches]])
 
     @property
-    def is_complete(self) -> bool:
-        """Return whether `saved` is known to be the last transaction of the era."""
+    def final(self) -> int | None:
+        """Return the last transaction of the era (0: it was empty), or None if that is unknown."""
         if self.has_no_commit:
-            return True
+            return self.base
         if self.end is None or not self.has_seen_all:
-            return False
+            return None
+        # A lower tid than the backup has means that the cluster was put back on old disks.
+        if self.end.last < self.saved:
+            return None
+        if self.end.last > self.given:
+            return self.end.last
         # An import can add transactions whose tids were given before.
         if self.end.tid > self.saved:
-            return False
-        # A lower tid than the backup has means that the cluster was put back on old disks.
-        return self.end.last == max(self.given, self.saved)
+            return None
+        return self.saved
 
 
 def lineage(backup: ClusterBackup, side: Side) -> list[bytes]:
@@ -67,7 +72,7 @@ def eras_of(backup: ClusterBackup, side: Side) -> list[Era]:
     branch_points = {point.history: point for point in backup.timelines.branch_points}
     eras: list[Era] = []
     for history in lineage(backup, side):
-        era = _begun_by(history, branch_points.get(history))
+        era = _begun_by(backup, history, branch_points.get(history))
         if eras:
             era = _joined(eras, era, branch_points.get(history))
         if era not in eras:
@@ -77,18 +82,23 @@ def eras_of(backup: ClusterBackup, side: Side) -> list[Era]:
             eras.append(_after_restore(eras[-1], restore, backup.cluster_id))
         eras[-1].branches += [branch for branch in side
                               if branch.origin and branch.origin.history == history]
-    return _without_wait_for_restore(eras)
+    return _without_wait_for_restore(_with_unrecorded_past(eras))
 
 
-def _begun_by(history: bytes, branch_point: BranchPoint | None) -> Era:
+def _begun_by(backup: ClusterBackup, history: bytes, branch_point: BranchPoint | None) -> Era:
     era = Era(history)
     if start := start_of(history):
         era.start, era.event = start
     if branch_point:
+        era.has_branch_point = True
         era.given = branch_point.last
-        # A forced start has no exact branch point, and that of a restore was never served.
-        if not branch_point.is_forced and era.event is not Event.RESTORE:
-            era.base = branch_point.tid
+        # The branch point of a restore was never served, and that of a forced start may be no
+        # transaction.
+        tid = branch_point.tid
+        if branch_point.is_forced and not any(backup.has(it, tid) for it in backup.branches):
+            return era
+        if era.event is not Event.RESTORE:
+            era.base = tid
     return era
 
 
@@ -113,6 +123,15 @@ def _after_restore(former: Era, restore: RestoreEnd, cluster_id: bytes | None) -
     return Era(former.history, restore.time, base=restore.last,
                given=max(former.given, restore.last),
                is_restored_from_other=restore.source != cluster_id)
+
+
+def _with_unrecorded_past(eras: list[Era]) -> list[Era]:
+    """Add an era for the timelines before the first one, if its id shows that there were some."""
+    if not eras or eras[0].event in (None, Event.CREATION):
+        return eras
+    first = eras[0]
+    end = BranchPoint(b'', first.history, 0, first.start - 1, is_forced=True)
+    return [Era(b'', end=end), *eras]
 
 
 def _without_wait_for_restore(eras: list[Era]) -> list[Era]:

@@ -5,7 +5,8 @@
     eras        the newest one that had begun, and later ones whose start is unknown
 
 Each era that may have been live makes a claim.  The state is known only if all claims agree."""
-from collections.abc import Iterator
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from enum import Enum, auto
 from typing import NamedTuple
@@ -40,6 +41,8 @@ class Claim(NamedTuple):
 
 EARLIER_MISSING = Claim(is_unknown=True, reason='the site was on an earlier cluster then, whose'
                         ' backup is missing')
+SIDE_EXPIRED = Claim(is_unknown=True, reason='the site may have been on a rejected branch then,'
+                     ' which has expired')
 
 
 class Lookup:
@@ -60,21 +63,43 @@ class Lookup:
             answers = [self._of_side(backup, side, wanted) for side in backup.eligible_sides]
             found += [claim for claims, _ in answers for claim in claims]
             has_begun = has_begun or bool(answers) and all(begun for _, begun in answers)
+            if answers and wanted[1] < tid_at(backup.decision.time):
+                found += _of_expired_side(backup, answers[0][0])
         if not has_begun:
-            found.append(self._by_commit(wanted) or EARLIER_MISSING)
+            found.append(EARLIER_MISSING)
         return found
 
     def state(self, wanted: Span) -> Point | None:
         return agreed(self.claims(wanted))
 
+    def known_parts(self, between_edges: Iterable[tuple[int, int]]) -> Iterator[Span]:
+        """Yield from when to when the state is known, for each pair of adjacent edges."""
+        for edge, next_edge in between_edges:
+            if part := self._known_part(edge, next_edge - 1):
+                yield part
+
+    def _known_part(self, first: int, last: int) -> Span | None:
+        def is_known(time: int) -> bool:
+            return self.state((time, time)) is not None
+        begins_known = is_known(first)
+        if begins_known == is_known(last):
+            return (first, last) if begins_known else None
+        # One of the claims has changed with a commit.
+        change = first + bisect_left(range(first, last), True,
+                                     key=lambda time: is_known(time) != begins_known)
+        return (first, change - 1) if begins_known else (change, last)
+
     def edges(self) -> list[int]:
-        """Return the times at which a state may begin or cease to be known, in order."""
+        """Return the times at which a state may begin or cease to be known, in order.  Between two
+        of them, that happens at most once."""
         found = set()
         for (backup, _), eras in self._eras.items():
             for era in eras:
-                found.update([era.start, era.given + 1])
+                found.update([era.start, era.given + 1, _seen(backup, era)])
+                if era.end:
+                    found.update([era.end.tid + 1, era.end.last, era.end.last + 1])
                 if era is not eras[0] or backup is not self._catalog[0]:
-                    found.update([self._first_commit(backup, eras, era), _seen(backup, era)])
+                    found.add(self._first_commit(backup, eras, era))
         for backup in self._catalog:
             for side in backup.sides[1:]:
                 found.add(_first_backup(side))
@@ -83,16 +108,10 @@ class Lookup:
                 for first, last in branch.spans():
                     found.update([first, last + 1])
                 found.update(hole.stop for hole in branch.packed_holes())
+                found.update(_first_own_commits(backup, branch))
+            if backup.lost_end:
+                found.add(tid_at(backup.decision.time))
         return sorted(edge for edge in found if 0 < edge <= MAX_TID)
-
-    def _by_commit(self, wanted: Span) -> Claim | None:
-        """A commit is the state of its own time, whatever timelines that cluster has had."""
-        for backup in reversed(self._catalog):
-            for side in backup.eligible_sides[:1]:
-                point = _within(backup, side, wanted)
-                if point and point.last_tid >= wanted[0]:
-                    return Claim(point)
-        return None
 
     # -- sides ------------------------------------------------------------------------------------
     def _of_side(self, backup: ClusterBackup, side: Side, wanted: Span) -> tuple[list[Claim], bool]:
@@ -105,7 +124,7 @@ class Lookup:
         if not earlier or _had_parted(backup, side, earlier, wanted):
             return claims, has_begun
         for other in earlier:
-            if _parted_later(backup, side, other, wanted):
+            if self._parted_later(backup, side, other, wanted):
                 theirs, has_begun = self._of_side(backup, other, wanted)
                 if agreed(claims + theirs) or agreed(claims) and not _has_candidate(theirs):
                     return claims, has_begun
@@ -113,6 +132,15 @@ class Lookup:
         for other in earlier:
             claims += self._of_side(backup, other, wanted)[0]
         return claims, has_begun
+
+    def _parted_later(self, backup: ClusterBackup, side: Side, other: Side, wanted: Span) -> bool:
+        """Return whether both sides have a commit or the start of a timeline from that time on."""
+        ours, theirs = [{era.start for era in self._eras[backup, it[0].number]}
+                        for it in (side, other)]
+        if max(ours & theirs, default=0) > wanted[1]:
+            return True
+        tids = {backup.next_tid(branch, wanted[0]) for branch in side}
+        return any(backup.has(branch, tid) for tid in tids for branch in other)
 
     # -- eras -------------------------------------------------------------------------------------
     def _of_eras(self, backup: ClusterBackup, side: Side, wanted: Span) -> tuple[list[Claim], bool]:
@@ -148,7 +176,7 @@ class Lookup:
         signs = [sign for sign in (commit, _idle_since(backup, era)) if sign]
         if is_trusted and not any(_is_much_later(era.start, sign) for sign in signs):
             return Begun.NO
-        alive_before = max([former_until, *map(_known_until, self._before(backup))])
+        alive_before = max([former_until, *[former.start for former in eras[:eras.index(era)]]])
         if era.start:
             alive_before = min(alive_before, era.start - 1)
         if first <= alive_before:
@@ -157,15 +185,14 @@ class Lookup:
             return Begun.YES
         return Begun.PERHAPS
 
-    def _before(self, backup: ClusterBackup) -> Catalog:
-        return self._catalog[:self._catalog.index(backup)]
-
     def _inherited(self, backup: ClusterBackup, eras: list[Era], era: Era) -> int:
         """Return a tid up to which the transactions of the era come from an earlier one."""
         tids = [era.given, *[former.saved for former in eras[:eras.index(era)]]]
         # Only the end of a restore says exactly what has come from an earlier cluster.
         if not eras[0].is_restored_from_other:
-            tids += [branch.end for other in self._before(backup) for branch in other.branches]
+            tids += [backup.last_tid(own, backup.parting(own, earlier, branch) - 1)
+                     for earlier in self._catalog[:self._catalog.index(backup)]
+                     for branch in earlier.branches for own in era.branches[:1]]
         return max(tids)
 
     def _first_commit(self, backup: ClusterBackup, eras: list[Era], era: Era) -> int:
@@ -179,37 +206,35 @@ class Lookup:
                 wanted: Span) -> Claim:
         if era.is_down:
             return Claim(reason='the site was being restored then')
+        if point := _within(backup, era.branches, wanted):
+            return Claim(point)
         later = eras[eras.index(era) + 1:]
-        point = (_within(backup, era.branches, wanted)
-                 or _after_branch_point(backup, era, wanted)
-                 or _while_idle(backup, era, wanted)
-                 or _in_later_branch(backup, era, later, wanted)
-                 or backup.borrowed(era.branches, wanted))
+        tid = _last_commit(backup, era, later, wanted)
+        point = self._holder_of(backup, era, side, tid or 0) or backup.borrowed(era.branches, wanted)
         if point:
             return Claim(point)
-        if wanted[0] <= era.saved:
-            return Claim(reason=_why_missing(era, wanted))
-        last_saved = self._holder_of(backup, era, side)
-        if era.is_complete:
-            if last_saved:
-                return Claim(last_saved)
-            if era.saved:
-                return Claim(reason='the last transaction was %s then' % tid_text(era.saved))
-            return Claim(reason='the cluster was empty, or was not backed up then')
+        last_saved = self._last_saved(backup, era, side, wanted[1])
+        if reason := _why_missing(era, wanted, tid, last_saved):
+            return Claim(reason=reason, last_saved=last_saved)
         for following in later:
             # A standby has since copied the history of that time from the other site.
             if following.event is Event.FOLLOWING:
                 if point := _within(backup, following.branches, wanted):
                     return Claim(point)
-        if era.end and era.has_seen_all and max(era.given, era.saved) < era.end.last <= wanted[1]:
-            return Claim(reason='the commits up to %s were removed before they were backed up'
-                         % tid_text(era.end.last), last_saved=last_saved)
-        return Claim(reason=_why_unknown(backup, era), is_unknown=True, last_saved=last_saved,
-                     is_after_end=not later and backup is self._catalog[-1])
+        is_after_end = era.saved < wanted[0] and not later and backup is self._catalog[-1]
+        return Claim(reason=_why_unknown(backup, era, wanted, last_saved), is_unknown=True,
+                     last_saved=last_saved, is_after_end=is_after_end)
 
-    def _holder_of(self, backup: ClusterBackup, era: Era, side: Side) -> Point | None:
-        """Return the last known state of the era, from any branch that can restore it."""
-        tid = era.saved
+    def _last_saved(self, backup: ClusterBackup, era: Era, side: Side, time: int) -> Point | None:
+        """Return the state after the last transaction that the era is known to have had by then."""
+        tid = max([era.base, *[backup.last_tid(branch, time) for branch in era.branches]])
+        if era.end and tid < era.end.tid <= time:
+            if kept := self._holder_of(backup, era, side, era.end.tid):
+                return kept
+        return self._holder_of(backup, era, side, tid)
+
+    def _holder_of(self, backup: ClusterBackup, era: Era, side: Side, tid: int) -> Point | None:
+        """Return the state after a transaction of the era, from any branch that can restore it."""
         for holder, branch in self._nearest_first(backup, era, side):
             # Placeholders have the tids of their originals.
             if branch.has_placeholders and branch not in era.branches:
@@ -240,6 +265,14 @@ def agreed(claims: list[Claim]) -> Point | None:
     return None
 
 
+def _of_expired_side(backup: ClusterBackup, claims: list[Claim]) -> list[Claim]:
+    """Only a commit after the end of that side shows that the site was no longer on it."""
+    lost_end = backup.lost_end
+    if lost_end and all(claim.point and claim.point.last_tid <= lost_end for claim in claims):
+        return [SIDE_EXPIRED]
+    return []
+
+
 def _has_candidate(claims: list[Claim]) -> bool:
     return any(claim.point or claim.last_saved for claim in claims)
 
@@ -248,6 +281,12 @@ def _taken_over(claim: Claim, side: Side) -> Claim:
     if claim.point is None:
         return claim
     return claim._replace(point=claim.point.on_side(side[0].side))
+
+
+def _first_own_commits(backup: ClusterBackup, branch: Branch) -> list[int]:
+    """Return the first transaction of the branch that each branch of another side lacks."""
+    return [backup.next_tid(branch, backup.parting(branch, backup, other))
+            for other in backup.branches if other.side != branch.side]
 
 
 def _had_parted(backup: ClusterBackup, side: Side, earlier: list[Side], wanted: Span) -> bool:
@@ -263,12 +302,6 @@ def _had_parted(backup: ClusterBackup, side: Side, earlier: list[Side], wanted: 
     return False
 
 
-def _parted_later(backup: ClusterBackup, side: Side, other: Side, wanted: Span) -> bool:
-    """Return whether both sides have a commit from that time on."""
-    tids = {backup.next_tid(branch, wanted[0]) for branch in side}
-    return any(backup.has(branch, tid) for tid in tids for branch in other)
-
-
 def _within(backup: ClusterBackup, branches: list[Branch], wanted: Span) -> Point | None:
     if branches:
         with suppress(BackupError):
@@ -276,16 +309,33 @@ def _within(backup: ClusterBackup, branches: list[Branch], wanted: Span) -> Poin
     return None
 
 
-def _after_branch_point(backup: ClusterBackup, era: Era, wanted: Span) -> Point | None:
-    """A branch has a hole from the tids that a truncation has removed up to its next commit.  The
-    part of it that lies in the era has the state of the commit before."""
-    for branch in reversed(era.branches):
-        if is_whole_at(branch, wanted[1]):
-            return Point(backup, branch, wanted[1]).at_last_transaction()
+def _last_commit(backup: ClusterBackup, era: Era, later: list[Era], wanted: Span) -> int | None:
+    """Return the era's last transaction at that time (0: it had none), or None if that is unknown.
+    No backup need have its state."""
+    # Otherwise, the site may have been on an earlier timeline, of which nothing is recorded.
+    is_sure = (era.has_branch_point or 0 < era.start <= wanted[1]
+               or 0 < _seen(backup, era) <= wanted[1])
+    tid = (is_sure and _before_next_commit(backup, era.branches, wanted)
+           or _while_idle(backup, era, wanted, is_sure)
+           or _in_later_branch(backup, era, later, wanted, is_sure))
+    if tid:
+        return tid
+    if era.final is not None and era.final <= wanted[1]:
+        return era.final
     return None
 
 
-def _while_idle(backup: ClusterBackup, era: Era, wanted: Span) -> Point | None:
+def _before_next_commit(backup: ClusterBackup, branches: list[Branch], wanted: Span) -> int:
+    """A branch lists its transactions even within a hole, unless a pack has pruned them."""
+    for branch in reversed(branches):
+        if wanted[1] <= branch.last:
+            tid = backup.last_tid(branch, wanted[1])
+            if tid and tid >= branch.absent:
+                return tid
+    return 0
+
+
+def _while_idle(backup: ClusterBackup, era: Era, wanted: Span, is_sure: bool) -> int:
     for branch in reversed(era.branches):
         period = backup.idle.get(branch.number)
         if period is None or not period.last < wanted[0] <= period.until:
@@ -293,35 +343,52 @@ def _while_idle(backup: ClusterBackup, era: Era, wanted: Span) -> Point | None:
         # A commit within the period shows that the clock was ahead.
         if era.end and max(period.last, era.given) < era.end.last <= period.until:
             continue
-        return Point(backup, branch, branch.last)
-    return None
+        if is_sure or period.since <= wanted[1]:
+            return branch.last
+    return 0
 
 
-def _in_later_branch(backup: ClusterBackup, era: Era, later: list[Era],
-                     wanted: Span) -> Point | None:
-    """A branch of a later era has the state if it has kept the era's next commit."""
+def _in_later_branch(backup: ClusterBackup, era: Era, later: list[Era], wanted: Span,
+                     is_sure: bool) -> int:
+    """A branch of a later era shows the state if it has kept the era's next commit."""
     last_commit = max(era.saved, era.end.last if era.end else 0)
+    if wanted[0] > last_commit:
+        return 0
     for other in reversed(later):
         for branch in reversed(other.branches):
-            point = branch.best(wanted)
-            if point and 0 < backup.next_tid(branch, wanted[0]) <= last_commit:
-                return Point(backup, branch, point)
-    return None
+            if not 0 < backup.next_tid(branch, wanted[0]) <= last_commit:
+                continue
+            if point := branch.best(wanted):
+                return backup.last_tid(branch, point)
+            if is_sure and (tid := _before_next_commit(backup, [branch], wanted)):
+                return tid
+    return 0
 
 
-def _why_missing(era: Era, wanted: Span) -> str:
+def _why_missing(era: Era, wanted: Span, tid: int | None, last_saved: Point | None) -> str:
+    """Return why no backup has the state after the transaction `tid`, or '' if one may have it."""
     for branch in era.branches:
         if branch.problem and branch.last < wanted[0] <= branch.end:
             return branch.problem
+    if tid is None and (last_saved or era.saved < wanted[0]):
+        return ''
+    if tid == 0:
+        return 'the cluster was empty, or was not backed up then'
+    if tid and tid > era.saved:
+        return 'the transaction of that time, %s, is in no backup' % tid_text(tid)
     if any(hole.start <= wanted[1] for branch in era.branches for hole in branch.packed_holes()):
         return 'a pack had removed it before it was backed up, or it has expired'
+    if tid:
+        return 'the last transaction was %s then' % tid_text(tid)
     return 'the backup begins later'
 
 
-def _why_unknown(backup: ClusterBackup, era: Era) -> str:
+def _why_unknown(backup: ClusterBackup, era: Era, wanted: Span, last_saved: Point | None) -> str:
     until = max([era.saved, *map(backup.known_until, era.branches)])
     if not until:
         return 'the timeline of that time is not in the backup'
+    if last_saved and wanted[0] <= until:
+        return 'it cannot tell what was committed after ' + tid_text(last_saved.tid)
     if until == era.saved:
         return 'it cannot tell what was committed after ' + tid_text(until)
     return 'it cannot tell what was committed after ' + utc(time_of(until))

@@ -1,7 +1,9 @@
 """From when to when the site can be restored, and the events between.  It asks the same lookup as a
 restore does, so the two cannot disagree."""
 from collections.abc import Iterator
+from itertools import pairwise
 
+from ..backup.store.branches import Span
 from ..backup.verifying import checking, report
 from ..cluster.ids import tid_text, time_of, utc
 from ..cluster.table.timeline_ids import Event, start_of
@@ -21,7 +23,7 @@ EVENTS = {Event.CREATION: 'a new cluster was created',
 
 
 def overview(catalog: Catalog) -> Iterator[str]:
-    ranges = list(_known_ranges(catalog))
+    ranges = _known_ranges(catalog)
     if not ranges:
         return
     lines = [(first, 1, 'from %s to %s' % (_time(first), _time(last))) for first, last in ranges]
@@ -43,16 +45,14 @@ def listing(backups: Backups, location: str, now: float, has_overview: bool) -> 
         yield from overview(backups.catalog(location, with_earlier=True))
 
 
-def _known_ranges(catalog: Catalog) -> Iterator[tuple[int, int]]:
+def _known_ranges(catalog: Catalog) -> list[Span]:
     lookup = Lookup(catalog)
-    start = 0
-    for edge in lookup.edges():
-        is_known = lookup.state((edge, edge)) is not None
-        if is_known and not start:
-            start = edge
-        elif start and not is_known:
-            yield start, edge - 1
-            start = 0
+    ranges: list[Span] = []
+    for first, last in lookup.known_parts(pairwise(lookup.edges())):
+        if ranges and ranges[-1][1] + 1 == first:
+            first = ranges.pop()[0]
+        ranges.append((first, last))
+    return ranges
 
 
 def _events(backup: ClusterBackup, is_oldest: bool) -> Iterator[tuple[int, str]]:

@@ -1,15 +1,18 @@
 """The first step of a restore: which state does the operator mean?  It never guesses."""
-from collections.abc import Iterable
+from bisect import bisect_right
 from contextlib import suppress
+from itertools import pairwise
+from operator import attrgetter
 from typing import NamedTuple
 
-from ..backup.store.branches import Branch, OrLatest, Span, Time, candidates, choose, choose_among
+from ..backup.store.branches import (Branch, OrLatest, Span, Time, candidates, choose, choose_among,
+                                     not_diverged)
 from ..backup.store.errors import BackupError
 from ..backup.store.idle_periods import has_intact_end
 from ..backup.store.sides import Side
 from ..cluster.ids import tid_text, time_of, utc
 from .catalog import Catalog, ClusterBackup, Point
-from .lookup import Claim, Lookup, agreed
+from .lookup import EARLIER_MISSING, SIDE_EXPIRED, Claim, Lookup, agreed
 
 
 class Request(NamedTuple):
@@ -94,12 +97,31 @@ def _by_tid_or_time(catalog: Catalog, wanted: Span) -> Resolution:
         has_one_history = len(catalog) == len(newest.branches) == 1
         if has_one_history or by_tid.last_tid == by_tid.tid:
             return by_tid
+    if found := _transaction(catalog, wanted):
+        return found
     by_time = _by_time(catalog, wanted)
     if isinstance(by_time, Point):
         return by_time
     if isinstance(by_time, Offer) and not any(branch.best(wanted) for branch in newest.branches):
         return by_time
     return by_tid
+
+
+def _transaction(catalog: Catalog, wanted: Span) -> Resolution | None:
+    """Return the transaction with this tid from the newest branch that has it, if any does."""
+    holders = [Point(backup, branch, tid) for backup in catalog for branch in backup.branches
+               if (tid := branch.best(wanted)) and backup.has(branch, tid)]
+    for point in reversed(holders):
+        if len(point.backup.eligible_sides) > 1:
+            return Fork(UNDECIDED, undecided=point.backup)
+        if not point.branch.is_rejected:
+            return point
+    return _rejected(holders[-1].branch, holders[-1].tid) if holders else None
+
+
+def _rejected(branch: Branch, tid: int) -> Refusal:
+    return Refusal('only a rejected branch has the state at %s. To restore it anyway, add'
+                   ' --branch %d' % (tid_text(tid), branch.number))
 
 
 def _by_tid(backup: ClusterBackup, wanted: Span | None) -> Point | Fork | Refusal:
@@ -129,8 +151,7 @@ def _on_side(backup: ClusterBackup, side: Side, wanted: Span | None) -> Point | 
         return point
     for branch in reversed(backup.branches):
         if tid := branch.best(wanted):
-            return Refusal('only a rejected branch has the state at %s. To restore it anyway, add'
-                           ' --branch %d' % (tid_text(tid), branch.number))
+            return _rejected(branch, tid)
     return refusal
 
 
@@ -141,6 +162,14 @@ def _by_time(catalog: Catalog, wanted: Span) -> Resolution:
     if point := agreed(claims):
         return point
     claim = claims[0]
+    if claims == [EARLIER_MISSING]:
+        # A commit is the state of its own time, whatever timelines its cluster has had.
+        point = _restored_commits(catalog, wanted)[0]
+        if point and point.tid >= wanted[0]:
+            return point
+    if SIDE_EXPIRED in claims:
+        claims = [SIDE_EXPIRED]
+        claim = SIDE_EXPIRED
     time = utc(time_of(wanted[1]))
     states = [state for it in claims if (state := it.point or it.last_saved)]
     if len(claims) > 1 and states:
@@ -151,7 +180,12 @@ def _by_time(catalog: Catalog, wanted: Span) -> Resolution:
         reason = 'NEO cannot know the state at %s: %s' % (time, claim.reason)
     else:
         reason = 'the backup does not have the state at %s: %s' % (time, claim.reason)
-    return Refusal(reason, claim.is_unknown, *_nearest(catalog, lookup, wanted))
+    before, after = _nearest(lookup, wanted)
+    if claim is EARLIER_MISSING:
+        before, following = _restored_commits(catalog, wanted)
+        if following and lookup.claims((following.tid, following.tid)) == claims:
+            after = following
+    return Refusal(reason, claim.is_unknown, before, after)
 
 
 def _fork(catalog: Catalog, wanted: Span, states: list[Point]) -> Fork:
@@ -196,20 +230,29 @@ def _offer(backup: ClusterBackup, branch: Branch, wanted: Span) -> Offer:
                  ' cannot tell what was committed %s' % (tid_text(wanted[1]), last, unknown))
 
 
-def _nearest(catalog: Catalog, lookup: Lookup, wanted: Span) -> tuple[Point | None, Point | None]:
+def _nearest(lookup: Lookup, wanted: Span) -> tuple[Point | None, Point | None]:
     """Return the last known state before a time, and the first one after it."""
     edges = lookup.edges()
-    before = _first_known(lookup, [edge - 1 for edge in reversed(edges) if edge <= wanted[0]])
-    after = _first_known(lookup, [edge for edge in edges if edge > wanted[1]])
-    # Restored history may reach closer, where the backup of its own cluster is missing.
-    by_tid = _by_tid(catalog[-1], (wanted[0], wanted[1]))
-    if isinstance(by_tid, Point) and (before is None or before.last_tid < by_tid.last_tid):
-        before = by_tid.at_last_transaction()
-    return before, after
+    earlier = list(pairwise([*[edge for edge in edges if edge < wanted[0]], wanted[0]]))
+    later = list(pairwise([wanted[0], *[edge for edge in edges if edge > wanted[0]]]))
+    before = next(lookup.known_parts(reversed(earlier)), None)
+    after = next(lookup.known_parts(later), None)
+    return before and _state(lookup, before[1]), after and _state(lookup, after[0])
 
 
-def _first_known(lookup: Lookup, times: Iterable[int]) -> Point | None:
-    for time in times:
-        if point := lookup.state((time, time)):
-            return point.at_last_transaction()
-    return None
+def _state(lookup: Lookup, time: int) -> Point | None:
+    point = lookup.state((time, time))
+    return point.at_last_transaction() if point else None
+
+
+def _restored_commits(catalog: Catalog, wanted: Span) -> tuple[Point | None, Point | None]:
+    """Return the last commit until that time, and the next one, of a cluster whose backup is
+    missing.  Later clusters have them from a restore."""
+    found = []
+    for backup in catalog:
+        for branch in not_diverged(backup.branches):
+            tids = backup.last_tid(branch, wanted[1]), backup.next_tid(branch, wanted[1] + 1)
+            found += [Point(backup, branch, tid) for tid in tids if branch.best((tid, tid))]
+    found.sort(key=attrgetter('tid'))
+    position = bisect_right(found, wanted[1], key=attrgetter('tid'))
+    return next(reversed(found[:position]), None), next(iter(found[position:]), None)

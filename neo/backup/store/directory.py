@@ -441,6 +441,10 @@ class Directory:
         if current and current.number == branch.number and not is_open:
             return False
         decision = decision_for(branch, self.branches, time.time())
+        # A restore must still know of the rejected branches that have expired.
+        expired = {number: end for number, end in self.decisions.latest.rejected.items()
+                   if all(number != other.number for other in self.branches)}
+        decision = decision._replace(rejected={**expired, **decision.rejected})
         self.decisions.add(decision)
         self.refresh()
         if self.decisions.latest != decision:

@@ -12,8 +12,8 @@ SEAL = 2 ** 32
 
 class IdlePeriod(NamedTuple):
     """From the point `since` to the point `until`, the cluster was on the timeline `history`, and
-    its last transaction was `last`.  With `since` after `until`, it only records where a later run
-    may let the period begin."""
+    its last transaction was `last`.  `since` is only the first time at which a run has seen that,
+    and may follow `until`.  The recorded start of the timeline can extend the period back."""
     history: bytes
     last: int
     since: int
@@ -46,8 +46,7 @@ class IdlePeriods:
     def by_branch(self, branches: list[Branch]) -> dict[int, IdlePeriod]:
         """Return the periods that a restore can rely on, by branch number.  Pass all branches."""
         return {branch.number: period for period in self.read() for branch in branches
-                if period.since <= period.until
-                and period.follows(branch) and has_intact_end(branch)
+                if period.follows(branch) and has_intact_end(branch)
                 and not _is_refuted(period, branch, branches)}
 
 
