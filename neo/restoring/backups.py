@@ -22,7 +22,7 @@ def described(location: str, directory: Directory) -> ClusterBackup:
     """Return what an open backup knows now."""
     branches = directory.branches
     return ClusterBackup(location, directory, branches, directory.timelines.read(),
-                         directory.idle_periods.by_branch(branches), directory.has_lost_decision,
+                         directory.idle_periods.stated(branches), directory.has_lost_decision,
                          directory.decisions.latest)
 
 

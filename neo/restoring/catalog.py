@@ -3,6 +3,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import NamedTuple
 
 from ..backup.store import commits
@@ -31,11 +32,11 @@ class ClusterBackup:
     _last_tids: dict[tuple[int, int], int] = field(default_factory=dict)
     _next_tids: dict[tuple[int, int], int] = field(default_factory=dict)
 
-    @property
+    @cached_property
     def sides(self) -> list[Side]:
         return sides_of(self.branches)
 
-    @property
+    @cached_property
     def eligible_sides(self) -> list[Side]:
         """Return the sides that were not rejected, the default one first."""
         sides = [side for side in self.sides if not side[0].is_rejected]
@@ -45,7 +46,7 @@ class ClusterBackup:
     def cluster_id(self) -> bytes | None:
         return next((branch.origin.cluster_id for branch in self.branches if branch.origin), None)
 
-    @property
+    @cached_property
     def lost_end(self) -> int:
         """Return the last tid of the rejected branches that the site may have been on before the
         chosen ones, and that have expired since.  Return 0 if there is none."""

@@ -28,6 +28,7 @@ class Era:
     has_branch_point: bool = False      # the one that began it is recorded
     is_down: bool = False       # a restore was under way, or awaited
     has_no_commit: bool = False
+    position: int = 0           # among the eras of its side
     end: BranchPoint | None = None      # by which the cluster has left it, if that is recorded
     has_seen_all: bool = False  # `end` accounts for every commit of the site
 
@@ -82,7 +83,10 @@ def eras_of(backup: ClusterBackup, side: Side) -> list[Era]:
             eras.append(_after_restore(eras[-1], restore, backup.cluster_id))
         eras[-1].branches += [branch for branch in side
                               if branch.origin and branch.origin.history == history]
-    return _without_wait_for_restore(_with_unrecorded_past(eras))
+    eras = _without_wait_for_restore(_with_unrecorded_past(eras))
+    for position, era in enumerate(eras):
+        era.position = position
+    return eras
 
 
 def _begun_by(backup: ClusterBackup, history: bytes, branch_point: BranchPoint | None) -> Era:

@@ -8,6 +8,7 @@ Each era that may have been live makes a claim.  The state is known only if all 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -139,8 +140,8 @@ class Lookup:
                         for it in (side, other)]
         if max(ours & theirs, default=0) > wanted[1]:
             return True
-        tids = {backup.next_tid(branch, wanted[0]) for branch in side}
-        return any(backup.has(branch, tid) for tid in tids for branch in other)
+        return any(backup.has(branch, backup.next_tid(own, max(wanted[0], branch.absent)))
+                   for own in side for branch in other)
 
     # -- eras -------------------------------------------------------------------------------------
     def _of_eras(self, backup: ClusterBackup, side: Side, wanted: Span) -> tuple[list[Claim], bool]:
@@ -151,7 +152,8 @@ class Lookup:
         for era in reversed(eras):
             begun = self._had_begun(backup, eras, era, wanted)
             if begun is not Begun.NO:
-                claims.append(self._of_era(backup, side, eras, era, wanted))
+                claims += [self._of_era(backup, side, eras, it, wanted)
+                           for it in (era, *_on_other_side(backup, side, era))]
             if begun is Begun.YES:
                 return claims, True
         return claims, False
@@ -162,7 +164,7 @@ class Lookup:
         if is_oldest and not era.is_restored_from_other:
             return Begun.YES            # earlier times are those of its imported history
         former_until = max([0, *[backup.known_until(branch)
-                                 for former in eras[:eras.index(era)]
+                                 for former in eras[:era.position]
                                  for branch in former.branches]])
         is_trusted = bool(era.start) and not _is_much_later(former_until, era.start)
         if is_trusted and era.start <= first:
@@ -176,7 +178,7 @@ class Lookup:
         signs = [sign for sign in (commit, _idle_since(backup, era)) if sign]
         if is_trusted and not any(_is_much_later(era.start, sign) for sign in signs):
             return Begun.NO
-        alive_before = max([former_until, *[former.start for former in eras[:eras.index(era)]]])
+        alive_before = max([former_until, *[former.start for former in eras[:era.position]]])
         if era.start:
             alive_before = min(alive_before, era.start - 1)
         if first <= alive_before:
@@ -187,12 +189,13 @@ class Lookup:
 
     def _inherited(self, backup: ClusterBackup, eras: list[Era], era: Era) -> int:
         """Return a tid up to which the transactions of the era come from an earlier one."""
-        tids = [era.given, *[former.saved for former in eras[:eras.index(era)]]]
+        tids = [era.given, *[former.saved for former in eras[:era.position]]]
         # Only the end of a restore says exactly what has come from an earlier cluster.
         if not eras[0].is_restored_from_other:
             tids += [backup.last_tid(own, backup.parting(own, earlier, branch) - 1)
                      for earlier in self._catalog[:self._catalog.index(backup)]
-                     for branch in earlier.branches for own in era.branches[:1]]
+                     for branch in earlier.branches
+                     for own in (era.branches or backup.branches)[:1]]
         return max(tids)
 
     def _first_commit(self, backup: ClusterBackup, eras: list[Era], era: Era) -> int:
@@ -208,7 +211,7 @@ class Lookup:
             return Claim(reason='the site was being restored then')
         if point := _within(backup, era.branches, wanted):
             return Claim(point)
-        later = eras[eras.index(era) + 1:]
+        later = eras[era.position + 1:]
         tid = _last_commit(backup, era, later, wanted)
         point = self._holder_of(backup, era, side, tid or 0) or backup.borrowed(era.branches, wanted)
         if point:
@@ -263,6 +266,16 @@ def agreed(claims: list[Claim]) -> Point | None:
     if all(claim.point and claim.point.has_state_of(first) for claim in claims[1:]):
         return first
     return None
+
+
+def _on_other_side(backup: ClusterBackup, side: Side, era: Era) -> list[Era]:
+    """Return the era with the branch of another side, if the cluster has left it at the end of that
+    one.  A restore to their common history can take it from one side to the other."""
+    if era.end is None or era.end.last == era.saved:
+        return []
+    return [replace(era, branches=[branch]) for branch in backup.branches
+            if branch not in side and branch.origin
+            and (branch.origin.history, branch.end) == (era.end.former, era.end.last)]
 
 
 def _of_expired_side(backup: ClusterBackup, claims: list[Claim]) -> list[Claim]:

@@ -12,8 +12,8 @@ SEAL = 2 ** 32
 
 class IdlePeriod(NamedTuple):
     """From the point `since` to the point `until`, the cluster was on the timeline `history`, and
-    its last transaction was `last`.  `since` is only the first time at which a run has seen that,
-    and may follow `until`.  The recorded start of the timeline can extend the period back."""
+    its last transaction was `last`.  With `since` after `until`, it only records where a later run
+    may let the period begin."""
     history: bytes
     last: int
     since: int
@@ -45,6 +45,11 @@ class IdlePeriods:
 
     def by_branch(self, branches: list[Branch]) -> dict[int, IdlePeriod]:
         """Return the periods that a restore can rely on, by branch number.  Pass all branches."""
+        return {number: period for number, period in self.stated(branches).items()
+                if period.since <= period.until}
+
+    def stated(self, branches: list[Branch]) -> dict[int, IdlePeriod]:
+        """Return also those that end before `since`, for a reader that knows the start."""
         return {branch.number: period for period in self.read() for branch in branches
                 if period.follows(branch) and has_intact_end(branch)
                 and not _is_refuted(period, branch, branches)}

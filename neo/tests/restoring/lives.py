@@ -29,7 +29,7 @@ UNSEEN_ROLLBACK = 'a snapshot rollback has removed only changes that no backup h
 NEVER_ARRIVED = 'the other site has removed commits that never reached the standby'
 PROMOTION_BY_2_7 = 'NEO 2.7 records the promotion of a lagging standby as it does a switchover'
 FORCED_START_WITH_2_7 = 'neobackup 2.7 records no forced start that is unaware of its loss'
-RESTORE_BY_2_7 = 'NEO 2.7 does not record when a restore has finished'
+RESTORE_BY_2_7 = 'NEO 2.7 does not record when a restore has finished, nor from which cluster'
 
 
 def second(time: float) -> Time:
@@ -77,7 +77,7 @@ class Life:
         self.snapshot: tuple[float, Cluster] | None = None
         self.survivor: tuple[Cluster, MemoryDirectory] | None = None
         self.before_restore = 0
-        self.rivalries: list[list[float]] = []  # from when to when another cluster may seem the site
+        self.rivalries: list[list[float]] = []  # periods in which another cluster may seem the site
         self.upheavals = 0                      # events that may change an answer
         self.has_hidden_clone = False           # only a clone has been backed up since it began
         self._seen_since_snapshot = False
@@ -170,7 +170,7 @@ class Life:
             self._event('forced start that loses nothing')
             cluster.force_start(MAX_TID, 0, self.clock)
             return
-        self._event('forced start at %s' + ('' if knows_of_loss else ', unaware of later tids'), tid)
+        self._event('forced start at %s' + ', unaware of later tids' * (not knows_of_loss), tid)
         for stretch in self.stretches:
             if not knows_of_loss and stretch.state > tid and stretch.state in cluster.tids:
                 stretch.excuse = stretch.excuse or FORCED_START_WITH_2_7
@@ -195,8 +195,8 @@ class Life:
         self.has_hidden_clone = False
         if self.snapshot:
             _, saved = self.snapshot
-            is_same = (saved.history, saved.last) == (self.cluster.history, self.cluster.last)
-            self._seen_since_snapshot |= not is_same
+            cuts = [cut for cut in self.cluster.cuts[len(saved.cuts):] if cut.tid != MAX_TID]
+            self._seen_since_snapshot |= bool(cuts) or saved.last != self.cluster.last
         for stretch in self.stretches[:-1]:
             stretch.is_end_reported |= stretch.directory is self.directory
         if self.cluster.is_active and not self.cluster.is_migrating:
@@ -212,7 +212,14 @@ class Life:
         saved = {tid for branch in directory.branches[-1:] for tid in directory.tids(branch)}
         run = Run(directory, cluster, self.now + self.backup_offset, self.backup_is_2_7)
         run.save(self.clock, is_full, makes_default)
-        self.log[-1] += ': branch %d' % run.copying.own_branch(cluster.state(0)).number
+        own = run.copying.own_branch(cluster.state(0))
+        self.log[-1] += ': branch %d' % own.number
+        if own.is_rejected and cluster is self.cluster:
+            self.log[-1] += ', which is rejected'
+            self.rivalries.append([0, inf])
+        # Without a record, a new cluster may have begun at any time after the restored point.
+        if not sides and self.has_used_2_7:
+            self.upheavals += 1
         if 0 < sides < len(directory.sides):
             self.log[-1] += ', a fork'
             self.upheavals += 1
@@ -223,6 +230,8 @@ class Life:
 
     def expire(self, copy: int) -> None:
         self._event('full backup %d expires' % copy)
+        if any(it.is_rejected for it in self.directory.branches if it.copy == copy):
+            self.rivalries.append([0, self.directory.decisions.latest.time])
         self.directory.remove_copy(copy)
         self.upheavals += 1
 
@@ -246,7 +255,8 @@ class Life:
             self.back_up()
             self.before_restore = cluster.last
         directory, branch = self.holder_of(tid)
-        kept = max(set(cluster.tids) & {it for it in directory.tids(branch) if it <= tid}, default=0)
+        wanted = {it for it in directory.tids(branch) if it <= tid}
+        kept = max(wanted.intersection(cluster.tids), default=0)
         is_packed = kept < max([cluster.packed, *[hole.stop for hole in branch.packed_holes()]])
         if erases or is_packed or directory is not self.directory or cluster.is_2_7 and kept < tid:
             kept = 0

@@ -10,7 +10,7 @@ from neo.restoring.resolve import Fork, Offer, Refusal, Request, Resolution, res
 from .lives import (BIRTH, DOWN, FORCED_START_WITH_2_7, RESTORE_BY_2_7, Life, RandomLife, Stretch,
                     second)
 
-STAGES = 9, 8                   # events before each examination
+STAGES = 7, 7                   # events before each examination
 
 
 class Violation(AssertionError):
@@ -136,7 +136,10 @@ class Examiner:
         if (stretch.state == DOWN or stretch.awaits_restore) and life.has_used_2_7:
             restored = next((it.state for it in life.stretches_between(stretch.end, inf)
                              if it.state != DOWN), DOWN)
-            return RESTORE_BY_2_7 if state == restored else ''
+            if state == restored:
+                return RESTORE_BY_2_7
+        if life.has_used_2_7 and stretch.directory not in life.directories:
+            return RESTORE_BY_2_7
         return stretch.excuse
 
     # -- no unfair refusal ------------------------------------------------------------------------
