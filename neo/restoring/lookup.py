@@ -7,13 +7,11 @@
 Each era that may have been live makes a claim.  The state is known only if all claims agree."""
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple
 
 from ..backup.store.branches import Branch, Span, choose_among
-from ..backup.store.errors import BackupError
 from ..backup.store.sides import Side
 from ..cluster.ids import tid_at, tid_text, time_of, utc
 from ..cluster.table.timeline_ids import Event
@@ -83,7 +81,7 @@ class Lookup:
         def is_known(time: int) -> bool:
             return self.state((time, time)) is not None
         begins_known = is_known(first)
-        if begins_known == is_known(last):
+        if first == last or begins_known == is_known(last):
             return (first, last) if begins_known else None
         # One of the claims has changed with a commit.
         change = first + bisect_left(range(first, last), True,
@@ -122,7 +120,7 @@ class Lookup:
         its original."""
         claims, has_begun = self._of_eras(backup, side, wanted)
         earlier = [other for other in backup.sides if other[0].number < side[0].number]
-        if not earlier or _had_parted(backup, side, earlier, wanted):
+        if not earlier or self._had_parted(backup, side, earlier, wanted):
             return claims, has_begun
         for other in earlier:
             if self._parted_later(backup, side, other, wanted):
@@ -133,6 +131,23 @@ class Lookup:
         for other in earlier:
             claims += self._of_side(backup, other, wanted)[0]
         return claims, has_begun
+
+    def _had_parted(self, backup: ClusterBackup, side: Side, earlier: list[Side],
+                    wanted: Span) -> bool:
+        """Return whether the side had been backed up by then, or had a commit of its own."""
+        if 0 < _first_backup(side) <= wanted[0]:
+            return True
+        others = [branch for other in earlier for branch in other]
+        ends = [era.end for other in earlier for era in self._eras[backup, other[0].number]
+                if era.end]
+        for branch in side:
+            tid = backup.last_tid(branch, wanted[1])
+            # A truncation or a pack may have removed the transaction from the others.
+            if any(end.tid < tid <= end.last for end in ends):
+                continue
+            if all(other.absent < tid and not backup.has(other, tid) for other in others):
+                return True
+        return False
 
     def _parted_later(self, backup: ClusterBackup, side: Side, other: Side, wanted: Span) -> bool:
         """Return whether both sides have a commit or the start of a timeline from that time on."""
@@ -189,7 +204,8 @@ class Lookup:
 
     def _inherited(self, backup: ClusterBackup, eras: list[Era], era: Era) -> int:
         """Return a tid up to which the transactions of the era come from an earlier one."""
-        tids = [era.given, *[former.saved for former in eras[:era.position]]]
+        tids = [era.given]
+        tids += [former.end.last if former.end else former.saved for former in eras[:era.position]]
         # Only the end of a restore says exactly what has come from an earlier cluster.
         if not eras[0].is_restored_from_other:
             tids += [backup.last_tid(own, backup.parting(own, earlier, branch) - 1)
@@ -213,8 +229,8 @@ class Lookup:
             return Claim(point)
         later = eras[era.position + 1:]
         tid = _last_commit(backup, era, later, wanted)
-        point = self._holder_of(backup, era, side, tid or 0) or backup.borrowed(era.branches, wanted)
-        if point:
+        point = self._holder_of(backup, era, side, tid or 0)
+        if point := point or backup.borrowed(era.branches, wanted):
             return Claim(point)
         last_saved = self._last_saved(backup, era, side, wanted[1])
         if reason := _why_missing(era, wanted, tid, last_saved):
@@ -238,6 +254,8 @@ class Lookup:
 
     def _holder_of(self, backup: ClusterBackup, era: Era, side: Side, tid: int) -> Point | None:
         """Return the state after a transaction of the era, from any branch that can restore it."""
+        if not tid:
+            return None
         for holder, branch in self._nearest_first(backup, era, side):
             # Placeholders have the tids of their originals.
             if branch.has_placeholders and branch not in era.branches:
@@ -302,23 +320,9 @@ def _first_own_commits(backup: ClusterBackup, branch: Branch) -> list[int]:
             for other in backup.branches if other.side != branch.side]
 
 
-def _had_parted(backup: ClusterBackup, side: Side, earlier: list[Side], wanted: Span) -> bool:
-    """Return whether the side had been backed up by then, or had a commit of its own."""
-    if 0 < _first_backup(side) <= wanted[0]:
-        return True
-    others = [branch for other in earlier for branch in other]
-    for branch in side:
-        tid = backup.last_tid(branch, wanted[1])
-        # Packs may have removed the transaction from the others.
-        if all(other.absent < tid and not backup.has(other, tid) for other in others):
-            return True
-    return False
-
-
 def _within(backup: ClusterBackup, branches: list[Branch], wanted: Span) -> Point | None:
-    if branches:
-        with suppress(BackupError):
-            return Point(backup, *choose_among(branches, (wanted[0], wanted[1])))
+    if any(branch.best(wanted) for branch in branches):
+        return Point(backup, *choose_among(branches, (wanted[0], wanted[1])))
     return None
 
 
@@ -431,4 +435,4 @@ def _seen(backup: ClusterBackup, era: Era) -> int:
 
 
 def _is_much_later(time: int, other: int) -> bool:
-    return bool(time and time_of(time) - time_of(other) > SKEW)
+    return time > other and time_of(time) - time_of(other) > SKEW

@@ -24,7 +24,8 @@ MINUTE = 60
 HOUR = 3600
 DOWN = 0                        # as a state: the site serves nothing, or is empty
 
-# What leaves no trace in any backup, so that NEO takes the site for idle meanwhile:
+# Why no backup can show that the site has had another state meanwhile:
+RETURN_TO_SIDE = 'a snapshot rollback has left a later side, which therefore looks like a clone'
 UNSEEN_ROLLBACK = 'a snapshot rollback has removed only changes that no backup had seen'
 NEVER_ARRIVED = 'the other site has removed commits that never reached the standby'
 PROMOTION_BY_2_7 = 'NEO 2.7 records the promotion of a lagging standby as it does a switchover'
@@ -80,6 +81,8 @@ class Life:
         self.rivalries: list[list[float]] = []  # periods in which another cluster may seem the site
         self.upheavals = 0                      # events that may change an answer
         self.has_hidden_clone = False           # only a clone has been backed up since it began
+        self.busy_seconds: set[int] = set()     # in which something has happened
+        self._last_fork = 0.0
         self._seen_since_snapshot = False
         self._remember(DOWN)
 
@@ -114,6 +117,7 @@ class Life:
             self.now += 1000
         else:
             self.now += self.rnd.choice([3, 100, 1000, 1000, 10000]) * self.rnd.uniform(.5, 1.5)
+        self.busy_seconds.add(int(self.now))
         self._note(text, *states)
 
     def _note(self, text: str, *states: int) -> None:
@@ -222,6 +226,7 @@ class Life:
             self.upheavals += 1
         if 0 < sides < len(directory.sides):
             self.log[-1] += ', a fork'
+            self._last_fork = self.now
             self.upheavals += 1
             # A forced start that loses saved commits looks like a clone.
             common = max(saved.intersection(cluster.tids), default=DOWN)
@@ -335,10 +340,11 @@ class Life:
         self.snapshot = None
         self.rivalries.append([time, inf])
         self._remember(self.cluster.last)
-        if not self._seen_since_snapshot:
-            for stretch in self.stretches[:-1]:
-                if stretch.start > time:
-                    stretch.excuse = UNSEEN_ROLLBACK
+        for stretch in self.stretches[:-1]:
+            if stretch.start > time and not self._seen_since_snapshot:
+                stretch.excuse = UNSEEN_ROLLBACK
+            elif stretch.start > time and self._last_fork > time:
+                stretch.excuse = RETURN_TO_SIDE
 
     def back_up_clone(self, commits: bool) -> None:
         time, saved = self.snapshot

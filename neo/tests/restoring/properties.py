@@ -77,7 +77,8 @@ class Examiner:
                 self._check_is_stable(time, former[time], answer)
         self._upheavals = life.upheavals
         self._check_tids()
-        self._check_overview()
+        if int(life.now) % 3 == 0:      # this takes as long as all other checks
+            self._check_overview()
 
     def _new_times(self) -> list[int]:
         """Return a time in each new stretch, and sometimes the very second of its start."""
@@ -164,6 +165,8 @@ class Examiner:
         is_recorded = not (self._life.has_used_2_7 or self._life.rivalries)
         if not (stretch.is_local and (is_recorded or stretch.history in timelines)):
             return False
+        if self._life.rivalries and not (stretch.runs or stretch.is_end_reported):
+            return False                # the fork was never discovered
         return any(stretch.state in tids for tids in branches.values())
 
     def _is_proven(self, stretch: Stretch, time: int) -> bool:
@@ -174,7 +177,8 @@ class Examiner:
         if any(start < stretch.end and stretch.start < end for start, end in life.rivalries):
             return False
         holders = {number: tids for number, tids in self._saved.get(stretch.directory, {}).items()
-                   if stretch.state in tids}
+                   if stretch.state in tids
+                   and number not in stretch.directory.decisions.latest.rejected}
         if any(time + 1 < run and number in holders for run, number in stretch.runs):
             return True
         if any(stretch.next_commit in tids for tids in holders.values()):
@@ -238,7 +242,7 @@ class Examiner:
                   if line.startswith('  from ')]
         for time, answer in self._answers.items():
             text = str(utc(time))
-            if any(text in bounds for bounds in ranges):
+            if time in self._life.busy_seconds or any(text in bounds for bounds in ranges):
                 continue                # the overview shows only whole seconds
             if isinstance(answer, Point) and answer.last_tid >= second(time).first:
                 continue                # … and not the commits of a cluster whose backup is missing

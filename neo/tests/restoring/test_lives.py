@@ -13,7 +13,7 @@ EVENTS = {'commit', 'idle night', 'backup', 'full backup', 'pack', 'expiry', 'co
           'takeover', 'switchover', 'forced start', 'migration', 'wrong clock', 'other release'}
 RESULTS = {'Point', 'Offer', 'Fork', 'undecided', 'unknown', 'missing'}
 EXCUSES = {lives.UNSEEN_ROLLBACK, lives.NEVER_ARRIVED, lives.PROMOTION_BY_2_7,
-           lives.FORCED_START_WITH_2_7, lives.RESTORE_BY_2_7}
+           lives.FORCED_START_WITH_2_7, lives.RESTORE_BY_2_7, lives.RETURN_TO_SIDE}
 
 
 def examine(seeds: range) -> None:

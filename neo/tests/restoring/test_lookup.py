@@ -180,6 +180,19 @@ def test_a_restore_to_the_side_of_a_clone_does_not_make_its_commits_those_of_the
     assert common in candidates(life, time)
 
 
+def test_a_commit_that_the_other_side_has_truncated_shows_no_parting() -> None:
+    life = Life()
+    first = life.commit()
+    later = life.commit()
+    life.take_snapshot()
+    life.truncate(first)
+    time = life.moment()
+    life.back_up()
+    life.roll_back_snapshot()
+    life.back_up(makes_default=True)
+    assert candidates(life, time) == {first, later}
+
+
 def test_the_overview_ends_where_the_sides_of_a_fork_part() -> None:
     life = Life()
     life.commit()
