@@ -418,7 +418,8 @@ def _known_until(backup: ClusterBackup) -> int:
 
 def _first_backup(branches: list[Branch]) -> int:
     """Return when the first of these branches was begun, by the backup's own clock, or 0."""
-    times = [branch.files[0].began for branch in branches if branch.files]
+    # A first file without transactions is not among the `files` once a later one has some.
+    times = [branch.origin.began for branch in branches if branch.origin]
     return int(tid_at(min(times))) if times else 0
 
 

@@ -128,6 +128,18 @@ def test_an_unrecorded_start_follows_the_recorded_ones_before_it() -> None:
     assert isinstance(answer, Refusal) and not answer.is_unknown
 
 
+def test_a_backup_without_transactions_still_shows_that_its_timeline_had_begun() -> None:
+    life = Life(is_2_7=True)
+    first = life.commit()
+    life.back_up()
+    life.truncate(first)
+    life.back_up()
+    time = life.moment()
+    life.commit()
+    life.back_up()
+    assert state_at(life, time) == first
+
+
 def test_an_old_cluster_that_lives_on_does_not_hide_an_unrecorded_new_one() -> None:
     life = Life(is_2_7=True)
     first = life.commit()
