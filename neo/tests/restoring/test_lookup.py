@@ -266,3 +266,62 @@ def test_without_the_earlier_backup_only_the_second_of_a_commit_is_known() -> No
     answer = at(life, time)
     assert (answer.before.last_tid, answer.after.last_tid) == (first, later)
     assert state_at(life, time_of(first)) == first
+
+
+def test_a_time_during_a_restore_is_refused_as_such() -> None:
+    life = Life()
+    life.restore(life.commit(), erases=True)
+    time = life.now - 1
+    life.back_up()
+    assert at(life, time).reason.endswith('the site was being restored then')
+
+
+def test_where_two_clusters_were_alive_the_restore_asks() -> None:
+    life = Life()
+    first = life.commit()
+    old = life.commit()
+    life.back_up()
+    life.lose_disk(first, lives_on=True)
+    time = life.moment()
+    life.back_up_survivor(commits=False)
+    life.back_up()
+    assert candidates(life, time) == {first, old}
+
+
+def test_a_start_that_the_former_timeline_contradicts_is_not_trusted() -> None:
+    life = Life()
+    first = life.commit()
+    later = life.commit()
+    life.idle_night()
+    time = life.moment()
+    life.back_up()
+    life.set_clocks(cluster=-20000, backup=0)
+    life.truncate(first)
+    life.set_clocks(cluster=0, backup=0)
+    life.back_up()
+    assert candidates(life, time) == {first, later}
+
+
+def test_a_commit_within_an_idle_period_refutes_it() -> None:
+    life = Life()
+    first = life.commit()
+    life.set_clocks(cluster=20000, backup=0)
+    life.back_up()
+    life.set_clocks(cluster=0, backup=0)
+    life.commit()
+    time = life.moment()
+    life.truncate(first)
+    life.back_up()
+    assert not isinstance(at(life, time), Point)
+
+
+def test_a_standby_answers_for_times_that_it_has_copied_after_a_drill() -> None:
+    life = Life()
+    life.become_standby(life.commit())
+    life.begin_drill()
+    tid = life.commit_upstream()
+    time = life.moment()
+    life.commit_upstream()
+    life.replicate()
+    life.back_up()
+    assert state_at(life, time) == tid
