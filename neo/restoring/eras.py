@@ -48,7 +48,8 @@ class Era:
         if self.end.last < self.saved:
             return None
         if self.end.last > self.given:
-            return self.end.last
+            # The tids that an abandoned restore has copied were never served.
+            return None if self.event is Event.RESTORE else self.end.last
         # An import can add transactions whose tids were given before.
         if self.end.tid > self.saved:
             return None

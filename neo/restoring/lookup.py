@@ -196,11 +196,11 @@ class Lookup:
         alive_before = max([former_until, *[former.start for former in eras[:era.position]]])
         if era.start:
             alive_before = min(alive_before, era.start - 1)
+        was_seen = 0 < _seen(backup, era) <= last
         if first <= alive_before:
-            return Begun.NO
-        if 0 < _seen(backup, era) <= last:
-            return Begun.YES
-        return Begun.PERHAPS
+            # After a snapshot rollback, another side may have extended the former idle period.
+            return Begun.PERHAPS if was_seen else Begun.NO
+        return Begun.YES if was_seen else Begun.PERHAPS
 
     def _inherited(self, backup: ClusterBackup, eras: list[Era], era: Era) -> int:
         """Return a tid up to which the transactions of the era come from an earlier one."""

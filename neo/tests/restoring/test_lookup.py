@@ -325,3 +325,16 @@ def test_a_standby_answers_for_times_that_it_has_copied_after_a_drill() -> None:
     life.replicate()
     life.back_up()
     assert state_at(life, time) == tid
+
+
+def test_the_idle_period_of_a_snapshot_does_not_hide_the_timeline_after_it() -> None:
+    life = Life(is_2_7=True)
+    tid = life.commit()
+    life.take_snapshot()
+    life.restore(tid)
+    life.back_up()
+    life.commit()
+    time = life.moment()
+    life.roll_back_snapshot()
+    life.back_up()
+    assert isinstance(at(life, time), Fork)
