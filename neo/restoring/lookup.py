@@ -143,7 +143,7 @@ class Lookup:
         for branch in side:
             tid = backup.last_tid(branch, wanted[1])
             # A truncation or a pack may have removed the transaction from the others.
-            if any(end.tid < tid <= end.last for end in ends):
+            if any(end.tid < tid and (end.is_forced or tid <= end.last) for end in ends):
                 continue
             if all(other.absent < tid and not backup.has(other, tid) for other in others):
                 return True
@@ -235,11 +235,11 @@ class Lookup:
         last_saved = self._last_saved(backup, era, side, wanted[1])
         if reason := _why_missing(era, wanted, tid, last_saved):
             return Claim(reason=reason, last_saved=last_saved)
-        for following in later:
-            # A standby has since copied the history of that time from the other site.
-            if following.event is Event.FOLLOWING:
-                if point := _within(backup, following.branches, wanted):
-                    return Claim(point)
+        # A standby has since copied the history of that time from the other site.  After another
+        # event in between, such as a takeover, that history may lack commits.
+        if later and later[0].event is Event.FOLLOWING:
+            if point := _within(backup, later[0].branches, wanted):
+                return Claim(point)
         is_after_end = era.saved < wanted[0] and not later and backup is self._catalog[-1]
         return Claim(reason=_why_unknown(backup, era, wanted, last_saved), is_unknown=True,
                      last_saved=last_saved, is_after_end=is_after_end)

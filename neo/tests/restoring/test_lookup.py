@@ -338,3 +338,17 @@ def test_the_idle_period_of_a_snapshot_does_not_hide_the_timeline_after_it() -> 
     life.roll_back_snapshot()
     life.back_up()
     assert isinstance(at(life, time), Fork)
+
+
+def test_a_standby_does_not_answer_for_commits_that_an_earlier_takeover_has_lost() -> None:
+    life = Life()
+    life.become_standby(life.commit())
+    life.commit_upstream()
+    time = life.moment()
+    life.take_over()
+    kept = life.commit()
+    life.commit()
+    life.become_standby(kept)
+    life.replicate()
+    life.back_up()
+    assert is_unknown(life, time)
