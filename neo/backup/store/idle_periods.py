@@ -45,6 +45,11 @@ class IdlePeriods:
 
     def by_branch(self, branches: list[Branch]) -> dict[int, IdlePeriod]:
         """Return the periods that a restore can rely on, by branch number.  Pass all branches."""
+        return {number: period for number, period in self.stated(branches).items()
+                if period.since <= period.until}
+
+    def stated(self, branches: list[Branch]) -> dict[int, IdlePeriod]:
+        """Return also those that end before `since`, for a reader that knows the start."""
         return {branch.number: period for period in self.read() for branch in branches
                 if period.follows(branch) and has_intact_end(branch)
                 and not _is_refuted(period, branch, branches)}
