@@ -42,6 +42,8 @@ EARLIER_MISSING = Claim(is_unknown=True, reason='the site was on an earlier clus
                         ' backup is missing')
 SIDE_EXPIRED = Claim(is_unknown=True, reason='the site may have been on a rejected branch then,'
                      ' which has expired')
+CONTINUED_BY_CLONE = Claim(is_unknown=True, reason='the cluster has had commits that the backup'
+                           ' lacks, and another one may have continued that')
 
 
 class Lookup:
@@ -122,12 +124,11 @@ class Lookup:
         earlier = [other for other in backup.sides if other[0].number < side[0].number]
         if not earlier or self._had_parted(backup, side, earlier, wanted):
             return claims, has_begun
-        for other in earlier:
-            if self._parted_later(backup, side, other, wanted):
-                theirs, has_begun = self._of_side(backup, other, wanted)
-                if agreed(claims + theirs) or agreed(claims) and not _has_candidate(theirs):
-                    return claims, has_begun
-                return [_taken_over(claim, side) for claim in theirs], has_begun
+        if origin := self._parted_later_from(backup, side, earlier, wanted):
+            theirs, has_begun = self._of_side(backup, origin, wanted)
+            if agreed(claims + theirs) or agreed(claims) and not _has_candidate(theirs):
+                return claims, has_begun
+            return [_taken_over(claim, side) for claim in theirs], has_begun
         for other in earlier:
             claims += self._of_side(backup, other, wanted)[0]
         return claims, has_begun
@@ -145,18 +146,26 @@ class Lookup:
             # A truncation or a pack may have removed the transaction from the others.
             if any(end.tid < tid and (end.is_forced or tid <= end.last) for end in ends):
                 continue
+            if any(hole.start <= tid < hole.stop and not hole.packed
+                   for other in others for hole in other.holes):
+                continue
             if all(other.absent < tid and not backup.has(other, tid) for other in others):
                 return True
         return False
 
-    def _parted_later(self, backup: ClusterBackup, side: Side, other: Side, wanted: Span) -> bool:
-        """Return whether both sides have a commit or the start of a timeline from that time on."""
-        ours, theirs = [{era.start for era in self._eras[backup, it[0].number]}
-                        for it in (side, other)]
-        if max(ours & theirs, default=0) > wanted[1]:
-            return True
-        return any(backup.has(branch, backup.next_tid(own, max(wanted[0], branch.absent)))
-                   for own in side for branch in other)
+    def _parted_later_from(self, backup: ClusterBackup, side: Side, earlier: list[Side],
+                           wanted: Span) -> Side | None:
+        """Return the side with which this one shares a later timeline, or else a later commit.  A
+        restore can bring a commit from another side, but no timeline."""
+        ours = {era.start for era in self._eras[backup, side[0].number] if era.start > wanted[1]}
+        for other in earlier:
+            if any(era.start in ours for era in self._eras[backup, other[0].number]):
+                return other
+        for other in earlier:
+            if any(backup.has(branch, backup.next_tid(own, max(wanted[0], branch.absent)))
+                   for own in side for branch in other):
+                return other
+        return None
 
     # -- eras -------------------------------------------------------------------------------------
     def _of_eras(self, backup: ClusterBackup, side: Side, wanted: Span) -> tuple[list[Claim], bool]:
@@ -169,6 +178,8 @@ class Lookup:
             if begun is not Begun.NO:
                 claims += [self._of_era(backup, side, eras, it, wanted)
                            for it in (era, *_on_other_side(backup, side, era))]
+                if _was_continued_by_clone(backup, era, wanted):
+                    claims.append(CONTINUED_BY_CLONE)
             if begun is Begun.YES:
                 return claims, True
         return claims, False
@@ -187,7 +198,10 @@ class Lookup:
         if last <= self._inherited(backup, eras, era):
             return Begun.NO
         commit = self._first_commit(backup, eras, era)
-        if 0 < commit <= last:
+        # Without a record, a commit from before a former era's backup may have been restored.
+        may_be_restored = not era.start and any(commit < _seen(backup, former)
+                                                for former in eras[:era.position])
+        if 0 < commit <= last and not may_be_restored:
             return Begun.YES
         # A start by a clock that was ahead is later than what has happened in the era.
         signs = [sign for sign in (commit, _idle_since(backup, era)) if sign]
@@ -196,11 +210,11 @@ class Lookup:
         alive_before = max([former_until, *[former.start for former in eras[:era.position]]])
         if era.start:
             alive_before = min(alive_before, era.start - 1)
-        was_seen = 0 < _seen(backup, era) <= last
+        seen = _seen(backup, era)
         if first <= alive_before:
-            # After a snapshot rollback, another side may have extended the former idle period.
-            return Begun.PERHAPS if was_seen else Begun.NO
-        return Begun.YES if was_seen else Begun.PERHAPS
+            # A clone or a snapshot may have extended the former idle period past this era's start.
+            return Begun.PERHAPS if 0 < seen <= max(last, alive_before) else Begun.NO
+        return Begun.YES if 0 < seen <= last else Begun.PERHAPS
 
     def _inherited(self, backup: ClusterBackup, eras: list[Era], era: Era) -> int:
         """Return a tid up to which the transactions of the era come from an earlier one."""
@@ -230,7 +244,10 @@ class Lookup:
         later = eras[era.position + 1:]
         tid = _last_commit(backup, era, later, wanted)
         point = self._holder_of(backup, era, side, tid or 0)
-        if point := point or backup.borrowed(era.branches, wanted):
+        # Where packs have pruned the transactions, another side may still have them.
+        if point is None and any(wanted[1] < branch.absent for branch in era.branches):
+            point = backup.borrowed(era.branches, wanted)
+        if point:
             return Claim(point)
         last_saved = self._last_saved(backup, era, side, wanted[1])
         if reason := _why_missing(era, wanted, tid, last_saved):
@@ -294,6 +311,17 @@ def _on_other_side(backup: ClusterBackup, side: Side, era: Era) -> list[Era]:
     return [replace(era, branches=[branch]) for branch in backup.branches
             if branch not in side and branch.origin
             and (branch.origin.history, branch.end) == (era.end.former, era.end.last)]
+
+
+def _was_continued_by_clone(backup: ClusterBackup, era: Era, wanted: Span) -> bool:
+    """Return whether the era's branches go past its last commit, but no branch has that, and the
+    time is after their last common one."""
+    if era.end is None or not era.given < era.end.last < era.saved:
+        return False
+    if any(era.end.last <= branch.absent or backup.has(branch, era.end.last)
+           for branch in backup.branches):
+        return False
+    return all(backup.last_tid(branch, era.end.last) < wanted[0] for branch in era.branches)
 
 
 def _of_expired_side(backup: ClusterBackup, claims: list[Claim]) -> list[Claim]:

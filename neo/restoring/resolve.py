@@ -185,6 +185,8 @@ def _by_time(catalog: Catalog, wanted: Span) -> Resolution:
         before, following = _restored_commits(catalog, wanted)
         if following and lookup.claims((following.tid, following.tid)) == claims:
             after = following
+    elif before is None and lookup.claims((1, 1)) == [EARLIER_MISSING]:
+        before = _restored_commits(catalog, wanted)[0]
     return Refusal(reason, claim.is_unknown, before, after)
 
 
@@ -251,7 +253,10 @@ def _restored_commits(catalog: Catalog, wanted: Span) -> tuple[Point | None, Poi
     found = []
     for backup in catalog:
         for branch in not_diverged(backup.branches):
-            tids = backup.last_tid(branch, wanted[1]), backup.next_tid(branch, wanted[1] + 1)
+            later = [max(first, wanted[1] + 1) for first, last in branch.spans()
+                     if last > wanted[1]]
+            tids = [backup.last_tid(branch, wanted[1])]
+            tids += [backup.next_tid(branch, first) for first in later[:1]]
             found += [Point(backup, branch, tid) for tid in tids if branch.best((tid, tid))]
     found.sort(key=attrgetter('tid'))
     position = bisect_right(found, wanted[1], key=attrgetter('tid'))

@@ -34,8 +34,7 @@ def lines(directory: Directory, now: float) -> Iterator[str]:
             yield from provenance(directory, branch)
         for first, last in branch.spans():
             yield '  from %s to %s' % (tid_text(first), tid_text(last))
-        period = idle_periods.get(branch.number)
-        if period and period.since <= period.until:
+        if period := idle_periods.get(branch.number):
             yield '  ' + _idle_text(period)
         if not branch.spans():
             yield '  nothing can be restored'

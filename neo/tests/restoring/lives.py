@@ -11,7 +11,7 @@ from random import Random
 from neo.backup.saving.restored_from import record_of
 from neo.backup.store.branches import Branch, Time
 from neo.cluster.ids import tid_at
-from neo.cluster.table.timeline_ids import Event
+from neo.cluster.table.timeline_ids import Event, start_of
 from neo.protocol.types import MAX_TID
 from neo.restoring.backups import described
 from neo.restoring.catalog import Catalog
@@ -27,6 +27,7 @@ DOWN = 0                        # as a state: the site serves nothing, or is emp
 # Why no backup can show that the site has had another state meanwhile:
 RETURN_TO_SIDE = 'a snapshot rollback has left a later side, which therefore looks like a clone'
 UNSEEN_ROLLBACK = 'a snapshot rollback has removed only changes that no backup had seen'
+UNSEEN_CLONE = 'a clone has continued the backup, and the site has not forked it since'
 NEVER_ARRIVED = 'the other site has removed commits that never reached the standby'
 PROMOTION_BY_2_7 = 'NEO 2.7 records the promotion of a lagging standby as it does a switchover'
 FORCED_START_WITH_2_7 = 'neobackup 2.7 records no forced start that is unaware of its loss'
@@ -81,6 +82,7 @@ class Life:
         self.rivalries: list[list[float]] = []  # periods in which another cluster may seem the site
         self.upheavals = 0                      # events that may change an answer
         self.has_hidden_clone = False           # only a clone has been backed up since it began
+        self.commits_of_clones: set[int] = set()
         self.busy_seconds: set[int] = set()     # in which something has happened
         self._last_fork = 0.0
         self._seen_since_snapshot = False
@@ -215,7 +217,12 @@ class Life:
         sides = len(directory.sides)
         saved = {tid for branch in directory.branches[-1:] for tid in directory.tids(branch)}
         run = Run(directory, cluster, self.now + self.backup_offset, self.backup_is_2_7)
+        recorded = directory.timelines.read()
         run.save(self.clock, is_full, makes_default)
+        # A timeline that NEO 2.7 has begun may be discovered only now, like a fork.
+        discovered = set(directory.timelines.read().branch_points) - set(recorded.branch_points)
+        if any(point.is_forced and not start_of(point.history) for point in discovered):
+            self.upheavals += 1
         own = run.copying.own_branch(cluster.state(0))
         self.log[-1] += ': branch %d' % own.number
         if own.is_rejected and cluster is self.cluster:
@@ -351,6 +358,7 @@ class Life:
         clone = saved.clone()
         if commits:
             clone.append((self._new_tid(clone.given, 'a clone of the snapshot commits'),))
+            self.commits_of_clones.add(clone.last)
         self._event('backup of the clone')
         self._run(clone, self.directory)
         self.snapshot = None

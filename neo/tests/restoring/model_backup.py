@@ -79,6 +79,9 @@ class MemoryDirectory(Directory):
             yield from [entry for entry in self._entries[file.name]
                         if entry[1] <= last and entry[1] <= point]
 
+    def tids_up_to(self, file: Summary, last: int) -> list[int]:
+        return [entry[1] for entry in self.stored_entries([(file, last)], last)]
+
     def tids(self, branch: Branch) -> tuple[int, ...]:
         return tuple([entry[1] for entry in self.stored_entries(branch.chain, branch.last)])
 

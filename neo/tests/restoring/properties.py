@@ -7,8 +7,8 @@ from neo.restoring.catalog import Point
 from neo.restoring.overview import overview
 from neo.restoring.resolve import Fork, Offer, Refusal, Request, Resolution, resolve
 
-from .lives import (BIRTH, DOWN, FORCED_START_WITH_2_7, RESTORE_BY_2_7, Life, RandomLife, Stretch,
-                    second)
+from .lives import (BIRTH, DOWN, FORCED_START_WITH_2_7, RESTORE_BY_2_7, UNSEEN_CLONE, Life,
+                    RandomLife, Stretch, second)
 
 STAGES = 7, 7                   # events before each examination
 
@@ -132,6 +132,8 @@ class Examiner:
     def _excuse(self, stretch: Stretch, state: int) -> str:
         """Return why NEO cannot know that the site did not have this state then."""
         life = self._life
+        if state in life.commits_of_clones and len(stretch.directory.sides) == 1:
+            return UNSEEN_CLONE
         if stretch.excuse == FORCED_START_WITH_2_7 and not life.has_used_2_7:
             return ''
         if (stretch.state == DOWN or stretch.awaits_restore) and life.has_used_2_7:
@@ -160,8 +162,9 @@ class Examiner:
 
     def _was_saved_in_time(self, stretch: Stretch) -> bool:
         branches = self._saved.get(stretch.directory, {})
+        # Without a record, only a branch of the timeline itself says which state it had.
         timelines = {branch.origin.history for branch in stretch.directory.branches
-                     if not branch.is_rejected}
+                     if not branch.is_rejected and stretch.state in branches.get(branch.number, ())}
         is_recorded = not (self._life.has_used_2_7 or self._life.rivalries)
         if not (stretch.is_local and (is_recorded or stretch.history in timelines)):
             return False

@@ -4,7 +4,7 @@ from collections import Counter
 import pytest
 
 from . import lives
-from .properties import Violation, live
+from .properties import live
 
 EVENTS = {'commit', 'idle night', 'backup', 'full backup', 'pack', 'expiry', 'consolidation',
           'truncation', 'rollback', 'append', 'erasure', 'abandoned restore', 'restore by hand',
@@ -13,17 +13,14 @@ EVENTS = {'commit', 'idle night', 'backup', 'full backup', 'pack', 'expiry', 'co
           'takeover', 'switchover', 'forced start', 'migration', 'wrong clock', 'other release'}
 RESULTS = {'Point', 'Offer', 'Fork', 'undecided', 'unknown', 'missing'}
 EXCUSES = {lives.UNSEEN_ROLLBACK, lives.NEVER_ARRIVED, lives.PROMOTION_BY_2_7,
-           lives.FORCED_START_WITH_2_7, lives.RESTORE_BY_2_7, lives.RETURN_TO_SIDE}
-# Rare lives that still violate a property, through a fault of the lookup or of the model.
-UNRESOLVED = {3039, 3048, 3076, 3255, 3735, 4428, 6998, 8284, 8738, 8782, 9157, 9254, 9943, 10068,
-              12395, 14791, 16783, 18211, 18817, 19311}
+           lives.FORCED_START_WITH_2_7, lives.RESTORE_BY_2_7, lives.RETURN_TO_SIDE,
+           lives.UNSEEN_CLONE}
 
 
 def examine(seeds: range) -> None:
     reached: Counter[str] = Counter()
     for seed in seeds:
-        if seed not in UNRESOLVED:
-            reached.update(live(seed))
+        reached.update(live(seed))
     assert not (EVENTS | RESULTS) - reached.keys()
     assert sum(reached[excuse] for excuse in EXCUSES) < reached['Point'] / 50
 
@@ -41,10 +38,3 @@ def test_many_lives() -> None:
 @pytest.mark.parametrize('first', range(2000, 20000, 2000))
 def test_very_many_lives(first: int) -> None:
     examine(range(first, first + 2000))
-
-
-@pytest.mark.release
-@pytest.mark.xfail(raises=Violation, strict=True)
-@pytest.mark.parametrize('seed', sorted(UNRESOLVED))
-def test_an_unresolved_life(seed: int) -> None:
-    live(seed)
