@@ -9,6 +9,7 @@ from ..cluster.ids import tid_text
 from ..cluster.table.policies import PLACEHOLDERS
 from ..copying.backup.blob_search import BlobSearch
 from ..copying.backup.bucket_search import BucketSearch
+from ..copying.backup.facts import facts_at
 from ..copying.backup.source import BackupSource
 from ..copying.console import Console
 from ..copying.endpoints import Destination
@@ -33,11 +34,13 @@ class Copier:
         self.console = console
         self.adviser = Adviser(request, backups, commands, console)
         self._lost_stores = lost_stores
+        self._successors: dict[str, str] = {}   # the newest backup, by those that it has led to
 
     def resolution(self, location: str, request: Request) -> Resolution:
         with_earlier = request.may_need_earlier_clusters
         found = resolve(request, self.backups.catalog(location, with_earlier))
         if isinstance(found, Point) and found.backup.location != location:
+            self._successors[found.backup.location] = location
             # Only now are its merged files read, so that their originals can stand in for them.
             self.backups.directory(found.backup.location)
             return resolve(request, self.backups.catalog(location, with_earlier))
@@ -56,9 +59,14 @@ class Copier:
     def source(self, point: Point, blobs: BlobSearch | None = None, kept: int = 0) -> BackupSource:
         """Return the point as a source, for a target that has it up to the transaction `kept`."""
         location = point.backup.location
-        return BackupSource(self.backups.directory(location), point.branch, point.tid,
-                            self.request == Request(), blobs or self.blob_search(location),
-                            replace(self.options, kept=kept), self.console)
+        source = BackupSource(self.backups.directory(location), point.branch, point.tid,
+                              self.request == Request(), blobs or self.blob_search(location),
+                              replace(self.options, kept=kept), self.console)
+        if location in self._successors:
+            newest = self.backups.directory(self._successors[location])
+            if newest.current:
+                source.later_settings = facts_at(newest, newest.current, 0)
+        return source
 
     def copy(self, point: Point, kept: int, destination: Callable[[BackupSource], Destination],
              how_to_empty: str = '') -> str:

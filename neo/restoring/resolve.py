@@ -160,7 +160,7 @@ def _by_time(catalog: Catalog, wanted: Span) -> Resolution:
     lookup = Lookup(catalog)
     claims = lookup.claims(wanted)
     if point := agreed(claims):
-        return point
+        return _in_newest_backup(catalog, point)
     claim = claims[0]
     if claims == [EARLIER_MISSING]:
         # A commit is the state of its own time, whatever timelines its cluster has had.
@@ -188,6 +188,19 @@ def _by_time(catalog: Catalog, wanted: Span) -> Resolution:
     elif before is None and lookup.claims((1, 1)) == [EARLIER_MISSING]:
         before = _restored_commits(catalog, wanted)[0]
     return Refusal(reason, claim.is_unknown, before, after)
+
+
+def _in_newest_backup(catalog: Catalog, point: Point) -> Point:
+    """Return the same state from a later cluster that was restored with it.  Nothing checks or
+    repairs the backup of an earlier one any more."""
+    for backup in reversed(catalog[catalog.index(point.backup) + 1:]):
+        tid = point.last_tid
+        for branch in reversed(not_diverged(backup.branches)):
+            is_exact = not (branch.has_placeholders or branch.losses(tid)
+                            or branch.is_incomplete_at(tid))
+            if is_exact and branch.best((tid, tid)) and backup.has(branch, tid):
+                return Point(backup, branch, tid)
+    return point
 
 
 def _fork(catalog: Catalog, wanted: Span, states: list[Point]) -> Fork:

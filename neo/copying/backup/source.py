@@ -41,6 +41,7 @@ class BackupSource(Source):
 
     is_live = False
     noun = 'restore'
+    later_settings: Facts | None = None         # of a cluster that has succeeded this one
     _facts: Facts
 
     def __init__(self, directory: Directory, branch: Branch, point: int, is_default: bool,
@@ -199,6 +200,9 @@ class BackupSource(Source):
         self.cursor = Cursor(size=self.stored.transactions)
         self.may_have_blobs = self.stored.has_blobs
         self._facts = facts_at(self.directory, self.branch, self.point)
+        if later := self.later_settings:
+            self._facts = self._facts._replace(policies=later.policies,
+                                               collects=self._facts.collects and later.collects)
         # How far the cluster was ever packed, also after the point.
         self.packed_later = max(file.facts.packed if file.facts else file.packed
                                 for file in self.directory.intact.values())

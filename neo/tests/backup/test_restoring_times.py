@@ -62,6 +62,7 @@ def test_times_before_a_lost_disk(site: Installation) -> None:
     site.restore_in_place(monday)
     assert site.application().restored(wednesday) == saved      # before the first new backup
     site.commit(b'friday')
+    assert not site.cluster.ctl('set', 'keep-history', '90d', '-y')[1]
     site.back_up()
 
     application = site.application()
@@ -78,10 +79,11 @@ def test_times_before_a_lost_disk(site: Installation) -> None:
     away.rename(earlier)
     friday = site.contents()
     said = site.restore_in_place(wednesday)
-    assert site.contents() == saved
+    assert site.contents() == saved and 'It is set to 90 days' in said
     site.restore_in_place(*undoing(said))
     assert site.contents() == friday
-    assert 'is rolled back' in site.restore_in_place(monday) and site.contents() == first
+    said = site.restore_in_place(monday)
+    assert 'is rolled back' in said and 'earlier-' not in said and site.contents() == first
 
 
 def test_a_time_around_a_snapshot_rollback_names_both_branches(site: Installation) -> None:
