@@ -198,10 +198,7 @@ class Lookup:
         if last <= self._inherited(backup, eras, era):
             return Begun.NO
         commit = self._first_commit(backup, eras, era)
-        # Without a record, a commit from before a former era's backup may have been restored.
-        may_be_restored = not era.start and any(commit < _seen(backup, former)
-                                                for former in eras[:era.position])
-        if 0 < commit <= last and not may_be_restored:
+        if 0 < commit <= last and not _may_be_restored(backup, eras, era, commit):
             return Begun.YES
         # A start by a clock that was ahead is later than what has happened in the era.
         signs = [sign for sign in (commit, _idle_since(backup, era)) if sign]
@@ -301,6 +298,14 @@ def agreed(claims: list[Claim]) -> Point | None:
     if all(claim.point and claim.point.has_state_of(first) for claim in claims[1:]):
         return first
     return None
+
+
+def _may_be_restored(backup: ClusterBackup, eras: list[Era], era: Era, commit: int) -> bool:
+    """Return whether an unrecorded era may have the commit from a branch that has expired since.
+    The backup after such a restore is a full one."""
+    if era.start or any(branch.origin and branch.origin.parent for branch in era.branches):
+        return False
+    return any(commit < _seen(backup, former) for former in eras[:era.position])
 
 
 def _on_other_side(backup: ClusterBackup, side: Side, era: Era) -> list[Era]:

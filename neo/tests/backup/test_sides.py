@@ -70,6 +70,8 @@ def test_only_a_result_that_depends_on_the_choice_is_refused(folder: Directory) 
     with pytest.raises(Undecided):      # an offer of the last commit would choose a side
         chosen(folder, 46)
     corrupt(folder, second)
+    folder.forget(second)
+    folder.refresh()
     with pytest.raises(Undecided):
         chosen(folder, 20)
 
