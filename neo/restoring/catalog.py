@@ -90,7 +90,9 @@ class ClusterBackup:
     def parting(self, own: Branch, backup: 'ClusterBackup', other: Branch) -> int:
         """Return the first point at which a branch differs from the `other` one of that `backup`,
         as far as pruning has left their transactions."""
-        low = max(own.absent, other.absent)
+        shared = [min(ours, theirs) for (file, ours), (same, theirs) in zip(own.chain, other.chain)
+                  if file is same]
+        low = max([own.absent, other.absent, *shared])
         high = min(own.last, other.last) + 1
         while low < high:
             middle = (low + high) // 2

@@ -195,6 +195,9 @@ class Lookup:
         is_trusted = bool(era.start) and not _is_much_later(former_until, era.start)
         if is_trusted and era.start <= first:
             return Begun.YES
+        seen = _seen(backup, era)
+        if 0 < seen <= first and not era.start and self._last_sign(backup, eras, era) < first:
+            return Begun.YES            # as below, but without reading any file
         if last <= self._inherited(backup, eras, era):
             return Begun.NO
         commit = self._first_commit(backup, eras, era)
@@ -207,11 +210,19 @@ class Lookup:
         alive_before = max([former_until, *[former.start for former in eras[:era.position]]])
         if era.start:
             alive_before = min(alive_before, era.start - 1)
-        seen = _seen(backup, era)
         if first <= alive_before:
             # A clone or a snapshot may have extended the former idle period past this era's start.
             return Begun.PERHAPS if 0 < seen <= max(last, alive_before) else Begun.NO
         return Begun.YES if 0 < seen <= last else Begun.PERHAPS
+
+    def _last_sign(self, backup: ClusterBackup, eras: list[Era], era: Era) -> int:
+        """Return the last time at which anything before this era is known to have been alive."""
+        earlier = self._catalog[:self._catalog.index(backup)]
+        times = [other.known_until(branch) for other in earlier for branch in other.branches]
+        for former in eras[:era.position]:
+            times += [former.start, former.saved, former.end.last if former.end else 0]
+            times += map(backup.known_until, former.branches)
+        return max([era.given, *times])
 
     def _inherited(self, backup: ClusterBackup, eras: list[Era], era: Era) -> int:
         """Return a tid up to which the transactions of the era come from an earlier one."""

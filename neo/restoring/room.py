@@ -79,6 +79,13 @@ def shortage(rooms: Sequence[Room], size: Size, *, erases: bool, blobs_in_bucket
     return None
 
 
+def is_hopeless(rooms: Sequence[Room], size: Size, *, blobs_in_bucket: bool) -> bool:
+    """Return whether the bare data exceeds the room of a storage, whatever its engine charges."""
+    lengths = size.records if blobs_in_bucket else size.records + size.blobs
+    data = sum(length * number for length, number in lengths.items())
+    return any(room.size is not None and room.size < data for room in rooms)
+
+
 def backup_shortage(size: Size, disk: Disk | None, *, new_backup: bool) -> str | None:
     """Return a sentence if the backup's file system lacks room for the next backup, or None."""
     needed = _next_backup(size, new_backup)

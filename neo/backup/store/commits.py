@@ -1,4 +1,5 @@
 """Looking up single transactions of a branch.  Each function may raise Damaged."""
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
@@ -37,9 +38,9 @@ def next_tid(directory: Entries, branch: Branch, point: int) -> int:
     """Return the first transaction from this point on, or 0."""
     for file, last in branch.chain:
         if last >= point:
-            for commit in _commits(directory, (file, last), last):
-                if commit.tid >= point:
-                    return commit.tid
+            tids = tids_in(directory, (file, last), last)
+            if tids and tids[-1] >= point:
+                return tids[bisect_left(tids, point)]
     return 0
 
 

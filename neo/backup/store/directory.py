@@ -403,9 +403,18 @@ class Directory:
         is stopped, and each time would have to decompress the file."""
         reached, tids = self._tids.get(file.name, (0, ()))
         if reached < last:
-            entries = self.stored_entries([(file, last)], last)
-            tids = array('Q', (entry[1] for entry in entries if entry[0] == METADATA))
-            self._tids[file.name] = last, tids
+            # A search asks again and again, so the second reading goes to the end.
+            reached = file.name.last if reached else last
+            tids = array('Q')
+            try:
+                for entry in self.stored_entries([(file, reached)], reached):
+                    if entry[0] == METADATA:
+                        tids.append(entry[1])
+            except Damaged:
+                if not tids or tids[-1] <= last:
+                    raise
+                reached = tids[-1] - 1
+            self._tids[file.name] = reached, tids
         return tids[:bisect_right(tids, last)]
 
     # -- changes ------------------------------------------------------------------------------

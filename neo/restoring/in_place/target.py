@@ -134,7 +134,7 @@ class InPlaceTarget(ClusterTarget):
 
         try:
             source.accept_losses(point.branch.losses(point.tid))
-            method, size = self._method_that_fits(point, kept, verification, blobs)
+            method, size = self._method_that_fits(point, kept, verification, blobs, risks)
         except BackupError as error:
             raise UsageError('nothing was changed, because the state at %s cannot be restored: %s.'
                              ' --dry-run lists the points in time' % (tid_text(point.tid), error))
@@ -150,7 +150,7 @@ class InPlaceTarget(ClusterTarget):
         return method
 
     def _method_that_fits(self, point: Point, kept: int, verification: Verification,
-                          blobs: BlobSettings) -> tuple[Method, Size]:
+                          blobs: BlobSettings, risks: list[str]) -> tuple[Method, Size]:
         """Read what the restore would read.  Raise UsageError if there is no room for it."""
         _, branch, tid = point
         if kept:
@@ -161,10 +161,11 @@ class InPlaceTarget(ClusterTarget):
         if self.copier.options.history:
             size = verification.verify(branch, tid, 'verifying the backup')
             of_history = self._shortage(size, blobs, erases=True)
-            if not of_history:
+            if not of_history or self._may_try(size, blobs, of_history, risks):
                 return Method.ERASE, size
         size = verification.state_size(branch, tid)
-        if of_state := self._shortage(size, blobs, erases=True):
+        of_state = self._shortage(size, blobs, erases=True)
+        if of_state and not self._may_try(size, blobs, of_state, risks):
             raise UsageError('even without its history, %s. Free some space, or enlarge the disk.'
                              ' Nothing was changed' % of_state)
         if of_history:
@@ -173,6 +174,16 @@ class InPlaceTarget(ClusterTarget):
                              ' is room for that state without its history, which stays in the'
                              ' backup: run %s' % (of_history, command))
         return Method.ERASE, size
+
+    def _may_try(self, size: Size, blobs: BlobSettings, shortage: str, risks: list[str]) -> bool:
+        """The estimate is cautious, and an empty cluster has nothing to lose by an attempt."""
+        if self._cluster.has_data:
+            return False
+        if room.is_hopeless(self._cluster.rooms(), size, blobs_in_bucket=bool(blobs.current)):
+            return False
+        risks.append('the disk may fill up: %s. If it does, enlarge it, and repeat this command'
+                     % shortage)
+        return True
 
     def _shortage(self, size: Size, blobs: BlobSettings, erases: bool) -> str | None:
         return room.shortage(self._cluster.rooms(), size, erases=erases,

@@ -382,7 +382,11 @@ def test_a_restore_needs_room_for_its_open_transactions(tmp_path: Path) -> None:
             site.application().commit({0: b'root'}, {1: os.urandom(3 * MiB)})
         site.back_up()
         site.replace(databases=[disk.folder + '/storage.sqlite'])
-        assert 'has room only for' in site.restore_in_place(status=1)
+        # An empty cluster may try, unless the bare data is too much.
+        assert 'the disk may fill up' in question_in(site.restore_in_place(agrees=False))
+        disk.resize(FREE_SPACE_RESERVE + 20 * MiB)
+        wait_for(lambda: 'Nothing was changed' in site.restore_in_place(agrees=False, status=None),
+                 'the storage has measured its disk')
 
 
 @pytest.mark.release
