@@ -1,10 +1,17 @@
 """Which backup in the site's directory is the latest, after the loss of one or more clusters."""
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from ...backup.store.directory import Directory
-from ...restoring.places import SiteDirectory
+from ...copying.plan import Plan as Options
+from ...restoring.backups import Backups
+from ...restoring.copier import Copier
+from ...restoring.in_place.point import Chooser
+from ...restoring.places import Access, SiteDirectory, earlier_than
+from ...restoring.resolve import Request
 from .handmade import add, summary
+from .watched import console_for
 
 
 def back_up(path: Path, cluster_id: bytes, last: int, **fields: Any) -> None:
@@ -32,3 +39,32 @@ def test_finishing_a_move_leaves_the_own_backup_in_place(tmp_path: Path) -> None
     back_up(tmp_path, b'new', 20)
     assert site.set_aside(b'new') == str(tmp_path / 'earlier-01234567')
     assert site.latest() == str(tmp_path)
+
+
+def test_earlier_clusters_are_ordered_by_their_last_backups(tmp_path: Path) -> None:
+    """The second one was restored to an earlier point, and has never committed."""
+    first = tmp_path / 'earlier-ffffffff'
+    second = tmp_path / 'earlier-00000000'
+    back_up(first, b'first', 20, time=1.0)
+    back_up(second, b'second', 10, time=2.0)
+    assert earlier_than(str(tmp_path), Access()) == [str(first), str(second)]
+    assert earlier_than(str(second), Access()) == [str(first)]
+    assert earlier_than(str(first), Access()) == []
+
+
+def test_the_backup_of_another_site_is_no_earlier_cluster(tmp_path: Path) -> None:
+    back_up(tmp_path / 'earlier-00000000', b'lost', 10)
+    back_up(tmp_path / 'earlier-11111111', b'foreign', 20, cluster='other')
+    back_up(tmp_path, b'new', 30)
+    with closing(Backups(Access(), console_for(print))) as backups:
+        catalog = backups.catalog(str(tmp_path), with_earlier=True)
+        assert [backup.cluster_id for backup in catalog] == [b'lost', b'new']
+
+
+def test_a_point_that_is_found_again_keeps_the_side_of_its_settings(tmp_path: Path) -> None:
+    back_up(tmp_path, b'cluster', 10)
+    console = console_for(print)
+    with closing(Backups(Access(), console)) as backups:
+        copier = Copier(Request(), Options(), backups, None, console)
+        borrowed = copier.choose(str(tmp_path)).on_side(2)
+        assert Chooser(str(tmp_path), copier, None, float).again(borrowed).branch.side == 2

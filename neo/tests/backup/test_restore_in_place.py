@@ -12,11 +12,12 @@ import pytest
 from ...backup.store.directory import Directory
 from ...backup.store.file_format import LOST_RECORD, Loss
 from ...client.exception import ClusterUnavailable
-from ...cluster.ids import tid_text
+from ...cluster.ids import moment, tid_text
 from ...cluster.monitoring import health
 from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ...protocol.packets import DescribeCluster, SetPolicy
 from ...restoring.in_place import site_backup
+from ...restoring.resolve import Request
 from ...setup.install.job_process import QUESTION
 from ..advice import advised
 from ..daemons import wait_for
@@ -25,6 +26,7 @@ from .handmade import add, corrupt, summary
 from .installation import Installation, damage, file_of, job_options, question_in, undoing
 from .sites import Contents, Site, contents, fails, succeeds
 from .test_losses import standby_of
+from .watched import Watched
 
 
 @pytest.fixture
@@ -113,6 +115,41 @@ def test_a_time_after_the_last_backup_is_found_in_the_new_one(site: Installation
     site.restore_in_place(at(today))
     assert site.contents() == today
     assert 'is in the future' in site.restore_in_place(future, status=1)
+
+
+def test_a_time_after_a_restore_needs_no_backup_in_between(site: Installation) -> None:
+    site.commit(b'monday')
+    site.back_up()
+    site.commit(b'mistake')
+    site.restore_in_place()
+    site.commit(b'tuesday')
+    wanted = site.contents()
+    then = moment(int(site.application().idle_moment(), 16))
+    site.commit(b'another mistake')
+    said = site.restore_in_place('--at=%s' % then)
+    assert site.contents() == wanted, said
+
+
+@pytest.mark.parametrize('packs', [False, pytest.param(True, marks=pytest.mark.release)])
+def test_what_happens_during_the_wait_is_noticed(site: Installation, packs: bool) -> None:
+    def go_on() -> None:
+        site.commit(b'during-the-wait')
+        if packs:
+            site.application().pack()
+        present.update(site.contents())
+
+    site.commit(b'monday')
+    last_night = site.contents()
+    site.back_up()
+    site.commit(b'mistake')
+    present: Contents = {}
+    watched = Watched(site, go_on)
+    watched.restore(Request())
+    assert ('erased' in watched.plans[0].risks[0]) == packs
+    assert '2 transactions would be removed' in watched.plans[0].risks[1] or packs
+    assert site.contents() == last_night
+    site.restore_in_place(*watched.undoing())
+    assert site.contents() == present
 
 
 def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installation) -> None:

@@ -151,6 +151,29 @@ def test_resuming_reads_only_what_is_left(site: Site, other: Cluster) -> None:
     assert 'damaged' in fails('--restore', site.folder, *address(other))
 
 
+@pytest.mark.release
+def test_the_checkpoint_of_another_backup_proves_nothing(site: Site, other: Cluster) -> None:
+    for oid in range(11):
+        site.commit({oid: os.urandom(MiB)})
+    site.back_up()
+    interrupt(site, other)
+    other.close_clients()
+    site.folder = site.directory / 'another'
+    site.back_up()
+    resumed = restore(site, other)
+    assert resumed.compared and not resumed.skipped
+
+
+@pytest.mark.release
+def test_the_backup_of_a_new_cluster_records_its_restore(single: Site, other: Cluster) -> None:
+    last = single.commit({0: b'root'})
+    single.back_up()
+    succeeds('--restore', single.folder, *address(other))
+    single.folder = single.directory / 'new'
+    succeeds(single.folder, *address(other))
+    assert [end.last for end in single.open().timelines.read().restores] == [last]
+
+
 def test_resuming_refuses_what_others_have_committed(site: Site, other: Cluster) -> None:
     for oid in range(11):
         site.commit({oid: os.urandom(MiB)})

@@ -1,7 +1,7 @@
 """A restore in place that copies only what differs, and verifies while the site runs."""
-import io
 import os
-from collections.abc import Callable, Iterator
+import signal
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from unittest.mock import patch
@@ -9,20 +9,16 @@ from unittest.mock import patch
 import pytest
 from ZODB.utils import p64
 
-from ...backup.source.connector import Connector
-from ...cli.progress import Progress
+from ...backup.store.errors import BackupError
 from ...client.exception import ClusterUnavailable
-from ...commands.base.connection import connection_by_file
-from ...copying.console import Console, Stop
+from ...copying.filestorage.target import RestoredFile
 from ...copying.plan import Plan as Options
+from ...history.errors import Interrupted
 from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ...protocol.versions import NEO_2_7
 from ...restoring.backups import Backups
 from ...restoring.copier import Copier
-from ...restoring.in_place.steps import WAITING, InPlaceRestore
-from ...restoring.in_place.steps import Site as InstalledSite
 from ...restoring.places import Access
-from ...restoring.procedure import Plan
 from ...restoring.resolve import Request
 from ...scripts.neomigrate import INTERRUPTED
 from .. import former
@@ -32,6 +28,7 @@ from ..full_disk import SmallDisk
 from ..zodb import old_programs
 from .installation import Installation, Operator, damage, file_of, job_options, question_in, undoing
 from .sites import Contents, address, succeeds
+from .watched import Watched, console_for
 
 pytestmark = pytest.mark.release
 
@@ -95,6 +92,41 @@ def test_an_interrupted_append_keeps_everybody_out_and_resumes(site: Installatio
     assert site.contents() == today
 
 
+def test_one_state_does_not_continue_an_interrupted_append(site: Installation) -> None:
+    today, undo = roll_back_a_day(site)
+    blob = file_of(site, b'tuesday')
+    intact = blob.read_bytes()
+    site.restore_in_place(*undo, status=1, meanwhile=lambda: damage(blob))
+    blob.write_bytes(intact)
+    assert 'start over' in question_in(site.restore_in_place('--no-history'))
+    assert site.contents() == today
+
+
+def test_an_earlier_undoing_lacks_the_commits_since(site: Installation) -> None:
+    roll_back_a_day(site)
+    last = site.commit(b'wednesday')
+    present = site.contents()
+    said = site.restore_in_place('--at=%#x' % last, '--no-history')
+    site.restore_in_place(*undoing(said))
+    assert site.contents() == present
+
+
+def test_an_append_searches_only_for_the_blobs_that_it_adds(site: Installation) -> None:
+    monday = site.commit(b'monday')
+    tuesday = site.commit(b'tuesday')
+    wednesday = site.commit(b'wednesday')
+    site.back_up()
+    file_of(site, b'tuesday').unlink()
+    console = console_for(print)
+    empty = RestoredFile(str(site.directory / 'Data.fs'), None, console, str(site.directory))
+    with closing(empty), closing(Backups(Access(), console)) as backups:
+        branch, = backups.directory(site.location).branches
+        blobs = Copier(Request(), Options(), backups, None, console).blob_search(site.location)
+        blobs.begin(branch, wednesday, empty, needs_all=True, kept=tuesday)
+        with pytest.raises(BackupError, match='--lost-blobs'):
+            blobs.begin(branch, wednesday, empty, needs_all=True, kept=monday)
+
+
 def test_a_tid_that_has_returned_with_other_data_is_not_common(site: Installation) -> None:
     today, undo = roll_back_a_day(site)
     tid, _, _ = today[0]
@@ -142,77 +174,6 @@ def test_a_primary_of_the_previous_release_erases(tmp_path: Path) -> None:
 
 
 # -- while the site runs --------------------------------------------------------------------------
-class Watched:
-    """Runs the procedure as a program of its own would, and acts when it waits."""
-
-    listing = '--list'
-
-    def __init__(self, site: Installation, when_waiting: Callable[[], object]) -> None:
-        self.has_waited = False
-        self.before_backup: Callable[[], object] = lambda: None
-        self.plans: list[Plan] = []
-        self._site = site
-        self._when_waiting = when_waiting
-
-    def restore(self, request: Request, pause: Callable[[], ExitStack] | None = None) -> None:
-        site = self._site
-        console = Console('test', Progress(io.StringIO()), Deaf(), self.show, self.show, print,
-                          print)
-        installed = InstalledSite(site.location, connection_by_file(str(site.conf)),
-                                  Connector('test', site.cluster.masters, {}), pause_backup=pause)
-        with closing(Backups(Access(), console)) as backups:
-            copier = Copier(request, Options(), backups, self, console)
-            InPlaceRestore(installed, copier, None, wait=60).run(self.plans.append)
-
-    def show(self, line: str) -> None:
-        if line.startswith('backing up') and not self.has_waited:
-            self.before_backup()
-        if line.startswith(WAITING.partition('(')[0]):
-            self.has_waited = True
-            self._when_waiting()
-            self._site.cluster.close_clients()
-
-    def restoring(self, location: str, branch: int, tid: int | None = None,
-                  state_only: bool = False) -> str:
-        return 'the command'
-
-    def opening(self, location: str) -> str:
-        return location
-
-    def undoing(self) -> list[str]:
-        plan, = self.plans
-        assert plan.undoing is not None
-        return ['--at=%#x' % plan.undoing.point.tid, '--branch=%d' % plan.undoing.point.branch]
-
-
-class Deaf(Stop):
-
-    def listen(self) -> None:
-        """Leave the signals to pytest."""
-
-
-@pytest.mark.parametrize('packs', [False, True])
-def test_what_happens_during_the_wait_is_noticed(site: Installation, packs: bool) -> None:
-    def go_on() -> None:
-        site.commit(b'during-the-wait')
-        if packs:
-            site.application().pack()
-        present.update(site.contents())
-
-    site.commit(b'monday')
-    last_night = site.contents()
-    site.back_up()
-    site.commit(b'mistake')
-    present: Contents = {}
-    watched = Watched(site, go_on)
-    watched.restore(Request())
-    assert ('erased' in watched.plans[0].risks[0]) == packs
-    assert '2 transactions would be removed' in watched.plans[0].risks[1] or packs
-    assert site.contents() == last_night
-    site.restore_in_place(*watched.undoing())
-    assert site.contents() == present
-
-
 def test_the_undoing_is_verified_before_the_site_stops(site: Installation) -> None:
     """Damage shows what is read only afterwards."""
     site.commit(b'monday')
@@ -221,6 +182,38 @@ def test_the_undoing_is_verified_before_the_site_stops(site: Installation) -> No
     watched.before_backup = lambda: site.commit(b'meanwhile')
     watched.restore(Request())
     assert watched.undoing()
+
+
+def test_a_lost_blob_of_the_undoing_is_remembered_during_the_wait(site: Installation) -> None:
+    monday = site.commit(b'monday')
+    site.commit(b'mistake')
+    site.back_up()
+    damage(file_of(site, b'mistake'))
+    watched = Watched(site, when_waiting=lambda: None)
+    watched.options = Options(lost_blobs=True)
+    watched.restore(Request((monday, monday)))
+    plan, = watched.plans
+    assert watched.has_waited and plan.undoing is None
+
+
+def test_the_default_survives_a_job_that_dies_during_its_backup(site: Installation) -> None:
+    def back_up_and_die() -> None:
+        site.commit(b'meanwhile')
+        site.commit(b'not saved')
+        stops = iter([False])
+        with pytest.raises(Interrupted):
+            site.application().back_up_with(stop=lambda: next(stops, True))
+        raise SystemExit
+
+    site.commit(b'monday')
+    last_night = site.contents()
+    site.back_up()
+    watched = Watched(site, when_waiting=lambda: None)
+    watched.before_backup = back_up_and_die
+    with pytest.raises(SystemExit):
+        watched.restore(Request())
+    site.restore_in_place()
+    assert site.contents() == last_night
 
 
 def test_the_wait_has_a_limit_and_keeps_the_default(site: Installation) -> None:
@@ -242,7 +235,8 @@ def test_a_continuous_backup_runs_until_the_last_one(site: Installation) -> None
     @contextmanager
     def pause() -> Iterator[None]:
         assert present
-        follower.stop()
+        follower.signal(signal.SIGTERM)     # `stop` would wait for the greeting of a daemon
+        follower.wait()
         yield
 
     def go_on() -> None:
@@ -265,6 +259,27 @@ def test_a_continuous_backup_runs_until_the_last_one(site: Installation) -> None
 
 
 # -- room -----------------------------------------------------------------------------------------
+def test_what_fits_only_in_place_of_the_present_data_is_not_appended(tmp_path: Path) -> None:
+    def fill(megabytes: int) -> None:
+        for _ in range(megabytes):
+            site.application().commit({1: os.urandom(MiB)})
+
+    with closing(SmallDisk(tmp_path / 'disk', FREE_SPACE_RESERVE + 80 * MiB)) as disk, \
+            ExitStack() as stack:
+        site = Installation(tmp_path, stack)
+        site.replace(databases=[disk.folder + '/storage.sqlite'])
+        site.commit(b'monday')
+        site.back_up()
+        fill(20)
+        today = site.contents()
+        undo = undoing(site.restore_in_place())
+        fill(60)
+        wait_for(lambda: 'erased' in question_in(site.restore_in_place(*undo, agrees=False)),
+                 'the storage has measured its disk')
+        assert 'added' not in site.restore_in_place(*undo).partition('is restored')[2]
+        assert site.contents() == today
+
+
 def test_one_state_is_offered_if_the_next_backup_would_not_fit(tmp_path: Path) -> None:
     with closing(SmallDisk(tmp_path / 'disk', FREE_SPACE_RESERVE + 400 * MiB)) as disk, \
             ExitStack() as stack:

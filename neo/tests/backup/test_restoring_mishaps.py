@@ -71,18 +71,6 @@ def test_a_time_of_a_new_cluster_is_found_in_its_first_backup(site: Installation
     assert site.contents() == wanted, said
 
 
-def test_a_time_after_a_restore_needs_no_backup_in_between(site: Installation) -> None:
-    site.commit(b'monday')
-    site.back_up()
-    site.commit(b'mistake')
-    site.restore_in_place()
-    site.commit(b'tuesday')
-    at, wanted = now(site), site.contents()
-    site.commit(b'another mistake')
-    said = site.restore_in_place(at)
-    assert site.contents() == wanted, said
-
-
 def test_a_waiting_job_exits_when_neoctl_is_gone(site: Installation) -> None:
     site.commit(b'monday')
     site.back_up()

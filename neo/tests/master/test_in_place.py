@@ -4,6 +4,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.nodes.roles import FOLLOWER
+from neo.cluster.table.timeline_ids import begins_restore
 from neo.protocol.limits import FREE_SPACE_RESERVE
 from neo.protocol.packets import (AdoptFacts, BeginRestore, DiskUseChanged, Drill, Error,
                                   NoteRestore, PlanRestore, ReserveOids, Takeover, Truncate,
@@ -110,6 +111,7 @@ def test_a_rollback_keeps_nobody_out(cluster: Production) -> None:
     assert cluster.node.serving.in_place.read() == OTHER        # until the table is committed
     table = cluster.node.tables.newest
     assert table.cuts[-1].tid == kept and not table.restoring
+    assert not begins_restore(table.cuts[-1].history)
 
 
 @pytest.mark.parametrize('seen', [{'history': b'x' * 16}, {'last_tid': 0}])
@@ -147,6 +149,7 @@ def test_a_restore_that_appends_keeps_out_as_an_erasure_does(keeps_all: bool) ->
     kept = site.last if keeps_all else site.first
     site.begin_restore(PLAN, kept, appends=True)
     assert site.table.cuts[-1].tid == kept and site.reason() == Incomplete.RESTORE
+    assert begins_restore(site.table.cuts[-1].history)      # that is how a standby knows
     found = site.ask(site.client, PlanRestore(None))
     assert (found.plan, found.is_unfinished, found.can_append) == (PLAN, True, True)
     for label in '', 'read-only backup':

@@ -69,3 +69,23 @@ def test_a_standby_and_an_absent_storage_get_the_new_data(kept: int, is_away: bo
         assert sites.judge() == []
         data = b.sim.past().data
         assert [data[tid, tid] for tid in range(1, 9)] == [b'old'] * kept + [b'new'] * (8 - kept)
+
+
+def test_a_rollback_leaves_a_lagging_standby_complete() -> None:
+    with closing(TwoSites(1, batch=1, storages=1, replicas=0, partitions=1, masters=1,
+                          stateful=())) as sites:
+        a, b = sites.a, sites.b
+        a.application.client.client_kind = ClientKind.WORKER
+        copy(a, range(1, 5), b'old')
+        b.order(START)
+        sites.run_for(3)
+        sites.cut_line()
+        sites.run_for(3)
+        ask(a, BeginRestore(PLAN, a.sim.primary().tables.history, 4, 2, False))
+        sites.run_for(3)
+        copy(a, range(5, 9), b'new')
+        sites.heal()
+        history = a.sim.primary().tables.history
+        assert sites.run_for(30, lambda: b.sim.primary()
+                             and b.sim.primary().tables.in_force.upstream.history == history)
+        assert b.sim.primary().serving.transactions.last_told < 8 and not incomplete(b)
