@@ -216,6 +216,24 @@ def test_the_default_survives_a_job_that_dies_during_its_backup(site: Installati
     assert site.contents() == last_night
 
 
+def test_the_default_survives_a_job_that_dies_after_its_backup(site: Installation) -> None:
+    """The backup has reported to the cluster, but the job has not noted that it was its own."""
+    def back_up_and_die() -> None:
+        site.back_up()
+        raise SystemExit
+
+    site.commit(b'monday')
+    last_night = site.contents()
+    site.back_up()
+    site.commit(b'mistake')
+    watched = Watched(site, when_waiting=lambda: None)
+    watched.before_backup = back_up_and_die
+    with pytest.raises(SystemExit):
+        watched.restore(Request())
+    said = site.restore_in_place()
+    assert site.contents() == last_night, said
+
+
 def test_the_wait_has_a_limit_and_keeps_the_default(site: Installation) -> None:
     site.commit(b'monday')
     last_night = site.contents()
