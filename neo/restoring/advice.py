@@ -53,7 +53,10 @@ class Adviser:
                 lines = self._branches(resolution.undecided)
             for line in lines:
                 self.commands.show(line)
-            raise BackupError('%s: choose one of those above. %s' % (resolution.reason, UNCHANGED))
+            advice = 'choose one of those above'
+            if len(resolution.candidates) == 1:
+                advice = 'the only candidate in the backup is above'
+            raise BackupError('%s: %s. %s' % (resolution.reason, advice, UNCHANGED))
         if isinstance(resolution, Refusal):
             text = _refusal(resolution, location).replace('--list', self.commands.listing)
             branches = self._backups.directory(location).branches

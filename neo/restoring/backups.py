@@ -13,7 +13,7 @@ from ..copying.console import Console
 from ..history.errors import reason
 from ..protocol.types import Bucket
 from .catalog import Catalog, ClusterBackup
-from .places import Access, earlier_than
+from .places import Access, earlier_than, numbered_before
 
 UNREADABLE = BackupError, NEOStorageError, OSError
 
@@ -87,6 +87,17 @@ class Backups:
             directory = self._open_if_readable(other)
             if directory and _cluster_name(directory) in (None, _cluster_name(newest)):
                 catalog.append(described(other, directory))
+        return catalog or self._numbered_sources(location, newest)
+
+    def _numbered_sources(self, location: str, newest: Directory) -> Catalog:
+        """A number says little, so only the backups from which the site was restored count."""
+        catalog: Catalog = []
+        missing = _sources(newest)
+        for other in numbered_before(location, self.access) if missing else ():
+            directory = self._open_if_readable(other) if missing else None
+            if directory and directory.any_file and directory.any_file.cluster_id in missing:
+                missing = missing - {directory.any_file.cluster_id} | _sources(directory)
+                catalog.insert(0, described(other, directory))
         return catalog
 
     def _open_if_readable(self, location: str) -> Directory | None:
@@ -107,6 +118,12 @@ class Backups:
             directory.medium.coordination.stop = self._console.stop
             self._opened[location] = self._locks.enter_context(directory.reading())
         return self._opened[location]
+
+
+def _sources(directory: Directory) -> set[bytes]:
+    """Return the ids of the other clusters from whose backups this one was restored."""
+    own = directory.any_file.cluster_id if directory.any_file else None
+    return {end.source for end in directory.timelines.read().restores if end.source != own}
 
 
 def _cluster_name(directory: Directory) -> str | None:

@@ -75,15 +75,16 @@ def eras_of(backup: ClusterBackup, side: Side) -> list[Era]:
     eras: list[Era] = []
     for history in lineage(backup, side):
         era = _begun_by(backup, history, branch_points.get(history))
+        own = [branch for branch in side if branch.origin and branch.origin.history == history]
         if eras:
-            era = _joined(eras, era, branch_points.get(history))
+            branch_point = branch_points.get(history) or _without_loss(eras[-1], era, own)
+            era = _joined(eras, era, branch_point)
         if era not in eras:
             eras.append(era)
         restores = [end for end in backup.timelines.restores if end.history == history]
         for restore in sorted(restores, key=lambda end: end.time):
             eras.append(_after_restore(eras[-1], restore, backup.cluster_id))
-        eras[-1].branches += [branch for branch in side
-                              if branch.origin and branch.origin.history == history]
+        eras[-1].branches += own
     eras = _without_wait_for_restore(_with_unrecorded_past(eras))
     for position, era in enumerate(eras):
         era.position = position
@@ -107,6 +108,20 @@ def _begun_by(backup: ClusterBackup, history: bytes, branch_point: BranchPoint |
     return era
 
 
+def _without_loss(former: Era, era: Era, own: list[Branch]) -> BranchPoint | None:
+    """Return the unrecorded branch point of a switchover or a promotion.  If the cluster had
+    removed a commit there, the branch would have a hole before its next one."""
+    if era.event not in (None, Event.SWITCHOVER) or not own or own[0].origin is None:
+        return None
+    branch = own[0]
+    fork = own[0].origin.fork
+    if all(parent.number != own[0].origin.parent for parent in former.branches):
+        return None
+    if not fork == former.saved < branch.last or not branch.best((fork + 1, fork + 1)):
+        return None
+    return BranchPoint(former.history, era.history, fork, max(fork, former.given), is_forced=False)
+
+
 def _joined(eras: list[Era], era: Era, branch_point: BranchPoint | None) -> Era:
     """Return the era of a new timeline, which is the last of `eras` if nothing was lost."""
     former = eras[-1]
@@ -117,6 +132,8 @@ def _joined(eras: list[Era], era: Era, branch_point: BranchPoint | None) -> Era:
         former.history = era.history
         return former
     former.end = branch_point
+    if not era.has_branch_point:
+        era.base = branch_point.tid
     former.has_seen_all = not branch_point.is_forced and era.event not in MAY_HAVE_LAGGED
     return era
 

@@ -59,7 +59,7 @@ class Lookup:
         has_begun = False
         for backup in reversed(self._catalog):
             # Across a lost disk, nothing orders the clocks, and the old cluster may have lived on.
-            if has_begun and _known_until(backup) < wanted[0]:
+            if has_begun and not _may_have_lived(backup, wanted):
                 continue
             answers = [self._of_side(backup, side, wanted) for side in backup.eligible_sides]
             found += [claim for claims, _ in answers for claim in claims]
@@ -453,6 +453,13 @@ def _why_unknown(backup: ClusterBackup, era: Era, wanted: Span, last_saved: Poin
     if until == era.saved:
         return 'it cannot tell what was committed after ' + tid_text(until)
     return 'it cannot tell what was committed after ' + utc(time_of(until))
+
+
+def _may_have_lived(backup: ClusterBackup, wanted: Span) -> bool:
+    """Return whether the time lies between the cluster's first transaction and its last sign."""
+    has_begun = any(branch.absent or branch.chain[0][0].first <= wanted[1]
+                    for branch in backup.branches if branch.chain)
+    return has_begun and wanted[0] <= _known_until(backup)
 
 
 def _known_until(backup: ClusterBackup) -> int:

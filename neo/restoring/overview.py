@@ -26,7 +26,8 @@ def overview(catalog: Catalog) -> Iterator[str]:
     ranges = _known_ranges(catalog)
     if not ranges:
         return
-    lines = [(first, 1, 'from %s to %s' % (_time(first), _time(last))) for first, last in ranges]
+    lines = [(first, 1, 'between %s and %s' % (_time(first), _time(last)))
+             for first, last in ranges]
     lines += [(time, 0, '  %s: %s' % (_time(time), text))
               for backup in catalog for time, text in _events(backup, backup is catalog[0])
               if time > ranges[0][0]]

@@ -15,6 +15,7 @@ from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError
 from ..backup.store.file_format import Name
 from ..backup.store.keys import key_for
+from ..client.exception import BucketRefused
 from ..cluster.ids import time_of
 from ..cluster.table.blob_settings import SCHEME
 from .generations import bucket_at, earlier_generations
@@ -52,6 +53,23 @@ def earlier_than(location: str, access: Access) -> list[str]:
         return SiteDirectory(location, access.key_file).earlier()
     siblings = SiteDirectory(str(path.parent), access.key_file).earlier()
     return list(takewhile(lambda sibling: Path(sibling).name != path.name, siblings))
+
+
+def numbered_before(location: str, access: Access) -> list[str]:
+    """Return the places with lower numbers beside this one, such as /backup/1 for /backup/2,
+    highest first.  Sites that restore by hand give each cluster the next number."""
+    parent, name = os.path.split(location.rstrip('/'))
+    if not name.isdecimal():
+        return []
+    names: list[str] = []
+    with suppress(OSError, BucketRefused, ValueError):      # only this one may be within reach
+        if location.startswith(SCHEME):
+            with closing(BucketMedium(bucket_at(parent, access.endpoint))) as medium:
+                names = list(medium.client.subdirectories())
+        else:
+            names = os.listdir(parent or '.')
+    lower = [other for other in names if other.isdecimal() and int(other) < int(name)]
+    return [os.path.join(parent, other) for other in sorted(lower, key=int, reverse=True)]
 
 
 def for_replaced_data(site: str, cluster_id: bytes) -> str:

@@ -78,8 +78,6 @@ class CommonHistory:
         # A later pack has removed records from the rest, or from what is kept.
         if facts_at(directory, branch, point).whole_from > kept:
             return False
-        if any(hole.start <= point and kept < hole.stop for hole in branch.packed_holes()):
-            return False
         names = [file.name for file, _ in branch.chain if file.name.after < point]
         rest = directory.size([name for name in names if name.after >= kept])
         return rest <= max(SMALL, directory.size(names) - rest)

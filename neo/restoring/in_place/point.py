@@ -66,7 +66,8 @@ class Chooser:
         if isinstance(default, Point):
             plan = self.plan_for(default)
             if is_site_running:
-                plan = plan._replace(newest=max(plan.newest, tid_at(time.time() + OWN_BACKUP)))
+                end = time.time() + OWN_BACKUP
+                plan = plan._replace(newest=max(plan.newest, tid_at(end)), reported=int(end * 1000))
             self._cluster.remember(plan)
 
     def note_own_backup(self) -> None:

@@ -166,8 +166,8 @@ class InPlaceTarget(ClusterTarget):
         size = verification.state_size(branch, tid)
         of_state = self._shortage(size, blobs, erases=True)
         if of_state and not self._may_try(size, blobs, of_state, risks):
-            raise UsageError('even without its history, %s. Free some space, or enlarge the disk.'
-                             ' Nothing was changed' % of_state)
+            raise UsageError('even without its history, %s. Free some space, or enlarge the disk:'
+                             ' see docs/sizing.md. Nothing was changed' % of_state)
         if of_history:
             command = self.copier.adviser.commands.restoring(*point.name, state_only=True)
             raise UsageError('%s. Nothing was changed. Free some space, or enlarge the disk. There'

@@ -237,4 +237,4 @@ def test_the_times_around_a_truncation_keep_their_states(single: Site) -> None:
         single.commit({0: b'later'})
         single.back_up()
     listed = succeeds('--list', single.folder).partition('can be restored to any time')[2]
-    assert listed.count('from ') == 1 and 'was truncated to %#018x' % kept in listed
+    assert listed.count('between ') == 1 and 'was truncated to %#018x' % kept in listed

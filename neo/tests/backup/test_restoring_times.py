@@ -71,7 +71,7 @@ def test_times_before_a_lost_disk(site: Installation) -> None:
     assert 'cannot know' in refusal and 'Nearest: %#018x' % tuesday in refusal
     assert 'cannot know' in site.restore_in_place(thursday, status=1)
     listed = succeeds('--list', site.folder).partition('can be restored to any time')[2]
-    assert listed.count('from ') == 2 and 'was restored to' in listed
+    assert listed.count('between ') == 2 and 'was restored to' in listed
 
     earlier, = site.folder.glob('earlier-*')
     away = earlier.rename(site.directory / 'away')
@@ -84,6 +84,20 @@ def test_times_before_a_lost_disk(site: Installation) -> None:
     assert site.contents() == friday
     said = site.restore_in_place(monday)
     assert 'is rolled back' in said and 'earlier-' not in said and site.contents() == first
+
+
+def test_numbered_directories(site: Installation) -> None:
+    first, second = site.directory / '1', site.directory / '2'
+    site.commit(b'monday')
+    monday, wanted = now(site)
+    site.commit(b'tuesday')
+    succeeds(first, '-f', site.conf)
+    site.replace()
+    succeeds('--restore', first, '-f', site.conf)
+    succeeds(second, '-f', site.conf)
+    application = site.application()
+    application.folder = second
+    assert application.restored(monday) == wanted
 
 
 def test_a_time_around_a_snapshot_rollback_names_both_branches(site: Installation) -> None:

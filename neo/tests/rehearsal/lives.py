@@ -179,7 +179,7 @@ class Overview:
         _, found, self.text = listing.partition('the site can be restored to any time\n')
         expect(found, 'there is no overview:\n' + listing)
         self._ranges = [(_parse(first), _parse(last))
-                        for first, last in re.findall(r'from (.+) UTC to (.+) UTC', self.text)]
+                        for first, last in re.findall(r'between (.+) UTC and (.+) UTC', self.text)]
 
     def includes(self, time: datetime) -> bool:
         return any(first + SECOND <= time <= last for first, last in self._ranges)

@@ -241,8 +241,8 @@ class Examiner:
                             % (self._life.names[tid], self._text(answer)))
 
     def _check_overview(self) -> None:
-        ranges = [line.removeprefix('  from ').split(' to ') for line in overview(self._catalog)
-                  if line.startswith('  from ')]
+        ranges = [line.removeprefix('  between ').split(' and ') for line in overview(self._catalog)
+                  if line.startswith('  between ')]
         for time, answer in self._answers.items():
             text = str(utc(time))
             if time in self._life.busy_seconds or any(text in bounds for bounds in ranges):

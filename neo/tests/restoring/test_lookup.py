@@ -40,6 +40,18 @@ def with_rejected_rollback(life: Life) -> tuple[int, int, float]:
     return first, removed, time
 
 
+def test_an_unrecorded_switchover_has_lost_nothing() -> None:
+    life = Life(is_2_7=True)
+    tid = life.commit()
+    life.back_up()
+    life.become_standby(tid)
+    time = life.moment()
+    life.switch_over()
+    life.commit()
+    life.back_up()
+    assert state_at(life, time) == tid
+
+
 def test_the_last_commit_of_a_timeline_may_be_only_in_a_later_branch() -> None:
     life = Life()
     tid = life.commit()
@@ -214,7 +226,7 @@ def test_the_overview_ends_where_the_sides_of_a_fork_part() -> None:
     life.back_up()
     life.roll_back_snapshot()
     life.back_up()
-    assert list(overview(life.catalog()))[1].endswith('to 2027-01-15 08:50:00 UTC')
+    assert list(overview(life.catalog()))[1].endswith('and 2027-01-15 08:50:00 UTC')
 
 
 def test_a_tid_of_a_rejected_branch_gives_no_other_transaction() -> None:
