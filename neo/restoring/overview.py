@@ -29,7 +29,8 @@ def overview(catalog: Catalog) -> Iterator[str]:
     lines = [(first, 1, 'between %s and %s' % (_time(first), _time(last)))
              for first, last in ranges]
     lines += [(time, 0, '  %s: %s' % (_time(time), text))
-              for backup in catalog for time, text in _events(backup, backup is catalog[0])
+              for former, backup in pairwise([None, *catalog]) if backup
+              for time, text in _events(backup, former)
               if time > ranges[0][0]]
     yield 'the site can be restored to any time'
     for *_, line in sorted(lines):
@@ -56,14 +57,16 @@ def _known_ranges(catalog: Catalog) -> list[Span]:
     return ranges
 
 
-def _events(backup: ClusterBackup, is_oldest: bool) -> Iterator[tuple[int, str]]:
+def _events(backup: ClusterBackup, former: ClusterBackup | None) -> Iterator[tuple[int, str]]:
     branch_points = {point.history: point for point in backup.timelines.branch_points}
     histories = {history for side in backup.eligible_sides[:1] for history in lineage(backup, side)}
     for history in histories:
         start = start_of(history)
-        if start is None or is_oldest and start.event is Event.CREATION:
+        if start is None or former is None and start.event is Event.CREATION:
             continue
         text = EVENTS[start.event]
+        if former and start.event is Event.CREATION:
+            text += '. The backup of the former one is in ' + former.location
         if start.event in (Event.TRUNCATION, Event.ROLLBACK) and history in branch_points:
             text += ' to ' + tid_text(branch_points[history].tid)
         yield start.time, text

@@ -22,7 +22,9 @@ class Request(NamedTuple):
 
     @property
     def may_need_earlier_clusters(self) -> bool:
-        return self.at is not None and self.branch is None
+        if isinstance(self.at, Time | OrLatest):
+            return self.branch is None
+        return self.at is not None
 
 
 class Offer(NamedTuple):
@@ -56,6 +58,8 @@ UNDECIDED = 'the backup has forked, and this restore depends on the branch'
 def resolve(request: Request, catalog: Catalog) -> Resolution:
     newest = catalog[-1]
     wanted = request.at
+    if point := _named_before_a_loss(request, catalog):
+        return point
     if request.branch is not None or not newest.eligible_sides:
         return _in_branch(newest, wanted, request.branch)
     if newest.has_lost_decision:
@@ -75,6 +79,19 @@ def resolve(request: Request, catalog: Catalog) -> Resolution:
 
 
 # -- tids and branches ----------------------------------------------------------------------------
+def _named_before_a_loss(request: Request, catalog: Catalog) -> Point | None:
+    """Each cluster numbers its own branches, and a command that was printed for an earlier one,
+    such as an undoing, must not give another state now."""
+    wanted = request.at
+    if len(catalog) == 1 or wanted is None or isinstance(wanted, Time | OrLatest):
+        return None
+    for backup in reversed(catalog):
+        for branch in backup.branches:
+            if branch.number == request.branch and backup.has(branch, branch.best(wanted)):
+                return Point(backup, branch, branch.best(wanted))
+    return None
+
+
 def _in_branch(backup: ClusterBackup, wanted: Span | None, number: int | None) -> Resolution:
     try:
         return Point(backup, *choose(backup.branches, wanted, number))

@@ -38,6 +38,8 @@ class Chooser:
         found = self._copier.resolution(self.location, self._request)
         if repeated := self._repeated(found if isinstance(found, Point) else None):
             return repeated
+        if isinstance(found, Point):
+            return found.at_last_transaction()  # the question shows what the site will have
         return self._copier.adviser.accepted(found, self.location)
 
     def again(self, point: Point) -> Point:

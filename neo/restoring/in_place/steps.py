@@ -79,6 +79,8 @@ class InPlaceRestore:
                           ' then look for it')
                 return
             self._say('would restore ' + title(chosen.name))
+            if not self._copier.options.history:
+                self._say('the cluster would be erased, and get only that state, without history')
             if self._cluster.has_data:
                 self._say(self._target.removal(chosen))
 

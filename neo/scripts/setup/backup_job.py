@@ -13,6 +13,7 @@ from argparse import ArgumentParser, Namespace
 from contextlib import closing, suppress
 from functools import cached_property
 from pathlib import Path
+from typing import NoReturn
 
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
@@ -137,9 +138,16 @@ def _restore(options: Namespace) -> int:
     return 0
 
 
+class JobParser(ArgumentParser):
+
+    def error(self, message: str) -> NoReturn:
+        """The operator has typed a command of neoctl, so this program's usage would not help."""
+        self.exit(2, RESULT + printable(message) + '\n')
+
+
 def _parse(arguments: list[str]) -> tuple[Namespace, list[str]]:
     """Return the job's own options, and those for neobackup."""
-    parser = ArgumentParser(description=__doc__, allow_abbrev=False)
+    parser = JobParser(description=__doc__, allow_abbrev=False)
     parser.add_argument('url')
     parser.add_argument('-f', dest='file', required=True)
     for flag in '--probe', '--restore', '--in-place', '--dry-run':

@@ -52,6 +52,9 @@ class JobProcess:
             else:
                 print(line, end='', flush=True)
         job.communicate()
+        if job.returncode < 0:
+            raise UsageError('the backup job has exited with status %d: it was killed, and may not'
+                             ' have finished. Repeat this command' % job.returncode)
         if job.returncode not in (0, NEEDS_OPERATOR):
             raise UsageError(last or 'the backup job has exited with status %d' % job.returncode)
         return last if job.returncode else None

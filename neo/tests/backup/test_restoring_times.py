@@ -70,6 +70,7 @@ def test_times_before_a_lost_disk(site: Installation) -> None:
     refusal = application.refused(thursday)
     assert 'cannot know' in refusal and 'Nearest: %#018x' % tuesday in refusal
     assert 'cannot know' in site.restore_in_place(thursday, status=1)
+    assert 'can be restored to any time' in site.restore_in_place(thursday, '--dry-run', status=1)
     listed = succeeds('--list', site.folder).partition('can be restored to any time')[2]
     assert listed.count('between ') == 2 and 'was restored to' in listed
 

@@ -40,6 +40,18 @@ def with_rejected_rollback(life: Life) -> tuple[int, int, float]:
     return first, removed, time
 
 
+def test_a_command_that_was_printed_before_a_lost_disk_keeps_its_state() -> None:
+    life = Life()
+    restored = life.commit()
+    tid = life.commit()
+    life.back_up()
+    life.lose_disk(restored)
+    life.commit()
+    life.back_up()
+    answer = resolve(Request((tid, tid), 1), life.catalog())
+    assert isinstance(answer, Point) and answer.last_tid == tid
+
+
 def test_an_unrecorded_switchover_has_lost_nothing() -> None:
     life = Life(is_2_7=True)
     tid = life.commit()
