@@ -211,11 +211,14 @@ def _in_newest_backup(catalog: Catalog, point: Point) -> Point:
     """Return the same state from a later cluster that was restored with it.  Nothing checks or
     repairs the backup of an earlier one any more."""
     for backup in reversed(catalog[catalog.index(point.backup) + 1:]):
-        tid = point.last_tid
+        tid = witness = point.last_tid
+        if not tid:                     # its file is damaged, but the name still has its last tid
+            tid = point.tid
+            witness = next(last for _, last in point.branch.chain if last >= tid)
         for branch in reversed(not_diverged(backup.branches)):
             is_exact = not (branch.has_placeholders or branch.losses(tid)
                             or branch.is_incomplete_at(tid))
-            if is_exact and branch.best((tid, tid)) and backup.has(branch, tid):
+            if is_exact and branch.best((tid, tid)) and backup.has(branch, witness):
                 return Point(backup, branch, tid)
     return point
 

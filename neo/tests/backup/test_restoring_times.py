@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from ...backup import backup
+from ...backup.store.file_format import START
 from ...cluster.ids import moment, tid_at
 from ..advice import advised
 from ..daemons import wait_for
@@ -98,6 +99,11 @@ def test_numbered_directories(site: Installation) -> None:
     succeeds(second, '-f', site.conf)
     application = site.application()
     application.folder = second
+    assert application.restored(monday) == wanted
+    for file in first.glob('*.neobackup'):      # the later backup has that state too
+        data = bytearray(file.read_bytes())
+        data[START + 5] ^= 1
+        file.write_bytes(data)
     assert application.restored(monday) == wanted
 
 
