@@ -52,6 +52,22 @@ def test_a_command_that_was_printed_before_a_lost_disk_keeps_its_state() -> None
     assert isinstance(answer, Point) and answer.last_tid == tid
 
 
+def test_the_command_that_resumes_a_time_before_a_lost_disk_keeps_its_state() -> None:
+    life = Life()
+    restored = life.commit()
+    tid = life.commit()
+    time = life.moment()
+    life.commit()
+    life.back_up()
+    life.lose_disk(restored)
+    life.commit()
+    life.back_up()
+    point = at(life, time)
+    assert isinstance(point, Point) and point.last_tid == tid
+    answer = resolve(Request((point.tid, point.tid), point.branch.number), life.catalog())
+    assert isinstance(answer, Point) and answer.last_tid == tid
+
+
 def test_an_unrecorded_switchover_has_lost_nothing() -> None:
     life = Life(is_2_7=True)
     tid = life.commit()
