@@ -135,6 +135,16 @@ class Point(NamedTuple):
     def name(self) -> BackupPoint:
         return BackupPoint(self.backup.location, self.branch.number, self.tid)
 
+    def blob_revisions(self) -> set[tuple[int, int]]:
+        """Return the oid and the last tid of each blob, as far as the files are intact."""
+        tids = {}
+        for file, last in self.branch.chain:
+            if file.blobs and file.name.after < self.tid:
+                with suppress(Damaged):
+                    tids.update({blob.oid: blob.tid for blob in self.backup.entries.blobs(file.name)
+                                 if blob.tid <= min(last, self.tid) and not blob.lost})
+        return set(tids.items())
+
     def has_state_of(self, other: 'Point') -> bool:
         """Two branches that have the same transaction also have the same history before it."""
         return 0 < self.last_tid == other.last_tid

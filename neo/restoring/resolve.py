@@ -219,8 +219,14 @@ def _in_newest_backup(catalog: Catalog, point: Point) -> Point:
             is_exact = not (branch.has_placeholders or branch.losses(tid)
                             or branch.is_incomplete_at(tid))
             if is_exact and branch.best((tid, tid)) and backup.has(branch, witness):
-                return Point(backup, branch, tid)
-    return point
+                later = Point(backup, branch, tid)
+                # After a restore with --lost-blobs, only the original may have them.
+                if point.blob_revisions() <= later.blob_revisions():
+                    return later
+    if point.backup is catalog[-1]:
+        return point
+    # Only a transaction's own tid leads back to this backup, if the restore is resumed.
+    return point.at_last_transaction()
 
 
 def _fork(catalog: Catalog, wanted: Span, states: list[Point]) -> Fork:

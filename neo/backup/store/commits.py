@@ -7,7 +7,7 @@ from typing import Protocol
 from ...protocol.types import StoredMetadata
 from .branches import Branch
 from .entries import METADATA, Entry
-from .file_format import Summary
+from .file_format import IndexedBlob, Name, Summary
 
 
 class Entries(Protocol):
@@ -17,6 +17,8 @@ class Entries(Protocol):
                        point: int) -> Iterator[Entry]: ...
 
     def tids_up_to(self, file: Summary, last: int) -> Sequence[int]: ...
+
+    def blobs(self, name: Name) -> Iterator[IndexedBlob]: ...
 
 
 def last_commit(directory: Entries, branch: Branch, point: int) -> StoredMetadata | None:

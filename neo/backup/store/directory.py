@@ -401,6 +401,8 @@ class Directory:
 
         They are remembered until the file changes.  A restore in place asks again while the site
         is stopped, and each time would have to decompress the file."""
+        if last <= file.name.after:
+            return ()
         reached, tids = self._tids.get(file.name, (0, ()))
         if reached < last:
             # A search asks again and again, so the second reading goes to the end.

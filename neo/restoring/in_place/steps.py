@@ -137,13 +137,14 @@ class InPlaceRestore:
         unfinished = self._cluster.plan if self._cluster.is_unfinished else None
         if unfinished is None:
             return self._site_backup.latest()
-        at, branch = self._copier.request
-        undo = unfinished.undo
-        if undo and (at, branch) == ((undo.tid, undo.tid), undo.branch):
-            return str(undo.location)
+        request = self._copier.request
+        for point in unfinished.point, unfinished.undo:
+            if point and request == ((point.tid, point.tid), point.branch):
+                return str(point.location)
         # The site's latest backup leads to those of its earlier clusters, but not the reverse.
-        if at and branch is None and self._site_backup.contains(unfinished.point.location):
-            return self._site_backup.latest()
+        if self._site_backup.contains(unfinished.point.location):
+            if request.may_need_earlier_clusters:
+                return self._site_backup.latest()
         return str(unfinished.point.location)
 
     # -- before the question ----------------------------------------------------------------------
@@ -171,7 +172,8 @@ class InPlaceRestore:
             cluster.refresh()           # that backup may have later commits than were known
             chosen = self._after_backup(chosen)
             early = plan(_point_of(chosen), self._target)
-            if early.method is Method.NOTHING:
+            cluster.refresh()
+            if early.method is Method.NOTHING and early.kept == cluster.state.last:
                 return early
             self._say(WAITING % ', '.join(applications))
             cluster_checks.wait_for_applications(site.admin, self._wait, check_wanted)
@@ -228,7 +230,8 @@ class InPlaceRestore:
                              ' --lost-store too') from error
         self._say(report.result)
         is_undecided = bool(self._copier.backups.directory(self._chooser.location).undecided)
-        self._set_aside(final.point)
+        if final.copies or final.point.backup.cluster_id != self._cluster.state.cluster_id:
+            self._set_aside(final.point)
         self._conclude(final.undoing, is_undecided)
 
     def _set_aside(self, point: Point) -> None:

@@ -170,8 +170,8 @@ class InPlaceTarget(ClusterTarget):
                              ' see docs/sizing.md. Nothing was changed' % of_state)
         if of_history:
             command = self.copier.adviser.commands.restoring(*point.name, state_only=True)
-            raise UsageError('%s. Nothing was changed. Free some space, or enlarge the disk. There'
-                             ' is room for that state without its history, which stays in the'
+            raise UsageError('%s. Nothing was changed. Free some space, or enlarge the disk. That'
+                             ' state needs less room without its history, which stays in the'
                              ' backup: run %s' % (of_history, command))
         return Method.ERASE, size
 
