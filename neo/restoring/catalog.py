@@ -135,15 +135,27 @@ class Point(NamedTuple):
     def name(self) -> BackupPoint:
         return BackupPoint(self.backup.location, self.branch.number, self.tid)
 
-    def blob_revisions(self) -> set[tuple[int, int]]:
-        """Return the oid and the last tid of each blob, as far as the files are intact."""
-        tids = {}
+    def lacks_blobs_of(self, other: 'Point') -> bool:
+        """Return whether a record of this state is without the blob that it has in the other.
+        If the record is gone too, a pack has collected it."""
+        own = self._blob_tids()
+        absent = {(tid, oid) for oid, tid in other._blob_tids().items() if tid > own.get(oid, 0)}
+        try:
+            return commits.has_any_record(self.backup.entries, self.branch, absent)
+        except Damaged:
+            return True
+
+    def _blob_tids(self) -> dict[int, int]:
+        """Return the last tid of each blob by its oid, as far as the files are intact."""
+        tids: dict[int, int] = {}
         for file, last in self.branch.chain:
-            if file.blobs and file.name.after < self.tid:
-                with suppress(Damaged):
-                    tids.update({blob.oid: blob.tid for blob in self.backup.entries.blobs(file.name)
-                                 if blob.tid <= min(last, self.tid) and not blob.lost})
-        return set(tids.items())
+            if not file.blobs or file.name.after >= self.tid:
+                continue
+            with suppress(Damaged):
+                for blob in self.backup.entries.blobs(file.name):
+                    if tids.get(blob.oid, 0) < blob.tid <= min(last, self.tid) and not blob.lost:
+                        tids[blob.oid] = blob.tid
+        return tids
 
     def has_state_of(self, other: 'Point') -> bool:
         """Two branches that have the same transaction also have the same history before it."""

@@ -221,7 +221,7 @@ def _in_newest_backup(catalog: Catalog, point: Point) -> Point:
             if is_exact and branch.best((tid, tid)) and backup.has(branch, witness):
                 later = Point(backup, branch, tid)
                 # After a restore with --lost-blobs, only the original may have them.
-                if point.blob_revisions() <= later.blob_revisions():
+                if not later.lacks_blobs_of(point):
                     return later
     if point.backup is catalog[-1]:
         return point

@@ -1,12 +1,12 @@
 """Looking up single transactions of a branch.  Each function may raise Damaged."""
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
 from ...protocol.types import StoredMetadata
 from .branches import Branch
-from .entries import METADATA, Entry
+from .entries import LOST, METADATA, STORED, Entry
 from .file_format import IndexedBlob, Name, Summary
 
 
@@ -55,6 +55,21 @@ def have_in_common(directory: Entries, own: Branch, other: Branch, point: int) -
         later = next_tid(directory, own, point)
         return 0 < later == last_tid(directory, other, later)
     return last_tid(directory, own, point) == last_tid(directory, other, point)
+
+
+def has_any_record(directory: Entries, branch: Branch, records: set[tuple[int, int]]) -> bool:
+    """Return whether one of these tids and oids has a record that is no usable blob."""
+    tids = sorted({tid for tid, _ in records})
+    for file, last in branch.chain:
+        if bisect_right(tids, file.name.after) == bisect_right(tids, last):
+            continue
+        tid = 0
+        for entry in directory.stored_entries([(file, last)], tids[-1]):
+            if entry[0] == METADATA:
+                tid = entry[1]
+            elif entry[0] in (STORED, LOST) and (tid, entry[1]) in records:
+                return True
+    return False
 
 
 def tids_in(directory: Entries, link: tuple[Summary, int], point: int) -> Sequence[int]:

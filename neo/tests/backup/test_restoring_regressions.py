@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from ...backup.store.commits import last_tid
+from ...backup.store.commits import has_any_record, last_tid
 from ...cluster.ids import moment
 from .installation import Installation, damage, file_of, question_in, undoing
 
@@ -51,6 +51,19 @@ def test_a_later_cluster_that_lacks_a_blob_does_not_supply_the_state(site: Insta
     (earlier / blob.relative_to(site.folder)).write_bytes(intact)
     said = site.restore_in_place(at)
     assert site.contents() == wanted, said
+
+
+def test_only_a_record_that_is_there_can_lack_its_blob(site: Installation) -> None:
+    site.commit(b'monday')
+    site.back_up()
+    tuesday = site.commit(b'tuesday')
+    site.back_up()
+    plain, blob, collected = 0, 1, 7
+    with site.application().open().reading() as folder:
+        branch, = folder.branches
+        assert has_any_record(folder, branch, {(tuesday, plain)})
+        assert not has_any_record(folder, branch, {(tuesday, blob), (tuesday, collected)})
+        assert not has_any_record(folder, branch, set())
 
 
 def test_a_printed_command_keeps_its_backup_during_an_unfinished_restore(
