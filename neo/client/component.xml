@@ -158,6 +158,9 @@
   </sectiontype>
 
   <sectiontype name="NEOStorageFromEnvironment" implements="ZODB.storage"
-               datatype=".environment.NEOStorageFromEnvironment"/>
+               datatype=".environment.NEOStorageFromEnvironment">
+    <!-- Any key of NEOStorage: its value if the variable is not set. -->
+    <key name="+" attribute="defaults"/>
+  </sectiontype>
 
 </component>

@@ -2,6 +2,7 @@
 import re
 from ipaddress import ip_address
 
+MASTER_PORT = 10000
 _ADDRESS = re.compile(r'(?:\[(?P<v6>[0-9A-Fa-f:.]+(?:%\w+)?)\]|(?P<host>[^\s:\[\]/@"\'#;]+))'
                       r'(?::(?P<port>[0-9]{1,5}))?')
 # A name that ends with a number is a mistyped address.
@@ -28,14 +29,19 @@ def parse(text, default_port=None):
     return host, port
 
 
-def parse_list(text):
-    """Addresses with ports, separated by spaces or commas."""
-    addresses = [parse(part) for part in text.replace(',', ' ').split()]
+def parse_list(text, default_port=None):
+    """Addresses separated by spaces or commas.  Without `default_port`, each needs a port."""
+    addresses = [parse(part, default_port) for part in text.replace(',', ' ').split()]
     if not addresses:
         raise ValueError('no address is given')
     if len(set(addresses)) < len(addresses):
         raise ValueError('an address is given twice in %r' % text)
     return addresses
+
+
+def with_master_port(text: str) -> str:
+    """Return the list of masters with the usual port wherever it has none.  Raises ValueError."""
+    return ' '.join(map(readable, parse_list(text, MASTER_PORT)))
 
 
 def readable(address):

@@ -3,11 +3,12 @@ import re
 from collections.abc import Callable
 from configparser import ConfigParser
 
+from ..cluster.addresses import MASTER_PORT as MASTER_PORT
 from ..cluster.addresses import parse
 from ..cluster.durations import UNITS, months_advice, seconds_in
 from ..protocol import limits
 
-MASTER_PORT, ADMIN_PORT, PAGE_PORT = 10000, 9999, 9998
+ADMIN_PORT, PAGE_PORT = 9999, 9998
 MAIL_PORT = 25
 CERTIFICATES = 'certificates'   # the default directory of `neoctl cert`
 BOOLEANS = ConfigParser.BOOLEAN_STATES

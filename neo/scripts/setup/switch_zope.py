@@ -3,6 +3,8 @@
 cookiecutter-zope-instance overwrites that file, and has no setting for another storage.  So Zope's
 service runs this before each start.  Unlike `neoctl install --zope`, it needs neither root nor a
 running cluster, and does not wait for the previous database.
+
+With --environment, it is a step of a Dockerfile: the containers name the cluster in variables.
 """
 import sys
 from argparse import ArgumentParser
@@ -21,14 +23,29 @@ def switch(path: str, cluster: str) -> None:
         print('switched %s to the cluster %s, and kept it as %s' % (path, cluster, previous))
 
 
+def switch_to_environment(path: str) -> None:
+    conf = ZopeConf(path, None)
+    if not conf.is_switched:
+        conf.switch()
+        print('switched %s to the cluster that NEO_MASTERS names' % path)
+        for note in conf.notes():
+            print('note: ' + note)
+
+
 @program('switch_zope')
 def main(arguments: list[str] | None = None) -> int:
     parser = ArgumentParser('switch_zope', description='Switch a zope.conf to the cluster.')
     parser.add_argument('path', metavar='ZOPE_CONF')
-    parser.add_argument('cluster', metavar='CLUSTER', nargs='?', default=CLUSTER)
+    which = parser.add_mutually_exclusive_group()
+    which.add_argument('cluster', metavar='CLUSTER', nargs='?', default=CLUSTER)
+    which.add_argument('--environment', action='store_true',
+                       help='take the cluster from NEO_MASTERS and other variables at each start')
     options = parser.parse_args(arguments)
     try:
-        switch(options.path, options.cluster)
+        if options.environment:
+            switch_to_environment(options.path)
+        else:
+            switch(options.path, options.cluster)
     except (UsageError, OSError) as error:
         print('switch_zope: %s' % error, file=sys.stderr)
         return 1

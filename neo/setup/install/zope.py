@@ -20,6 +20,9 @@ DEFINE = re.compile(r'^[ \t]*%define[ \t]+(\w+)[ \t]+(.*\S)', re.M)
 INCLUDE = re.compile(r'^[ \t]*%include\b', re.M)
 SUFFIX = '.before-neo'
 STORAGE_CONF = '/etc/neo/clients/%s/storage.conf'
+FROM_ENVIRONMENT = '<NEOStorageFromEnvironment>'
+CACHES = {'cache-size': '128MB', 'blob-cache-size': '1GB'}
+BLOB_CACHE = 'neo-blobs'
 # The packages that define the section types which ZODB does not.
 PACKAGES = {'clientstorage': 'ZEO', 'relstorage': 'relstorage', 'pgjsonb': 'zodb_pgjsonb',
             'neostorage': 'neo.client'}
@@ -53,32 +56,43 @@ def path_in(key: str, part: str, whole: str, directory: str | None = None) -> st
 
 
 class ZopeConf:
-    """A zope.conf that is to `%include` a file in place of its main storage."""
+    """A zope.conf that is to `%include` a file in place of its main storage.  With None for that
+    file, it is to take the storage's settings from the environment."""
 
-    def __init__(self, path: str, included: str) -> None:
+    def __init__(self, path: str, included: str | None) -> None:
         self.path = os.path.realpath(path)
         self._text = Path(path).read_bytes().decode(errors='surrogateescape')
-        self._line = '%include ' + included
+        self._uses_environment = included is None
+        self._line = FROM_ENVIRONMENT if included is None else '%include ' + included
+        self._blob_dir: str | None = None           # of the storage that is replaced
         self._lines = self._text.split('\n')
         self._edits: dict[int, list[str]] = {}      # a line's index: the lines that replace it
         try:
             self._databases = [found for found in parse(self._lines) if found.kind == 'zodb_db']
             main = [found for found in self._databases if ('mount-point', '/') in found.keys]
-            self.is_switched = any(line.split() == self._line.split() for found in main
+            self.is_switched = any(self._is_new_storage(line) for found in main
                                    for line in self._lines[found.first:found.last])
             if self.is_switched:
                 return
             if len(main) != 1 or len(main[0].children) != 1:
-                raise ValueError('it has no <zodb_db> with a storage section and `mount-point /`:'
-                                 ' omit --zope, and write `%s` in place of the storage'
-                                 % self._line)
+                advice = 'omit --zope, and write `%s` in place of the storage' % self._line
+                if self._uses_environment:
+                    advice = 'edit the file that has one, as docs/containers.md shows'
+                raise ValueError('it has no <zodb_db> with a storage section and `mount-point /`: '
+                                 + advice)
             self._databases.remove(main[0])
             self._plan(main[0].children[0])
         except ValueError as error:
             raise UsageError('%s was not changed: %s' % (path, error))
 
+    def _is_new_storage(self, line: str) -> bool:
+        if self._uses_environment:
+            return line.strip().lower().startswith(FROM_ENVIRONMENT.rstrip('>').lower())
+        return line.split() == self._line.split()
+
     def _plan(self, section: Section) -> None:
         """Plan to replace the database inside the wrappers."""
+        self._blob_dir = dict(section.keys).get('blob-dir', self._blob_dir)
         bases = [child for child in section.children if child.name != 'changes']
         if section.kind in WRAPPERS and len(bases) == 1:
             if section.kind == 'blobstorage':
@@ -88,13 +102,28 @@ class ZopeConf:
             return
         self._storage = section
         new = [self._line]
-        if keys := translate(section.kind, dict(section.keys)):
+        keys = translate(section.kind, dict(section.keys))
+        if self._uses_environment:
+            new = self._environment_section(keys)
+        elif keys:
             new = ['%import neo.setup', '<NEOInstance>', '    ' + self._line,
                    *['    %s %s' % item for item in keys.items()], '</NEOInstance>']
         indentation = self._lines[section.first].partition('<')[0]
         ending = self._lines[section.first].rpartition('>')[2]
         self._remove(section.first, section.last)
         self._edits[section.last] = [indentation + line + ending for line in new]
+
+    def _environment_section(self, kept: dict[str, str]) -> list[str]:
+        keys = dict(CACHES)
+        if self._blob_dir is not None:
+            # The blob cache deletes files, and the previous directory may hold originals.
+            parent = os.path.dirname(self._blob_dir.rstrip('/'))
+            keys['blob-dir'] = os.path.join(parent, BLOB_CACHE)
+        keys.update(kept)
+        return ['%import neo.client', FROM_ENVIRONMENT,
+                '    # Variables such as NEO_CACHE_SIZE override these keys.',
+                *['    %s %s' % item for item in keys.items()],
+                FROM_ENVIRONMENT.replace('<', '</')]
 
     def _remove(self, first: int, last: int) -> None:
         for index in range(first, last + 1):

@@ -22,6 +22,20 @@ def test_values() -> None:
             'wait_timeout': 120}
 
 
+def test_a_host_name_suffices() -> None:
+    assert environment.options({'NEO_MASTERS': 'db'}) == {
+        'master_nodes': 'db:10000', 'name': 'main', 'server_sync': True, 'wait_timeout': 60}
+
+
+def test_variables_override_the_keys_of_the_section() -> None:
+    found = environment.options({**REQUIRED, 'NEO_SERVER_SYNC': 'no', 'NEO_CACHE_SIZE': '2MB'},
+                                {'cache-size': '1MB', 'blob-cache-size': '1KB'})
+    assert (found['server_sync'], found['cache_size'], found['blob_cache_size']) == (
+        False, 2 << 20, 1024)
+    with pytest.raises(ConfigurationError, match="'size' is not a key"):
+        environment.options(REQUIRED, {'size': '1MB'})
+
+
 def test_second_site() -> None:
     found = environment.options({**REQUIRED, 'NEO_OTHER_NAME': 'lyon', 'NEO_OTHER_MASTERS': 'c:3',
                                  'NEO_READ_ONLY_FALLBACK': 'yes'})
@@ -35,8 +49,7 @@ def test_each_key_has_a_variable_of_its_own() -> None:
 
 @pytest.mark.parametrize('name, value, said', [
     ('NEO_MASTERS', '', 'the environment variable NEO_MASTERS is required. Addresses of'),
-    ('NEO_CLUSTER', ' ', 'the environment variable NEO_CLUSTER is required'),
-    ('NEO_MASTERS', 'nowhere', 'NEO_MASTERS: '),
+    ('NEO_MASTERS', '10000', "NEO_MASTERS: '10000' has no host"),
     ('NEO_CACHE_SIZE', 'big', "NEO_CACHE_SIZE: 'big' is not valid: use a value such as 20MB")])
 def test_mistakes(name: str, value: str, said: str) -> None:
     with pytest.raises(ConfigurationError, match=said):
@@ -54,6 +67,8 @@ def test_tls_and_explicit_sections(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         storage = ZODB.config.storageFromString('%import neo.client\n<NEOStorageFromEnvironment/>')
         assert storage.isReadOnly() and storage.lastTransaction() == bytes(8)
         storage.close()
+        monkeypatch.delenv('NEO_READ_ONLY')
+        ZODB.config.storageFromString('%import neo.client\n<NEOStorageFromEnvironment/>').close()
     # Other sections ignore the environment.
     storage = ZODB.config.storageFromString(
         '%%import neo.client\n<NEOStorage>\nmaster_nodes %s\nname test\nwait no\n</NEOStorage>'

@@ -1,20 +1,26 @@
 """deploy/container, and the Plone image of deploy/plone. The rehearsal runs them."""
 import json
 import re
-import subprocess
 from importlib import resources
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from ...scripts.setup import switch_zope
+from ...setup.install.sections import parse
 from .. import former
 from ..forkserver import ROOT
 from ..pages import text
-from ..rehearsal.plone_image import ZOPE_CONF
 
 DEPLOY = ROOT / 'deploy'
 PLONE = DEPLOY / 'plone/Containerfile'
+FILE_STORAGE = '''<blobstorage>
+    blob-dir $INSTANCE/var/blobstorage
+    <filestorage>
+        path $INSTANCE/var/filestorage/Data.fs
+    </filestorage>
+</blobstorage>'''
 
 
 def load(name: str, deploy: Path = DEPLOY) -> Any:
@@ -50,17 +56,30 @@ def test_schema(name: str) -> None:
         assert all((context / name).exists() for name in copied.split()[:-1])
 
 
-def edit_zope_conf(home: Path) -> int:
+def edit_zope_conf(home: Path, conf: str) -> int:
+    """Run the Containerfile's step on this file, and return its exit status."""
+    (home / 'zope.conf').write_text(conf)
     command, = [line for line in instructions(PLONE, 'RUN') if 'zope.conf' in line]
-    return subprocess.run(['sh', '-c', command.replace('/app/', '')], cwd=home).returncode
+    _python, _, module, *arguments = command.replace('/app/etc', str(home)).split()
+    assert module == switch_zope.__name__
+    return switch_zope.main(arguments)
 
 
-@pytest.mark.parametrize('conf', [ZOPE_CONF.replace('blobstorage>', 'demostorage>'),
-                                  ZOPE_CONF + '<FileStorage>\n</FileStorage>\n'])
-def test_no_plone_image_keeps_a_file_storage(conf: str, tmp_path: Path) -> None:
-    (tmp_path / 'etc').mkdir()
-    (tmp_path / 'etc/zope.conf').write_text(conf)
-    assert edit_zope_conf(tmp_path) == 1
+def test_the_switched_image_keeps_its_blob_cache_out_of_the_originals(tmp_path: Path) -> None:
+    conf = '<zodb_db main>\n%s\nmount-point /\n</zodb_db>\n' % FILE_STORAGE
+    assert edit_zope_conf(tmp_path, conf) == 0
+    switched = (tmp_path / 'zope.conf').read_text()
+    storage, = parse(switched.splitlines())[0].children
+    assert storage.kind == 'neostoragefromenvironment'
+    assert dict(storage.keys) == {'blob-dir': '$INSTANCE/var/neo-blobs', 'blob-cache-size': '1GB',
+                                  'cache-size': '128MB'}
+    # A project's image that has the step may be the BASE.
+    assert edit_zope_conf(tmp_path, switched) == 0
+    assert (tmp_path / 'zope.conf').read_text() == switched
+
+
+def test_no_plone_image_keeps_a_file_storage(tmp_path: Path) -> None:
+    assert edit_zope_conf(tmp_path, '<zodb>\n%s\n</zodb>\n' % FILE_STORAGE) == 1
 
 
 def test_an_upgrade_finds_the_files_of_2_1(tmp_path: Path) -> None:
