@@ -1,7 +1,7 @@
 """Sphinx settings for `make docs`."""
 from pathlib import Path
 
-from neo import __version__
+from neo.own_version import __version__
 
 project = 'NEO'
 release = __version__

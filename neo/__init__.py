@@ -1,2 +1,3 @@
 """NEO: a distributed, redundant, transactional storage for ZODB."""
-__version__ = '2.8.dev0'
+# Nothing in NEO may depend on this file: own_version.py says why.
+from .own_version import __version__ as __version__

@@ -9,10 +9,10 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from .. import __version__
 from ..cluster.addresses import parse_list, readable
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain, understood
+from ..own_version import __version__
 from ..runtime.security.protection import ProtectionError, protection
 from . import option_sources as sources
 from .conf_syntax import DEFAULT, OtherHosts, UsageError

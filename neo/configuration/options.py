@@ -5,12 +5,12 @@ the environment or the defaults, in this order.
 """
 import os
 
-from .. import __version__
 from ..cli.effects import HARMLESS, declare
 from ..cluster.addresses import advertisable, parse, parse_list, readable
 from ..cluster.placement import MODULO, RUNS
 from ..cluster.quotes_and_comments import plain
 from ..cluster.table.cluster_version import CURRENT, PREVIOUS
+from ..own_version import __version__
 from ..protocol import limits
 from ..runtime.security.tls import ONLY, STAGES
 from ..storage.engine import ADAPTERS

@@ -7,7 +7,6 @@ from difflib import get_close_matches
 from functools import cache
 from itertools import chain
 
-from .. import __version__
 from ..cli.confirmation import Declined
 from ..cli.effects import declare
 from ..cluster.formatting import printable
@@ -21,6 +20,7 @@ from ..configuration.client_options import CTL_FILE, check_config, print_hints
 from ..configuration.option_sources import CHECK_CONFIG, CREDENTIALS
 from ..configuration.options import (ADMIN, ADMIN_PORT, BIND, Parser, UsageError, seconds,
                                      tls_options, typed)
+from ..own_version import __version__
 from ..runtime.ask import TIMEOUT, NoAnswer
 from ..runtime.security.protection import ProtectionError
 from ..runtime.system.output import declare_result, print_json, program

@@ -10,7 +10,6 @@ from contextlib import ExitStack
 from datetime import datetime, timezone
 from pathlib import Path
 
-from .. import __version__
 from ..cli.effects import HARMLESS, declare
 from ..cluster.formatting import count
 from ..cluster.monitoring.summary import summary
@@ -25,6 +24,7 @@ from ..local.cluster import LocalCluster
 from ..local.keeper import Keeper
 from ..local.ports import Port, preferred
 from ..local.process import ClusterError
+from ..own_version import __version__
 from ..platforms import exit_if_unsupported
 from ..protocol import limits
 from ..runtime.system.output import program

@@ -27,6 +27,7 @@ ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'ne
                       'neo.inspection', 'neo.cli', 'neo.history', 'neo.restoring'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
 MAY_IMPORT = {
+    'neo.own_version': set(),
     'neo.platforms': set(),
     'neo.disk': {'neo.platforms'},
     'neo.saved_files': set(),
@@ -124,10 +125,11 @@ def faults(path, module):
     pure = within(module, PURE) and not within(module, [ENGINES])
     for line, name in imports(path, module):
         if within(name, ['neo']):
-            # The version, `from neo import __version__`, is everybody's.
-            if name == 'neo.__version__':
+            # The version is everybody's, but not as `neo.__version__`: own_version.py says why.
+            if name == 'neo.own_version.__version__':
                 continue
-            if floor(name) not in may and not within(name, may - {'neo'}):
+            is_allowed = floor(name) in may or within(name, may - {'neo'})
+            if name == 'neo.__version__' or not is_allowed:
                 yield '%s:%d imports %s' % (module, line, name)
         elif pure and within(name, FORBIDDEN):
             yield '%s:%d is pure, and imports %s' % (module, line, name)
@@ -150,6 +152,8 @@ def test_it_would_be_noticed(tmp_path):
     assert list(faults(path, 'neo.master.bad')) == [
         'neo.master.bad:1 is pure, and imports time',
         'neo.master.bad:2 imports neo.storage.node']
+    path.write_text('from .. import __version__\nfrom ..own_version import __version__\n')
+    assert list(faults(path, 'neo.scripts.bad')) == ['neo.scripts.bad:1 imports neo.__version__']
     path.write_text('from ..runtime import clock\n')
     assert not list(faults(path, 'neo.client.Storage'))
     path.write_text('import time\nfrom ..storage import node\n')

@@ -31,7 +31,8 @@ def build(kind: str, source: Path, directory: Path) -> Path:
 
 def copy_build_files(source: Path) -> None:
     (source / 'neo').mkdir(parents=True, exist_ok=True)
-    for name in 'pyproject.toml', 'setup.py', 'README', 'COPYING', 'neo/__init__.py':
+    for name in ('pyproject.toml', 'setup.py', 'README', 'COPYING', 'neo/__init__.py',
+                 'neo/own_version.py'):
         shutil.copy(ROOT / name, source / name)
 
 

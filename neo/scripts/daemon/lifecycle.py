@@ -4,11 +4,11 @@ import logging
 import resource
 from contextlib import suppress
 
-from ... import __version__
 from ...cluster.addresses import readable
 from ...configuration import advertising
 from ...configuration.options import ADMIN, JSON, UsageError, defaults_of, one_line, read
 from ...master.leading.state import StateError
+from ...own_version import __version__
 from ...protocol.types import NodeKind, Protection
 from ...runtime.daemon.database_lock import LockWaiter
 from ...runtime.daemon.loop import Loop

@@ -13,8 +13,8 @@ from importlib import metadata
 from pathlib import Path
 from typing import NamedTuple
 
-from ... import __version__
 from ...configuration.conf_syntax import UsageError
+from ...own_version import __version__
 from .config_files import template
 
 DISTRIBUTION = 'neo-zodb'

@@ -25,8 +25,12 @@ HAS_EGGS = ('import sys, zc.buildout; from importlib.util import find_spec;'
 INSPECT = '''
 import json, neo
 from importlib.metadata import distribution, distributions
+try:
+    from neo.own_version import __version__
+except ImportError:     # before NEO 2.8
+    from neo import __version__
 print(json.dumps([
-    neo.__version__, list(neo.__path__)[0],
+    __version__, list(neo.__path__)[0],
     {name: distribution(%r).read_text(name) for name in %r},
     [(each.name, each.version, each.read_text('REQUESTED') is not None)
      for each in distributions() if each.name]]))

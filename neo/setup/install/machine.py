@@ -10,10 +10,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from ... import __version__
 from ...cli.confirmation import Flags
 from ...cluster.formatting import duration
 from ...configuration.conf_syntax import UsageError, one_line
+from ...own_version import __version__
 from ...protocol.types import NodeInfo, NodeKind, NodeState
 from ...runtime.network.host_addresses import Address
 from ..bundles.backup_secrets import KEY
