@@ -1,4 +1,5 @@
-# The results are attached to the run.  Nothing goes to a package index or a registry.
+# A version tag builds the wheel, the sdist and the images, and attaches them to the run.  It also
+# publishes them if `permit` succeeds: see docs/contributing.md#publish.  No token is stored.
 name: Release
 
 on:
@@ -9,6 +10,20 @@ permissions:
   contents: read
 
 jobs:
+  permit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      image: ${{ steps.permit.outputs.image }}
+    steps:
+      - uses: actions/checkout@v5
+      - name: Check the repository's address, and that the tag names the version
+        id: permit
+        run: |
+          image=$(tools/check-publishing "$GITHUB_REF_NAME" \
+              --running-in "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY")
+          echo "image=$image" >>"$GITHUB_OUTPUT"
+
   check:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
@@ -37,11 +52,73 @@ jobs:
       - run: make dist
       - name: Check that the tag names the package's version
         run: ls "dist/neo_zodb-${GITHUB_REF_NAME#v}.tar.gz"
-      - run: make image
-      - run: podman run --rm neo neoctl --version
-      - run: podman save --output dist/neo-image.tar neo
       - uses: actions/upload-artifact@v6
         with:
           name: neo-${{ github.ref_name }}
           path: dist
           if-no-files-found: error
+
+  build-image:
+    needs: check
+    strategy:
+      matrix:
+        include:
+          - {architecture: amd64, runner: ubuntu-24.04}
+          - {architecture: arm64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      # Runners for arm64 may lack it.
+      - run: command -v podman || { sudo apt-get update && sudo apt-get install -y podman; }
+      - run: make image
+      - name: Check that the image runs, and has the tag's version
+        run: test "$(podman run --rm neo neoctl --version)" = "neoctl ${GITHUB_REF_NAME#v}"
+      - run: podman save --output neo-image-${{ matrix.architecture }}.tar neo
+      - uses: actions/upload-artifact@v6
+        with:
+          name: neo-image-${{ matrix.architecture }}
+          path: neo-image-${{ matrix.architecture }}.tar
+          if-no-files-found: error
+
+  # The two jobs that can publish run no code from the checkout.
+  publish-image:
+    needs: [permit, build, build-image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    environment: release
+    permissions:
+      packages: write
+    env:
+      IMAGE: ${{ needs.permit.outputs.image }}
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: neo-image-*
+          merge-multiple: true
+      - name: Log in with the token of this job
+        env:
+          TOKEN: ${{ github.token }}
+        run: printenv TOKEN | podman login --username "$GITHUB_ACTOR" --password-stdin "${IMAGE%%/*}"
+      # There is no tag `latest`, with which a pull could skip a release.
+      - name: Push both architectures under one name
+        run: |
+          podman manifest create neo
+          podman manifest add neo docker-archive:neo-image-amd64.tar
+          podman manifest add neo docker-archive:neo-image-arm64.tar
+          podman manifest push --all neo "docker://$IMAGE"
+
+  # This comes last: an image can be pushed again, but PyPI never accepts a version twice.
+  publish-package:
+    needs: [permit, build, publish-image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    environment: release
+    permissions:
+      id-token: write     # for trusted publishing
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          name: neo-${{ github.ref_name }}
+          path: dist
+      - uses: pypa/gh-action-pypi-publish@release/v1

@@ -19,6 +19,7 @@ from .needs import need, need_package
 
 ROOT = Path(__file__).parents[2]
 FILES = ROOT / 'neo/setup/files'
+LINK = re.compile(r' (?:href|src|data)="(.*?)"')
 
 
 def build(kind: str, source: Path, directory: Path) -> Path:
@@ -85,27 +86,59 @@ def test_releases_built_in_one_checkout_do_not_mix(tmp_path: Path) -> None:
     assert files(tmp_path / 'installed', 'neo') == files(source, 'neo')
 
 
-@pytest.mark.long
-def test_description_has_only_absolute_links(tmp_path: Path) -> None:
-    """A package page shows the description without the files around README."""
+def package_page(directory: Path, address: str, version: str) -> tuple[str, list[str]]:
+    """Build a wheel, and return its description as HTML and its project URLs."""
     need_package('docutils')
-    copy_build_files(tmp_path / 'source')
-    wheel = build('wheel', tmp_path / 'source', tmp_path / 'wheel')
+    source = directory / 'source'
+    copy_build_files(source)
+    settings = source / 'pyproject.toml'
+    line = 'repository = "%s"' % address
+    settings.write_text(re.sub('(?m)^repository = .*', line, settings.read_text()))
+    (source / 'neo/own_version.py').write_text('__version__ = %r\n' % version)
+    wheel = build('wheel', source, directory / 'wheel')
     package, = metadata.distributions(path=[str(wheel)])
     page = subprocess.check_output([sys.executable, '-m', 'docutils', '--halt=warning'],
                                    input=package.metadata['Description'], text=True)
-    links = re.findall(r' (?:href|src|data)="(.*?)"', page)
+    return page, package.metadata.get_all('Project-URL', [])
+
+
+@pytest.mark.long
+def test_description_has_only_absolute_links(tmp_path: Path) -> None:
+    """A package page shows the description without the files around README."""
+    page, urls = package_page(tmp_path, '', '2.8')
+    links = LINK.findall(page)
     assert 'https://zodb.org' in links
     assert [link for link in links if not link.startswith('https://')] == []
     assert 'docs/install.md' in page
+    assert urls == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('version, revision', [('2.8', 'v2.8'), ('2.9.dev0', 'HEAD')])
+def test_description_is_the_readme_with_links_to_the_repository(tmp_path: Path, version: str,
+                                                                revision: str) -> None:
+    address = 'https://github.com/example/neo'
+    pages = '%s/blob/%s/' % (address, revision)
+    pictures = '%s/raw/%s/' % (address, revision)
+    page, urls = package_page(tmp_path, address, version)
+    links = LINK.findall(page)
+    assert [link for link in links if not link.startswith(('https://', '#'))] == []
+    assert pictures + 'docs/images/status-page.png' in links
+    assert 'Changelog, %sCHANGES' % pages in urls
+
+    readme = subprocess.check_output([sys.executable, '-m', 'docutils', ROOT / 'README'], text=True)
+    relative = page.replace(pages, '').replace(pictures, '')
+    assert relative.partition('<body>')[2].split() == readme.partition('<body>')[2].split()
 
 
 def test_workflows_use_no_action_that_needs_node_20() -> None:
     """GitHub has removed it.  An action names its runtime in action.yml, under `runs.using`."""
     first_with_node_24 = {'actions/checkout': 5, 'actions/setup-python': 6,
+                          'actions/download-artifact': 7,
                           'actions/upload-artifact': 6, 'mamba-org/setup-micromamba': 3}
     workflows = ''.join(path.read_text() for path in ROOT.glob('.github/workflows/*.yml'))
     used = re.findall(r'uses: (\S+)@v?(\w+)', workflows)
+    used.remove(('pypa/gh-action-pypi-publish', 'release'))     # it runs in a container
     assert {action for action, _ in used} == set(first_with_node_24)
     for action, major in used:
         assert int(major) >= first_with_node_24[action], action

@@ -146,7 +146,7 @@ def _rebuild_the_environment(site: Site) -> None:
     python = ' --python /srv/plone/.venv/bin/python '
     remove = 'cd /srv/plone; %s uninstall %s neo-zodb' % (UV, python)
     requirement = site.lab.manual.quoted(*REBUILD, 'neo-zodb').replace(
-        'URL@COMMIT', 'file:///srv/plone/neo@' + site.lab.commit)
+        'REPOSITORY@COMMIT', 'file:///srv/plone/neo@' + site.lab.commit)
     with site.traffic.outage():
         site.on('db1', 'supervisorctl stop instance', remove,
                 'supervisorctl start instance || true')
