@@ -11,7 +11,7 @@ from typing import Any
 from ZConfig import ConfigurationError
 from ZODB.config import BaseConfig
 
-from ..cluster.addresses import with_master_port
+from ..cluster.addresses import USUAL_CLUSTER, with_master_port
 from ..cluster.quotes_and_comments import plain, understood
 from ..cluster.table.incomplete import ACCEPT, incomplete_in
 from ..protocol.packets import DescribeSite
@@ -23,11 +23,10 @@ from .uri import section
 # These have the same variables as for the daemons, to which NEO_NAME is the name of a node.
 RENAMED = {'master_nodes': 'masters', 'name': 'cluster'}
 MASTERS = 'master_nodes', 'other-masters'
-CLUSTER = 'main'
 # These differ from the defaults of `<NEOStorage>`.  Containers come in replicas, and a request must
 # see what another replica has saved.  It must also outlast the 30 s in which the database's
 # container is replaced, and the reconnection.
-DEFAULTS = {'name': CLUSTER, 'server-sync': 'true', 'wait-timeout': '60s'}
+DEFAULTS = {'name': USUAL_CLUSTER, 'server-sync': 'true', 'wait-timeout': '60s'}
 # Plone's image has this variable.  A site sets it for its move to NEO.
 RELSTORAGE_READ_ONLY = 'RELSTORAGE_READ_ONLY'
 FINISH_MOVE = ('Keep the site on its previous database, by RELSTORAGE_DSN if that is RelStorage,'

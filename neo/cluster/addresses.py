@@ -3,6 +3,7 @@ import re
 from ipaddress import ip_address
 
 MASTER_PORT = 10000
+USUAL_CLUSTER = 'main'          # its name, where only the masters are given
 _ADDRESS = re.compile(r'(?:\[(?P<v6>[0-9A-Fa-f:.]+(?:%\w+)?)\]|(?P<host>[^\s:\[\]/@"\'#;]+))'
                       r'(?::(?P<port>[0-9]{1,5}))?')
 # A name that ends with a number is a mistyped address.

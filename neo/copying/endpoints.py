@@ -252,6 +252,10 @@ class Source(ABC):
     def reader(self) -> Reader | None:
         """Return how an application reads the source, or None if no application can."""
 
+    def writers(self) -> str:
+        """Return who is known to be able to commit, and what to do about it, or ''."""
+        return ''
+
     def branch_points(self) -> int:
         """Return how many truncations and forced starts it remembers."""
         return 0

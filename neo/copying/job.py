@@ -14,7 +14,7 @@ from ..history.errors import Interrupted, MigrationError
 from ..protocol.types import Incomplete
 from .console import Console
 from .endpoints import Destination, Source, Target
-from .errors import WAY_IN, Differ, SourcePacked, writing
+from .errors import WAY_IN, Differ, SourcePacked, reading, writing
 from .kinds import transfer_between
 from .plan import Verification
 from .report import Preview, Report
@@ -75,10 +75,14 @@ class Job:
         with self._explaining(transfer), source.transferring(target):
             if self._plan.follow:
                 self._follow(transfer, witness)
+            elif self._continues_like_follow():
+                self._following(transfer, witness).run_once()
             else:
                 transfer.transfer(self._plan.quick)
                 self._verify(transfer, witness)
             self._adopt_facts(transfer)
+            if self._plan.hands_over:
+                self._check_handover(transfer)
             self._unmark(transfer)
         return self._report(transfer, witness)
 
@@ -118,10 +122,13 @@ class Job:
         if self._is_incomplete and target.is_cluster:
             notify('the %s will count as unfinished. %s' % (self._source.noun, ACCEPT))
         will_pack = policies and POLICIES[KEEP_HISTORY].active(policies) is not None
-        if will_pack and self._is_migration and not plan.refresh:
+        # Until a handover, the copy keeps its mark, which holds the packs back.
+        if will_pack and self._is_migration and not (plan.refresh or plan.hands_over):
             notify('keep-history is set in %s, which will pack this copy a minute after this'
                    ' command ends. A later run may then be unable to continue it: run `neoctl set'
                    ' keep-history all` until the migration is complete' % target.name)
+        if self._is_migration and target.is_cluster and not self._source.keeps_history:
+            notify(_history_notice(self._source, target))
         if plan.blobs and not plan.standby:
             if notice := copy_notice(self._source.facts().policies, policies, target.name):
                 notify(notice)
@@ -157,18 +164,49 @@ class Job:
                 witness.distrust()
             witness.check(transfer.last)
 
+    def _continues_like_follow(self) -> bool:
+        """Return whether to accept an earlier run of which the source has since removed revisions.
+        A site that moves is in use between two runs, and is packed, or keeps no history."""
+        plan = self._plan
+        return (plan.hands_over and plan.history and self._target.may_follow
+                and plan.verification is not Verification.FULL)
+
     def _follow(self, transfer: Transfer, witness: Witness | None) -> None:
+        self._following(transfer, witness).run()
+        if not self._plan.hands_over:
+            self._console.notify('later commits are not copied. If an application still uses the'
+                                 ' source, stop it, and run the same command again')
+
+    def _following(self, transfer: Transfer, witness: Witness | None) -> Following:
         assert isinstance(transfer, HistoryCopy)
         # It calls a file truncated whenever a transaction is being written.
         logging.getLogger('ZODB.FileStorage').setLevel(logging.ERROR)
         transfer.carry_facts()
-        Following(transfer, self._console.unavailable, witness,
-                  partial(self._adopt_facts, transfer)).run()
-        self._console.notify('later commits are not copied. If an application still uses the'
-                             ' source, stop it, and run the same command again')
+        return Following(transfer, self._console.unavailable, witness,
+                         partial(self._adopt_facts, transfer))
 
     def _adopt_facts(self, transfer: Transfer) -> None:
         transfer.finish(self._source.unmarked_pack(transfer.last))
+
+    def _check_handover(self, transfer: Transfer) -> None:
+        """Keep the copy incomplete, and so closed to the backends, while the site could fork."""
+        source = self._source
+        # In this order: a writer may commit, and then exit.
+        obstacle = source.writers()
+        if not obstacle and self._is_behind(transfer):
+            obstacle = '%s has new transactions. Stop whatever writes to it' % source.name
+        if not obstacle:
+            return
+        if transfer.last:
+            self._target.mark(self._mark)       # an earlier run may have removed the mark
+        raise MigrationError('the data so far is in %s. Do not switch yet: %s. Then run the same'
+                             ' command again, which copies the rest'
+                             % (self._target.name, obstacle))
+
+    def _is_behind(self, transfer: Transfer) -> bool:
+        with reading(self._source.name):
+            self._source.sync()
+            return next(self._source.tids(transfer.last + 1), None) is not None
 
     def _unmark(self, transfer: Transfer) -> None:
         plan = self._plan
@@ -194,6 +232,7 @@ class Job:
         """Say what the operator can do about an error."""
         target = self._target
         could_follow = self._is_migration and target.may_follow and not self._plan.follow
+        could_follow = could_follow and not self._continues_like_follow()
         try:
             yield
         except Misread as error:
@@ -241,3 +280,17 @@ class Job:
             dropped=transfer.dropped, shortened=target.shortened(),
             superseded=source.superseded, lost_blobs=source.lost_blobs,
             left_behind=source.left_behind())
+
+
+def _history_notice(source: Source, target: Target) -> str:
+    """Return what it means that a cluster takes over from a source without history."""
+    policies = target.facts().policies
+    policy = POLICIES[KEEP_HISTORY]
+    kept = policy.of(policies) if policies else None
+    text = '%s keeps no history, but NEO will' % source.name
+    if kept is None:
+        return ('%s, so the database grows with each edit. To limit that, give neoserver'
+                ' NEO_KEEP_HISTORY=7d, or run `neoctl set keep-history 7d` after the migration'
+                % text)
+    return ('%s, with a limit of %s. To change that, give neoserver another NEO_KEEP_HISTORY, or'
+            ' run `neoctl set keep-history 7d`, for example' % (text, policy.text(kept)))

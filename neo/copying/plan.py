@@ -16,6 +16,7 @@ class Plan:
     verification: Verification = Verification.READ_BACK
     quick: bool = False         # compare only the end of what an earlier run has copied
     follow: bool = False
+    hands_over: bool = False    # the site switches next, so nothing may still write to the source
     refresh: bool = False       # replace all data of a staging copy
     dry_run: bool = False       # of a refresh
     standby: bool = False       # the copy must be exact, and will follow its source

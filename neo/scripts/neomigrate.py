@@ -4,7 +4,7 @@ import logging
 import os
 import re
 import sys
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 
 from transaction.interfaces import TransientError
@@ -16,11 +16,12 @@ from ..cli.effects import declare
 from ..cli.progress import Progress
 from ..client.Storage import Storage
 from ..client.tool_storages import BackupStorage, ImportStorage, WorkerStorage
+from ..cluster.addresses import USUAL_CLUSTER, with_master_port
 from ..cluster.formatting import printable
 from ..configuration.client_options import (add_client_options, check_config, complete_client,
                                             complete_from_environment, compression, credentials,
                                             print_hints)
-from ..configuration.option_sources import CREDENTIALS
+from ..configuration.option_sources import CREDENTIALS, Setting
 from ..configuration.option_values import boolean, path
 from ..configuration.options import Parser, UsageError
 from ..copying.cluster.target import ClusterTarget
@@ -34,6 +35,7 @@ from ..copying.locations import check_masters, is_cluster, is_uri
 from ..copying.plan import Plan, Verification
 from ..copying.report import Preview
 from ..copying.zodb.uris import OpenStorage
+from ..copying.zodb.zope_file import ZopeFile
 from ..disk import precreate_as_owner
 from ..history.errors import MigrationError, reason
 from ..runtime.system.output import declare_result, program
@@ -53,6 +55,10 @@ The other side lists the masters of a NEO cluster, or is omitted with -f:
   neomigrate -s Data.fs --blob-dir blobs -d 127.0.0.1:10000 -c test
   neomigrate -s 127.0.0.1:10000 -d Copy.fs -c test
   neomigrate -s Data.fs -f /etc/neo/neo.conf
+
+In a backend of Plone's image, NEO_MASTERS names the cluster:
+
+  neomigrate -s zconfig:/app/etc/relstorage.conf
 
 After an interruption, run the same command again: it verifies what was copied, and resumes.
 The exit status is 0 only if the destination has everything that the source has."""
@@ -109,6 +115,18 @@ def check_state_options(parser: Parser, options: argparse.Namespace, *excluded: 
             parser.error('--no-history cannot be combined with --%s' % name)
 
 
+def complete_cluster(options: argparse.Namespace) -> None:
+    """Set the connection options.  NEO_MASTERS means what it does to
+    `<NEOStorageFromEnvironment/>`, so that the command works in an application's container."""
+    with suppress(KeyError, ValueError):        # `complete_client` reports a wrong value
+        os.environ['NEO_MASTERS'] = with_master_port(os.environ['NEO_MASTERS'])
+    writes = options.source is not None and options.destination is None
+    settings = options.settings = complete_client(options, writes)
+    if options.cluster is None and 'masters' in settings and settings['masters'].is_variable:
+        options.cluster = USUAL_CLUSTER
+        settings['cluster'] = Setting(USUAL_CLUSTER, 'default', '')
+
+
 def parse(arguments):
     """Return the options.  The omitted side is the configured cluster."""
     reader = parser()
@@ -122,8 +140,7 @@ def parse(arguments):
     if options.source is not None and options.destination is not None:
         options.masters = next(filter(is_cluster, (options.source, options.destination)), None)
     try:
-        options.settings = complete_client(
-            options, writes=options.source is not None and options.destination is None)
+        complete_cluster(options)
         complete_from_environment(options, options.settings, VARIABLES)
     except UsageError as error:
         reader.error(str(error))
@@ -169,6 +186,14 @@ def check_sides(options):
         raise MigrationError('--verify needs a source that does not change: run it after --follow')
 
 
+def hands_over(options: argparse.Namespace) -> bool:
+    """Return whether a site's backends switch to the destination next."""
+    if options.refresh or options.no_history:       # those make copies for other uses
+        return False
+    zope_files = map(ZopeFile.at, (options.source, options.destination))
+    return any(zope_file is not None and zope_file.is_of_backend for zope_file in zope_files)
+
+
 def plan_of(options: argparse.Namespace) -> Plan:
     verification = Verification.READ_BACK
     if options.verify or options.no_check:
@@ -176,7 +201,7 @@ def plan_of(options: argparse.Namespace) -> Plan:
     return Plan(history=not options.no_history, blobs=not options.no_blobs,
                 verification=verification, quick=options.quick, follow=options.follow,
                 refresh=options.refresh, dry_run=options.dry_run, lost_blobs=options.lost_blobs,
-                future=options.future)
+                future=options.future, hands_over=hands_over(options))
 
 
 def connect(options: argparse.Namespace, masters: str, read_only: bool) -> Storage:
@@ -229,6 +254,10 @@ def migrate(options: argparse.Namespace, progress: Progress, stop: Stop) -> None
     plan = plan_of(options)
     console = Console('neomigrate', progress, stop, notify, notify, unavailable,
                       partial(guard, options))
+    if zope_file := ZopeFile.at(options.source):
+        for name in zope_file.other_databases:
+            notify('the database %s is not copied: see "Several databases in one transaction" in'
+                   ' docs/applications.md' % name)
     with closing(open_source(options, plan, console)) as source:
         outcome = Job(source, destination_of(options, plan, console), console).run()
     if isinstance(outcome, Preview):

@@ -13,7 +13,7 @@ from ..configuration.conf_syntax import UsageError
 from . import site_files
 from .bundles.layout import addresses_of
 from .install.checks import is_local
-from .install.sections import Section, parse
+from ..copying.zodb.sections import Section, parse
 from .install.zope import INCLUDE, ZopeConf, path_in, value_in
 from .site_files import ServerSettings, Service
 

@@ -6,8 +6,8 @@ import pytest
 from .pages import DOCS, links, text
 from .rehearsal.manual import Manual
 
-GUIDE = ['try-it.md', 'replace-zeo.md', 'alerts.md', 'backups.md', 'investigate.md', 'upgrades.md',
-         'emergencies.md', 'growing.md']
+GUIDE = ['try-it.md', 'replace-relstorage.md', 'replace-zeo.md', 'alerts.md', 'backups.md',
+         'investigate.md', 'upgrades.md', 'emergencies.md', 'growing.md']
 MAX_WORDS = 9000                # 45 minutes of reading
 MAX_WORDS_BEFORE_COMMAND = 40
 DESTRUCTIVE = re.compile(r'\b(mv|rm|DROP|drop|truncate|pack|restore|uninstall)\s'
@@ -22,7 +22,10 @@ def test_the_index_lists_the_guide_in_order() -> None:
 
 
 def test_the_guide_is_short() -> None:
-    assert sum(len(text(name).split()) for name in GUIDE) <= MAX_WORDS
+    """A site replaces either RelStorage or ZEO."""
+    words = {name: len(text(name).split()) for name in GUIDE}
+    unread = min(words['replace-relstorage.md'], words['replace-zeo.md'])
+    assert sum(words.values()) - unread <= MAX_WORDS
 
 
 @pytest.mark.parametrize('name', GUIDE[:-1])

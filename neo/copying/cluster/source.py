@@ -3,12 +3,14 @@ that is known to be incomplete never counts as backed up."""
 import time
 from collections.abc import Callable, Iterator
 
+from ...cluster.formatting import count
 from ...cluster.table.facts import Facts
 from ...cluster.table.incomplete import incomplete_text, is_partial
 from ...history.errors import NO_BLOB_DIR, MigrationError
 from ...history.facts import report_backup
 from ...history.records import Past, Revision
 from ...jobs.blob_upkeep.references import has_blobs
+from ...protocol.packets import CountWriters
 from ...protocol.types import HoldKind, Pack
 from ..blob_sizes import BlobSizes
 from ..console import Console
@@ -46,6 +48,13 @@ class ClusterSource(StorageSource):
 
     def reader(self) -> Reader:
         return ClusterReader(self.client)
+
+    def writers(self) -> str:
+        applications = self.client.ask(CountWriters()).applications
+        if not applications:
+            return ''
+        return ('%s can still write to %s. Deploy all backends with NEO_READ_ONLY=on, and stop the'
+                ' jobs' % (count(applications, 'application'), self.name))
 
     def branch_points(self) -> int:
         return len(self.client.internals.table().cuts)

@@ -71,6 +71,13 @@ class Following:
             raise Interrupted
         self._copy_rest()
 
+    def run_once(self) -> None:
+        """Copy what the source has, and then what it has got meanwhile."""
+        _despite_packs(self.begin)
+        self._retry()
+        self._retry()
+        self._check_end()
+
     def _round(self) -> int:
         """Return the number of transactions that were copied."""
         began = time.monotonic()
@@ -119,6 +126,10 @@ class Following:
             raise MigrationError('%s is still being written to, so %s may be missing the latest'
                                  ' transactions. Stop all applications, then run the same command'
                                  ' again' % (self._source.name, self._target.name))
+        self._check_end()
+
+    def _check_end(self) -> None:
+        copy = self._copy
         if self._recent and self._recent.were_used:
             _despite_packs(partial(self._compare, is_known=True))
         if copy.last and next(self._target.tids(copy.last), None) != copy.last:

@@ -39,12 +39,12 @@ class Guard(ExitStack):
         if kind in WITH_BLOB_CACHE:
             self._replace_caches(kind, options)
         if options.get('keep_history') is not None:
-            self.keeps_history = _is_true(options['keep_history'])
+            self.keeps_history = is_true(options['keep_history'])
         if options.get('pack_gc') is not None:
-            self.collects &= _is_true(options['pack_gc'])
+            self.collects &= is_true(options['pack_gc'])
         if kind == 'pgjsonb':
             from .pgjsonb_storage import CompleteStorage
-            self.keeps_history = _is_true(options.get('history_preserving'))
+            self.keeps_history = is_true(options.get('history_preserving'))
             self._override('zodb_pgjsonb.storage', 'PGJsonbStorage', CompleteStorage)
             options['blob_temp_dir'] = mkdtemp(dir=self._scratch)   # closing deletes it
             options['blob_cache_dir'] = None
@@ -54,7 +54,7 @@ class Guard(ExitStack):
     def _replace_caches(self, kind: str, options: dict[str, Any]) -> None:
         options.update(dict.fromkeys(APPLICATION_FILES))
         directory = _blob_dir(options)
-        if _is_true(options.get('shared_blob_dir')):
+        if is_true(options.get('shared_blob_dir')):
             options['blob_cache_size'] = None
         elif kind in ('relstorage', *RELSTORAGE_SCHEMES) and os.path.isdir('%s/0x00' % directory):
             raise MigrationError('%s is not a cache: set shared-blob-dir' % directory)
@@ -131,7 +131,7 @@ class SourceGuard(Guard):
         self._override('ZODB.blob:FilesystemHelper', 'create', create_others)
 
 
-def _is_true(value: object) -> bool:
+def is_true(value: object) -> bool:
     return str(value).lower() in ('1', 'true', 'yes', 'on')
 
 

@@ -29,6 +29,7 @@ from .reader import SingleReader, StorageReader
 from .revision_lookups import FileLookup, Lookup, lookup_in
 from .sql_readers import RelStorageReader, unwrapped
 from .uris import OpenStorage
+from .writers import relstorage_writers
 
 # These serve the records of their FileStorage as they are, or only decompress them.
 TRANSPARENT = {'file', 'filestorage', 'blobstorage', 'zlibstorage', 'serverzlibstorage'}
@@ -68,6 +69,12 @@ class StorageSource(IteratedSource):
             return FileReader(self.file)    # the open storage sees no later commit
         logging.getLogger('ZEO.asyncio.client').addFilter(_is_not_of_prefetch)
         return reader_of(self._opened)
+
+    def writers(self) -> str:
+        if not self._opened.is_relstorage:
+            return ''
+        with reading(self.name):
+            return relstorage_writers(self.storage, self._opened.kinds)
 
     def close(self) -> None:
         if self._lookup is not None:

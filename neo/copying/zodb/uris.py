@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from tempfile import TemporaryDirectory
 from typing import Any
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import parse_qsl, urlencode
 
 import ZConfig
 from ZODB.DemoStorage import DemoStorage
@@ -18,6 +18,7 @@ from ZODB.interfaces import IStorage, IStorageRestoreable
 from ...history.errors import MigrationError, reason, without_passwords
 from ...history.index_files import restricted_indexes
 from .guards import RELSTORAGE_SCHEMES, ZEO_KINDS, DestinationGuard, Guard, SourceGuard
+from .zope_file import PREFIX, ZopeFile, file_of
 
 LOGGER = logging.getLogger('neo.migrate')
 SCHEMA = '''<schema>
@@ -82,9 +83,9 @@ def _open(uri: str, make_guard: Callable[[str], Guard]) -> OpenStorage:
 
 def _resolve(uri: str, guard: Guard) -> Callable[[], IStorage]:
     """Return a function that opens the storage."""
-    if uri.startswith('zconfig:'):
+    if uri.startswith(PREFIX):
         factory = _configured(uri)
-        _visit(factory, guard)
+        _visit(factory, guard.adjust)
         return factory.open
     if demo := DEMO.fullmatch(uri):
         guard.kinds.add('demostorage')
@@ -114,23 +115,36 @@ def _resolve(uri: str, guard: Guard) -> Callable[[], IStorage]:
 
 def _configured(uri: str) -> Any:
     """Return the factory of the file's first storage, or of the one that the fragment names."""
-    parts = urlsplit(uri)
-    path = parts.path if parts.netloc == 'localhost' else parts.netloc + parts.path
-    config, _ = ZConfig.loadConfig(ZConfig.loadSchemaFile(io.StringIO(SCHEMA)), path)
+    schema = ZConfig.loadSchemaFile(io.StringIO(SCHEMA))
+    path, name = file_of(uri)
+    if zope_file := ZopeFile.at(uri):
+        config = zope_file.load(schema)
+        name = ''
+        if zope_file.is_of_backend:
+            # That setting is for the backends, and stays on during the way back from NEO.
+            for factory in config.storages:
+                _visit(factory, _clear_read_only)
+    else:
+        config, _ = ZConfig.loadConfig(schema, path)
     for factory in config.databases + config.storages:
-        if not parts.fragment or parts.fragment.lower() == factory.name:
+        if not name or name == factory.name:
             return factory.config.storage if factory in config.databases else factory
     raise MigrationError('the file has no such storage or database')
 
 
-def _visit(factory: Any, guard: Guard) -> None:
-    """Show the guard a section, and then all sections inside it."""
+def _clear_read_only(kind: str, options: dict[str, Any], file: str | None) -> None:
+    if kind == 'relstorage':
+        options['read_only'] = False
+
+
+def _visit(factory: Any, adjust: Callable[[str, dict[str, Any], str | None], None]) -> None:
+    """Call `adjust`, as a guard has it, for a section, and then for all sections inside it."""
     section = getattr(factory, 'config', factory)
     if isinstance(section, list):
         for item in section:
-            _visit(item, guard)
+            _visit(item, adjust)
     elif hasattr(section, 'getSectionType'):
         kind = section.getSectionType()
-        guard.adjust(kind, vars(section), section.path if kind == 'filestorage' else None)
+        adjust(kind, vars(section), section.path if kind == 'filestorage' else None)
         for name in section.getSectionAttributes():
-            _visit(getattr(section, name), guard)
+            _visit(getattr(section, name), adjust)

@@ -11,9 +11,9 @@ from ZConfig import ConfigurationError
 from ZConfig.substitution import substitute
 
 from ...configuration.conf_syntax import UsageError
+from ...copying.zodb.sections import Section, parse
 from ..changes import write_file
 from ..storage_keys import WRAPPERS, translate
-from .sections import Section, parse
 
 SECRET = re.compile(r'(dsn|passw|secret|access-key)(\S*\s).*', re.I)
 DEFINE = re.compile(r'^[ \t]*%define[ \t]+(\w+)[ \t]+(.*\S)', re.M)

@@ -7,7 +7,7 @@ from neo.protocol.declare import BY_CODE
 from neo.protocol.types import NodeKind
 
 READS = {
-    'IsPacking', 'ListSerials', 'DescribeSite', 'DescribeRole',
+    'IsPacking', 'ListSerials', 'DescribeSite', 'DescribeRole', 'CountWriters',
     'ListCurrent', 'LoadObjects', 'LoadIndex',
     'DigestHistory', 'FindExisting',
     'CopyHistory', 'CannotReach', 'HoldHistory', 'PinStandby',

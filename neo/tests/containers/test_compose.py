@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from ...scripts.setup import switch_zope
-from ...setup.install.sections import parse
+from ...copying.zodb.sections import parse
 from .. import former
 from ..forkserver import ROOT
 from ..pages import text

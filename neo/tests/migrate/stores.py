@@ -102,7 +102,8 @@ class Store(ExitStack):
         self.execute('CREATE DATABASE ' + self._name, 'bench')
         self.uri = 'postgres://bench:x@127.0.0.1:%d/%s?blob_dir=%s' % (
             postgresql().port, self._name, self.blobs)
-        return self._relstorage(section('postgresql', 'dsn ' + self._dsn(self._name)))
+        self.dsn = self._dsn(self._name)
+        return self._relstorage(section('postgresql', 'dsn ' + self.dsn))
 
     def _mariadb(self) -> tuple[str, str]:
         server = databases.server(OLD_MYSQL)

@@ -1,13 +1,13 @@
 """How a primary reports and adopts the facts of a timeline (docs/design/history.md)."""
 from ....cluster.ids import highest_oid, tid_text
 from ....cluster.nodes.node import Peer, Refused, handles, refused
-from ....cluster.nodes.roles import may_send_commands
+from ....cluster.nodes.roles import READER, may_send_commands
 from ....cluster.table.blob_settings import suspend_deletion
 from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.policies import are_valid, for_restore, settings_text
-from ....protocol.packets import (AdoptFacts, AdoptPolicies, IsPacking, NextOid, NoteRestore,
-                                  RecordRestore)
-from ....protocol.types import ClusterState, ErrorCode, NodeKind
+from ....protocol.packets import (AdoptFacts, AdoptPolicies, CountWriters, IsPacking, NextOid,
+                                  NoteRestore, RecordRestore)
+from ....protocol.types import ClientKind, ClusterState, ErrorCode, NodeKind
 from ...announcements import ordered
 from ...handlers import answer_when_durable
 from ..parts import MasterWithServing
@@ -27,6 +27,15 @@ def is_packing(master: MasterWithServing, peer: Peer, packet: IsPacking, request
     master.answer(peer, request_id, IsPacking.Answer(
         not packing.is_over(), packing.collected_upstream, master.serving.truncation.clean_cuts(),
         master.serving.restore_record.read()))
+
+
+@handles(CountWriters, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
+def count_writers(master: MasterWithServing, peer: Peer, packet: CountWriters,
+                  request_id: int) -> None:
+    writers = [client for client in master.members.clients.values()
+               if client.data.client_kind in (None, ClientKind.APPLICATION)
+               and not client.data.read_only and client.role != READER]
+    master.answer(peer, request_id, CountWriters.Answer(len(writers)))
 
 
 @handles(AdoptPolicies, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
