@@ -102,7 +102,7 @@ dist: $(VENV)/.installed
 	$(VENV)/bin/python -m twine check --strict dist/*
 
 image:
-	$(ENGINE) build -t neo -f deploy/container/Containerfile .
+	BUILDAH_FORMAT=docker $(ENGINE) build -t neo -f deploy/container/Containerfile .
 
 $(LINTERS)/bin/actionlint:
 	micromamba create --quiet --yes --prefix "$(abspath $(LINTERS))" --channel conda-forge \

@@ -31,6 +31,22 @@ def fsync_path(path: str) -> None:
         os.close(descriptor)
 
 
+def replace_file(path: AnyPath, data: bytes) -> None:
+    """Create or replace a file atomically and durably."""
+    draft = os.path.join(_parent(path), '.%s~' % os.path.basename(path))
+    try:
+        with open(draft, 'wb', opener=open_as_owner) as file:
+            file.write(data)
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(draft, path)
+    except OSError:
+        with suppress(OSError):
+            os.remove(draft)
+        raise
+    fsync_path(_parent(path))
+
+
 def make_directories(path: str) -> None:
     """Create a directory and its missing parents durably."""
     if not os.path.lexists(path):

@@ -6,7 +6,7 @@ IS_WINDOWS = sys.platform == 'win32'
 
 NEEDS_LINUX = '%s needs Linux: run it in a Linux container or virtual machine'
 NOT_ON_WINDOWS = '%s does not run on Windows: use WSL or a Linux container'
-SERVERS = 'neomaster', 'neostorage', 'neoadmin', 'neosimple'
+SERVERS = 'neomaster', 'neostorage', 'neoadmin', 'neosimple', 'neoserver'
 
 
 def exit_if_unsupported(command: str) -> None:

@@ -1,9 +1,16 @@
 """`neoctl resume` and `set staging`: returning to normal after a restore or a rollback."""
+import sys
 from collections.abc import Iterator
 
+from ..local import control
 from ..protocol.packets import ResumePolicies, UnmarkStaging
+from ..runtime.ask import NoAnswer
 from .base.arguments import argument, flag
 from .base.command import ClusterCommand, Output, Risk
+
+NEW_SITE = ('the data of this volume would become the site, in place of that in %s. This server'
+            ' would continue that backup, whose earlier times stay restorable. If it is the backup'
+            ' of production, and this is a copy, do not go on')
 
 
 class Resume(ClusterCommand):
@@ -21,24 +28,51 @@ class Resume(ClusterCommand):
 
     shown: ResumePolicies.Answer | None = None      # the plan that the operator has accepted
 
+    server: str | None = None           # the directory of a neoserver that awaits this decision
+    takeover = ''
+
+    def prepare(self) -> None:
+        options = self.general_options
+        directory = None if options.address else control.directory_of(options.file)
+        if directory and self.accept_data:
+            facts = _ask_server(directory, control.DESCRIBE)
+            if facts['needs_decision']:
+                self.server = directory
+                self.takeover = NEW_SITE % facts['place']
+
     def risks(self) -> Iterator[Risk]:
         if self.yes:
             return
+        if self.server:
+            yield Risk(lambda _: self.takeover, 'Accept this data?', 'refuse')
         self.shown = plan = self._plan()
         if plan.changes:
             yield Risk(lambda _: plan.message, 'Resume?')
 
     def preview(self) -> Output:
-        return self._plan().message
+        return self.takeover or self._plan().message
 
     def run(self) -> Output:
         # The primary refuses if its plan is no longer the one that was shown.
         accepted = self.shown.plan if self.shown else None
         request = ResumePolicies(False, accepted, self.accept_data)
-        return self.cluster.ask_when_ready(request).message
+        answer = self.cluster.ask_when_ready(request)
+        if not self.server:
+            return answer.message
+        print('Checking that no other server is writing the backup. That can take a minute',
+              file=sys.stderr)
+        result = str(_ask_server(self.server, control.ACCEPT)['result'])
+        return '%s; %s' % (answer.message, result) if answer.changes else result
 
     def _plan(self) -> ResumePolicies.Answer:
         return self.cluster.ask_when_ready(ResumePolicies(True, None, self.accept_data))
+
+
+def _ask_server(directory: str, request: str) -> control.Message:
+    try:
+        return control.ask(directory, request)
+    except control.ControlError as error:
+        raise NoAnswer(error) from error
 
 
 class SetStaging(ClusterCommand):

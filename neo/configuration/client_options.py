@@ -1,7 +1,8 @@
 """How neoctl, neobackup and neomigrate find their cluster and their credentials.
 
 The command line overrides the file of -f, which overrides the environment.  Without -f, CTL_FILE
-comes last.  The environment and CTL_FILE are used only if they describe the cluster that is meant.
+comes last, or the file of the neoserver in this container.  The environment and these two files are
+used only if they describe the cluster that is meant.
 """
 import os
 import sys
@@ -9,10 +10,13 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ..cluster.addresses import parse_list, readable
+from ..cluster.addresses import parse, parse_list, readable
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain, understood
+from ..local import control
 from ..own_version import __version__
+from ..runtime.network.host_addresses import LOOPBACK as LOOPBACK
+from ..runtime.network.host_addresses import reach_directly
 from ..runtime.security.protection import ProtectionError, protection
 from . import option_sources as sources
 from .conf_syntax import DEFAULT, OtherHosts, UsageError
@@ -22,7 +26,6 @@ from .options import ADMIN, BIND, KEYS, MASTER, tls_options
 
 CTL_FILE = '/etc/neo/neoctl.conf'
 ENVIRONMENT = 'the environment'
-LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
 Converters = dict[str, Callable[[str], Any]]        # by key
 
 
@@ -49,12 +52,13 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
                 raise
         found.setdefault('admin', found.get('bind') or Setting(BIND[ADMIN], 'default', ''))
         _use_own_certificates(file, found)
+        _reach_own_nodes(file, found)
         return {key: found[key] for key in keys if key in found}
 
     if given.file is not None:
         settings.add_compatible(read(given.file))
     _add_if_meant(settings, sources.environment(keys, settings.host.text), where, ENVIRONMENT)
-    file = os.environ.get('NEO_CTL_FILE') or CTL_FILE
+    file = os.environ.get('NEO_CTL_FILE') or control.default_conf() or CTL_FILE
     if given.file is None and file != os.devnull and (os.path.lexists(file) or file != CTL_FILE):
         try:
             found = read(file)
@@ -83,6 +87,14 @@ def _use_own_certificates(file: str, found: Layer) -> None:
         is_in_ca = os.path.isabs(written) and os.path.basename(parent) == 'ca'
         if is_in_ca and (os.path.exists(beside) or not os.path.exists(written)):
             found[key] = found[key]._replace(text=beside)
+
+
+def _reach_own_nodes(file: str, found: Layer) -> None:
+    """The commands beside a neoserver must not depend on the name that it advertises."""
+    if control.directory_of(file) and found.keys() >= {'advertise', 'bind'}:
+        bound, admin_port = parse(found['bind'].text)
+        host, _ = parse(found['advertise'].text, 0)
+        reach_directly(host, control.node_ports(admin_port - control.ADMIN_PORT), bound)
 
 
 def _add_if_meant(settings: Settings, layer: Layer, where: str, name: str) -> None:

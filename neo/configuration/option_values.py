@@ -54,6 +54,14 @@ def period(text: str) -> int:
     return found
 
 
+def time_to_keep(text: str) -> int:
+    """Parse a retention period.  Minutes are refused, because 2m would be meant as months."""
+    if not seconds_in(text) or not text.lstrip('0123456789 ').startswith(('h', 'd', 'w')):
+        raise ValueError('%r is not a period in hours, days or weeks, such as 26h, 90d or 8w%s'
+                         % (text, months_advice(text)))
+    return period(text)
+
+
 def megabytes(text: str) -> float:
     """In bytes."""
     return amount(1e6, 'megabytes')(text) * 1e6

@@ -137,7 +137,7 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     if master.cluster.is_another(packet):
         raise Refused(ErrorCode.ANOTHER_CLUSTER, 'this is another cluster of the same name')
     _check_release(master, peer, packet)    # it may have come before the table was known
-    if why := _why_kept_out(master.serving, packet):
+    if why := _why_kept_out(master, packet):
         raise Refused(ErrorCode.NOT_READY, why)
     clients = master.members.clients
     if len(clients) >= MAX_CLIENTS and not make_room(master, clients.values(), peer):
@@ -151,14 +151,17 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     master.application_certificates.joined(peer)
 
 
-def _why_kept_out(serving: Any, packet: Identify) -> str:
+def _why_kept_out(master: Any, packet: Identify) -> str:
     """Return why this client must wait until the cluster has its data, or ''."""
+    serving = master.serving
     kind, is_read_only = parse_client_label(packet.database)
     kind = kind or kind_by_name(packet.name, packet.cluster)
     if kind in KEPT_OUT and serving.in_place.is_unfinished():
         return UNFINISHED
     if kind != ClientKind.APPLICATION:
         return ''
+    if master.refusal:
+        return str(master.refusal)
     if serving.staging.is_unfinished():
         return 'the refresh of this staging copy has not finished'
     if is_read_only or packet.name.endswith(IMPORTER):

@@ -45,6 +45,7 @@ class MasterBase(Node, ABC):
     idle_timeout: float
     vote_timeout: float
     verifies_addresses: bool
+    refusal: str
 
     # What it knows.
     state: State

@@ -66,10 +66,13 @@ class Generations:
 
     def of(self, cluster_id: bytes) -> Generation:
         """Return the generation that a cluster has, or would begin."""
+        new = self.next_of(cluster_id)
+        return next((found for found in reversed(self._all) if found.cluster == new.cluster), new)
+
+    def next_of(self, cluster_id: bytes) -> Generation:
         cluster = cluster_id[:4].hex()
         number = 1 + max([generation.number for generation in self._all], default=0)
-        new = Generation(number, cluster, '%s/%d-%s' % (self.url, number, cluster))
-        return next((found for found in self._all if found.cluster == cluster), new)
+        return Generation(number, cluster, '%s/%d-%s' % (self.url, number, cluster))
 
 
 def earlier_generations(url: str, endpoint: str) -> list[str]:

@@ -18,13 +18,16 @@ from ..backup.store.keys import key_for
 from ..client.exception import BucketRefused
 from ..cluster.ids import time_of
 from ..cluster.table.blob_settings import SCHEME
-from .generations import bucket_at, earlier_generations
+from .generations import NAME as GENERATION
+from .generations import Generations, bucket_at, earlier_generations
 
 # These are inside the site's backup, and end with the beginning of a cluster id.
 EARLIER = 'earlier-%s'          # the backup of a lost cluster
 MOVING = 'moving-%s'            # the same, until it is complete
 REPLACED = 'replaced-%s'        # what a new cluster had before it was restored
-OWN_NAME = re.compile('(earlier|moving|replaced)-[0-9a-f]{8}(\\.[0-9]+)?|lock|lost\\+found')
+WRITER = 'writer'               # a directory: which neoserver writes the backup
+OWN_NAME = re.compile('(earlier|moving|replaced)-[0-9a-f]{8}(\\.[0-9]+)?|lock|lost\\+found|'
+                      + WRITER)
 
 
 class Access(NamedTuple):
@@ -35,13 +38,42 @@ class Access(NamedTuple):
     @contextmanager
     def opened(self, location: str) -> Iterator[Directory]:
         """Yield the backup in a directory or at a URL.  It is neither locked nor read yet."""
-        medium: Medium
-        if location.startswith(SCHEME):
-            medium = BucketMedium(bucket_at(location, self.endpoint))
-        else:
-            medium = LocalMedium(location)
-        with closing(medium):
+        with closing(medium_at(location, self.endpoint)) as medium:
             yield Directory(medium, key_for(medium, self.key_file) if self.key_file else None)
+
+
+def medium_at(location: str, endpoint: str = '') -> Medium:
+    if location.startswith(SCHEME):
+        return BucketMedium(bucket_at(location, endpoint))
+    return LocalMedium(location)
+
+
+def latest_cluster(site: str, key_file: str | None) -> str | None:
+    """Return how the id of the site's latest cluster begins, or None if its backups have no
+    transaction.  This writes nothing, and raises an error if they cannot be read with that key."""
+    if site.startswith(SCHEME):
+        for generation in Generations(site).written[-1:]:
+            assert key_file is not None
+            generation.check_key(key_file)
+            return generation.cluster
+        return None
+    with Access(key_file).opened(SiteDirectory(site, key_file).latest()) as directory:
+        directory.inspect()
+        if directory.any_file and any(name.last for name in directory.intact):
+            return directory.any_file.cluster_id[:4].hex()
+        if directory.damaged:
+            raise BackupError('its files are damaged')
+    return None
+
+
+def site_of(location: str) -> str:
+    """Return the place of all backups of the site, given one of them."""
+    location = location.rstrip('/') if location.startswith(SCHEME) else os.path.abspath(location)
+    parent, _, name = location.rpartition('/')
+    is_generation = location.startswith(SCHEME) and GENERATION.fullmatch(name)
+    if is_generation or name.startswith((EARLIER % '', REPLACED % '')):
+        return parent
+    return location
 
 
 def earlier_than(location: str, access: Access) -> list[str]:

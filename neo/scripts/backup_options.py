@@ -12,7 +12,7 @@ from ..backup.store.branches import OrLatest, Span, Time
 from ..backup.store.checksums_and_encryption import read_key
 from ..cli import tids
 from ..cli.effects import HARMLESS, declare
-from ..cluster.durations import months_advice, period_words, seconds_in
+from ..cluster.durations import period_words
 from ..cluster.formatting import printable
 from ..cluster.table.blob_settings import SCHEME, overlap, parse_endpoint, parse_url
 from ..configuration.client_options import (ENVIRONMENT, Converters, add_client_options,
@@ -21,7 +21,8 @@ from ..configuration.client_options import (ENVIRONMENT, Converters, add_client_
                                             print_hints)
 from ..configuration.command_line import did_you_mean
 from ..configuration.option_sources import CREDENTIALS, Settings, host_of
-from ..configuration.option_values import boolean, integer, path, period
+from ..configuration.option_values import boolean, integer, path
+from ..configuration.option_values import time_to_keep as time_to_keep
 from ..configuration.options import Parser, UsageError, typed
 from ..copying.plan import Plan
 from ..protocol.types import MAX_OID, Bucket
@@ -114,14 +115,6 @@ def directory(reader: Parser, text: str) -> str:
         raise ValueError('there is no command %s%s For a new directory of that name, write ./%s'
                          % (text, did_you_mean(meant), text))
     return text
-
-
-def time_to_keep(text: str) -> int:
-    """Parse a retention period.  Minutes are refused, because 2m would be meant as months."""
-    if not seconds_in(text) or not text.lstrip('0123456789 ').startswith(('h', 'd', 'w')):
-        raise ValueError('%r is not a period in hours, days or weeks, such as 26h, 90d or 8w%s'
-                         % (text, months_advice(text)))
-    return period(text)
 
 
 def key_file(text: str) -> str:

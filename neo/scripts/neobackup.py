@@ -45,6 +45,7 @@ from ..copying.console import Console, Stop
 from ..copying.errors import writing
 from ..disk import precreate_as_owner
 from ..history.errors import Interrupted, MigrationError, reason
+from ..local import control
 from ..restoring.advice import offer_text
 from ..restoring.backups import Backups, described, warnings
 from ..restoring.catalog import Point
@@ -58,6 +59,7 @@ from ..restoring.resolve import Offer, Request
 from ..restoring.targets import ClusterTarget, FileTarget
 from ..runtime.system import journal
 from ..runtime.system.output import declare_result, program
+from ..server.site_backup import check_may_write
 from .arguments import keep_private
 from .backup_options import (COMPARE, DECISION, EXPIRE_WITH_CLUSTER, RestoreCommands, connector_of,
                              copy_options, oid, parse, parser, show_config, time_to_keep)
@@ -96,6 +98,8 @@ class Command:
             return self.run_job(job)
 
     def run_job(self, job: str) -> int:
+        if job not in ('--list', '--check', COMPARE) and not self.options.dry_run:
+            self.refuse_other_writer()
         if job == COMPARE:
             return self.check_with_cluster()
         if job == 'a backup' and not self.options.dry_run:
@@ -111,6 +115,13 @@ class Command:
             if job in ('--list', '--check'):
                 return self.show(directory)
             return self.preview(directory, self.own_state(directory))
+
+    def refuse_other_writer(self) -> None:
+        """Beside a neoserver, neither the addresses nor the cluster id tell a copy from its
+        original."""
+        options = self.options
+        if volume := control.directory_of(options.file):
+            check_may_write(options.directory, options.endpoint or '', volume)
 
     def directory(self) -> Directory:
         key = self.options.encryption_key

@@ -61,6 +61,7 @@ def run(command: str) -> int:
         return 1
 
 
-neomaster, neostorage, neoadmin, neoctl, neomigrate, neobackup, neosimple = (
+neomaster, neostorage, neoadmin, neoctl, neomigrate, neobackup, neosimple, neoserver = (
     partial(run, command) for command in (
-        'neomaster', 'neostorage', 'neoadmin', 'neoctl', 'neomigrate', 'neobackup', 'neosimple'))
+        'neomaster', 'neostorage', 'neoadmin', 'neoctl', 'neomigrate', 'neobackup', 'neosimple',
+        'neoserver'))

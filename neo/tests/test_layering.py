@@ -24,8 +24,8 @@ ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
                       'neo.backup', 'neo.standby', 'neo.local', *FILES,
                       'neo.configuration', 'neo.commands', 'neo.setup', 'neo.jobs', 'neo.copying',
-                      'neo.inspection', 'neo.cli', 'neo.history', 'neo.restoring'}
-LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests'}
+                      'neo.inspection', 'neo.cli', 'neo.history', 'neo.restoring', 'neo.server'}
+LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests', 'neo.server'}
 MAY_IMPORT = {
     'neo.own_version': set(),
     'neo.platforms': set(),
@@ -54,6 +54,7 @@ MAY_IMPORT = {
     'neo.commands': LIBRARY - {'neo.setup', 'neo.copying', 'neo.restoring'},
     'neo.restoring': LIBRARY - {'neo.setup', 'neo.local'},
     'neo.setup': LIBRARY,
+    'neo.server': LIBRARY | {'neo.server'},
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},
     'neo.tests': ALL,
     'neo': set(),

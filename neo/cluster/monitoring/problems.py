@@ -83,6 +83,7 @@ OLD_DATABASE = _declare(Kind(
     "ZEO's old file has new commits: %(path)s has changed since the move, and the cluster and its"
     ' backups lack those edits. Stop Zope and ZEO, and follow "Zope is back on ZEO" in'
     ' docs/emergencies.md. To end this warning afterwards, rename the file'))
+SERVER = _declare(Kind('server'))       # what a neoserver knows of its backup and its nodes
 
 # Read from the text of an older release.
 OTHER = _declare(Kind('other'))

@@ -41,12 +41,14 @@ WAITING = 'the restore is verified: stop the applications now (%s). Waiting for 
 @dataclass(frozen=True)
 class Site:
     """`backup` is where its regular backup goes.  If that runs continuously, it has stopped while
-    the context `pause_backup()` is entered."""
+    the context `pause_backup()` is entered.  `claim_backup()` is called before a restored cluster
+    takes the place of an earlier one in that backup."""
     backup: str
     admin: Connection
     connect: Connector
     has_other_site: bool = False
     pause_backup: Callable[[], AbstractContextManager[object]] | None = None
+    claim_backup: Callable[[], None] = lambda: None
 
 
 class InPlaceRestore:
@@ -236,6 +238,7 @@ class InPlaceRestore:
 
     def _set_aside(self, point: Point) -> None:
         self._copier.backups.close()
+        self._site.claim_backup()
         cluster_id = self._cluster.state.cluster_id
         if earlier := self._site_backup.set_aside(cluster_id):
             self._say(EARLIER % earlier)
@@ -248,6 +251,7 @@ class InPlaceRestore:
         was_restored = cluster.plan and cluster.state.restored_from and not cluster.state.incomplete
         if not (was_restored or self._site_backup.is_being_set_aside()):
             return False
+        self._site.claim_backup()
         earlier = self._site_backup.set_aside(cluster.state.cluster_id)
         if earlier:
             self._say(EARLIER % earlier)

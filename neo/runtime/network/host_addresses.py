@@ -1,19 +1,37 @@
 """Resolves host names, and decides in which order to try their addresses."""
+import os
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 Address = tuple[str, int]               # a host name or IP address, and a port
 Candidates = list[tuple[int, Any]]      # (family, socket address)
+LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
+OWN_NODES = 'NEOSERVER_NODES'           # a variable, so that workers inherit it
 
 
 class NoNameServer(str):
     """The reason why a lookup failed without saying anything about the name."""
 
 
+def reach_directly(name: str, ports: Iterable[int], bound: str) -> None:
+    """Connect to these nodes of a neoserver where they are `bound`, without a lookup of their name.
+    Swarm resolves that only while the container is healthy, and it may lead to another one."""
+    os.environ[OWN_NODES] = ' '.join([LOOPBACK.get(bound, bound), name, *map(str, ports)])
+
+
+def _direct_host(host: str, port: int) -> str:
+    words = os.environ.get(OWN_NODES, '').split()
+    if words[1:2] == [host] and str(port) in words[2:]:
+        return words[0]
+    return host
+
+
 def resolve(address: Address, flags: int) -> Candidates:
     host, port = address
+    if not flags & socket.AI_PASSIVE:
+        host = _direct_host(host, port)
     if '\0' in host:                    # the system would ignore the rest
         raise UnicodeError('null character in the host name')
     infos = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=flags)

@@ -5,7 +5,7 @@
     python -m neo.scripts.setup.backup_job URL -f FILE --restore    for `neoctl restore`
     python -m neo.scripts.setup.backup_job URL -f FILE --in-place   … --in-place; also a directory
 
-The key of a bucket is beside FILE.
+The key of a bucket is beside FILE.  A neoserver, whose FILE this may be, knows its own.
 """
 import gc
 import sys
@@ -28,6 +28,7 @@ from ...commands.base.connection import connection_by_file
 from ...configuration.conf_syntax import UsageError
 from ...history.errors import MigrationError, reason
 from ...jobs.bucket_deletion import ownership
+from ...local import control
 from ...protocol.packets import DescribeHolds
 from ...protocol.types import BlobSettings
 from ...restoring import generations
@@ -35,6 +36,7 @@ from ...restoring.generations import Generations
 from ...restoring.recovery import NO_CLUSTER, Recovery
 from ...runtime.security.protection import ProtectionError
 from ...runtime.system.output import declare_result, program
+from ...server import restore as server_restore
 from ...setup.bundles.backup_secrets import KEY
 from ...setup.install.bucket_backup import restore_advice
 from ...setup.install.job_process import NEEDS_OPERATOR, RESULT, NeedsOperator
@@ -131,6 +133,9 @@ def _probe_blob_store(blobs: BlobSettings) -> None:
 
 def _restore(options: Namespace) -> int:
     keep_private()
+    if directory := control.directory_of(options.file):
+        server_restore.run(options, directory)
+        return 0
     if options.url.startswith(SCHEME) and options.encryption_key is None:
         options.encryption_key = _key_beside(options.file)
     with closing(RestoreDialog(options)) as dialog:

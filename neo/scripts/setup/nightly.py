@@ -9,17 +9,10 @@ import sys
 import time
 from datetime import datetime, timedelta
 
+from ...local.schedule import next_run
 from ...runtime.system.output import program
 
 FIRST_RETRY, LAST_RETRY = 5, 300        # seconds after a failure, doubling
-
-
-def next_run(now: datetime, at: str) -> datetime:
-    """Return the first local time after `now` at which the clock, and any weekday, is `at`."""
-    weekday, _, clock = at.rpartition(' ')
-    today = datetime.combine(now, datetime.strptime(clock, '%H:%M').time())
-    return next(due for due in [today + timedelta(days) for days in range(8)]
-                if due > now and weekday in ('', due.strftime('%a')))
 
 
 def wait_for(at: str) -> None:

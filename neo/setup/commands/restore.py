@@ -1,15 +1,19 @@
 """`neoctl restore`."""
+import json
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
 from ...cli.confirmation import guard, is_terminal
+from ...commands.base.admins import settings_of
 from ...commands.base.arguments import argument, flag
 from ...configuration.command_line import typed
 from ...configuration.conf_syntax import UsageError
 from ...configuration.option_values import seconds
+from ...local import control
 from ..grammar import OUT
 from ..install.in_place import UNTIL_STOPPED
+from ..install.job_process import ServerJobProcess
 from .base import SetupCommand
 
 if TYPE_CHECKING:
@@ -25,6 +29,8 @@ class Restore(SetupCommand):
 
         With `--in-place`, it verifies while the site runs, and then waits for the applications to
         stop. Without a terminal or `--wait`, it is refused while they are connected.
+
+        A `neoserver` always restores in place.
 
         Refused on a standby. Without `--in-place`, it is also refused while applications are
         connected, and if the cluster already has the site's data, or 50 transactions of its own."""
@@ -56,12 +62,25 @@ class Restore(SetupCommand):
 
     def check(self) -> None:
         self.refuse_json()
+        if self._server:
+            return
         if self.is_cluster_named():
-            raise UsageError('restore takes no -f or -a: choose the cluster with --dir')
+            raise UsageError('restore takes no -a, and -f only for a neoserver: choose the cluster'
+                             ' with --dir')
         if not self.in_place and (self.no_history or self.wait is not None):
             raise UsageError('--no-history and --wait are options of --in-place')
 
+    @property
+    def _server(self) -> str | None:
+        """The data directory of the neoserver that is meant, if any."""
+        if self.directory or self.general_options.address:
+            return None
+        return control.directory_of(self.general_options.file)
+
     def act(self) -> None:
+        if self._server:
+            self.restore_server(self._server)
+            return
         from ..deploy.restore import backup_machine
         with backup_machine(self.directory, self.in_place) as (ask, cluster):
             if self.in_place:
@@ -71,10 +90,7 @@ class Restore(SetupCommand):
 
     def replace_with_consent(self, ask: 'Ask', cluster: str) -> None:
         """The job waits for the answer, so that it need not verify the backup again."""
-        arguments = self._job_arguments()
-        if self.wait is None and is_terminal():
-            arguments.append(UNTIL_STOPPED)
-        question = ask('begin_in_place', arguments)
+        question = ask('begin_in_place', self._in_place_arguments())
         while question == []:
             question = ask('keep_waiting_in_place')
         if question is None:
@@ -82,6 +98,22 @@ class Restore(SetupCommand):
         loss, about = question
         guard(self, cluster, loss, 'Restore?', unasked='refuse', about=about)
         ask('accept_in_place')
+
+    def restore_server(self, directory: str) -> None:
+        """It always restores in place.  Setting its files aside is a question of its own."""
+        cluster = settings_of(self.general_options).value('cluster', str)
+        job = ServerJobProcess(directory, self._in_place_arguments())
+        while (line := job.follow()) is not None:
+            if question := json.loads(line):
+                loss, about = question
+                guard(self, cluster, loss, 'Restore?', unasked='refuse', about=about)
+            job.consent()
+
+    def _in_place_arguments(self) -> list[str]:
+        arguments = self._job_arguments()
+        if self.wait is None and is_terminal():
+            arguments.append(UNTIL_STOPPED)
+        return arguments
 
     def restore_with_consent(self, attempt: Callable[[list[str]], str | None],
                              cluster: str) -> None:

@@ -1,11 +1,13 @@
 """Runs the machine's backup job, with the user and the settings of the nightly run."""
 import os
 import subprocess
+import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
 from ...configuration.conf_syntax import UsageError
+from ...local.control import CONF
 from ..bundles.config_files import BACKUP_JOB, ETC, NEO_CONF
 from ..bundles.settings import AWS
 from . import checks
@@ -33,10 +35,13 @@ class JobProcess:
     """A job that waits for an answer exits if this process does."""
 
     def __init__(self, python: str, location: str, arguments: Sequence[str]) -> None:
+        self._start([python, '-u', '-m', BACKUP_JOB, location, '-f', NEO_CONF, *arguments],
+                    cwd='/', **as_job())
+
+    def _start(self, command: list[str], **how: Any) -> None:
         self._process = subprocess.Popen(
-            [python, '-u', '-m', BACKUP_JOB, location, '-f', NEO_CONF, *arguments], cwd='/',
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            encoding='utf-8', errors='replace', **as_job())
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+            encoding='utf-8', errors='replace', **how)
 
     def follow(self) -> str | None:
         """Print the job's output until it asks a question, or exits.  Return the question, or its
@@ -63,3 +68,13 @@ class JobProcess:
         assert self._process.stdin is not None
         with suppress(BrokenPipeError):         # `follow` says why the job has exited
             os.write(self._process.stdin.fileno(), CONSENT.encode())
+
+
+class ServerJobProcess(JobProcess):
+    """The restore of the neoserver with this data directory, as the present user."""
+
+    def __init__(self, directory: str, arguments: Sequence[str]) -> None:
+        # A script may have set the path itself, as those of buildout do.
+        environment = {**os.environ, 'PYTHONPATH': os.pathsep.join(sys.path), 'PYTHONUTF8': '1'}
+        self._start([sys.executable, '-P', '-u', '-m', BACKUP_JOB, directory, '-f',
+                     os.path.join(directory, CONF), '--in-place', *arguments], env=environment)

@@ -40,6 +40,7 @@ class RestoreDialog:
     """`options` are those of the backup job.  It also supplies the commands that advice names."""
 
     listing = '--dry-run'
+    neoctl = 'neoctl'                   # with the options that reach the cluster
 
     def __init__(self, options: Namespace) -> None:
         logging.basicConfig(format='%(asctime)s %(levelname)s %(name)s: %(message)s')
@@ -71,18 +72,21 @@ class RestoreDialog:
             self._into_new_cluster()
 
     # -- in place ---------------------------------------------------------------------------------
+    def _site(self) -> Site:
+        return Site(self._location, self._admin, self._connect, self._has_other_site)
+
     def _in_place(self) -> None:
-        site = Site(self._location, self._admin, self._connect, self._has_other_site)
-        restore = InPlaceRestore(site, self._copier, self._options.source, self._options.wait)
+        options = self._options
+        restore = InPlaceRestore(self._site(), self._copier, options.source, options.wait)
         if self._options.dry_run:
             restore.preview()
         else:
             # An empty question only shows that neoctl is still there.  Otherwise, Ctrl-C would
             # leave this job waiting, and its machine locked.
-            restore.run(self._ask_for_consent, check_wanted=lambda: _ask([]))
+            restore.run(self._ask_for_consent, check_wanted=lambda: ask([]))
 
     def _ask_for_consent(self, plan: Plan) -> None:
-        _ask(['\n'.join(plan.risks), portrait(self._admin.describe())])
+        ask(['\n'.join(plan.risks), portrait(self._admin.describe())])
 
     # -- into a new cluster -----------------------------------------------------------------------
     def _into_new_cluster(self) -> None:
@@ -151,7 +155,7 @@ class RestoreDialog:
         if state_only:
             words.append('--no-history')
         if self._options.in_place:
-            return '`neoctl restore --in-place %s`' % shlex.join(words)
+            return '`%s restore --in-place %s`' % (self.neoctl, shlex.join(words))
         return '`neoctl restore %s`' % shlex.join(words)
 
     def opening(self, location: str) -> str:
@@ -164,7 +168,7 @@ class RestoreDialog:
         self.show('trying again: %s' % reason(error))
 
 
-def _ask(question: Question) -> None:
+def ask(question: Question) -> None:
     """Return if the operator agrees.  Otherwise, neoctl exits and closes the input."""
     print(QUESTION + json.dumps(question), flush=True)
     if sys.stdin.readline() != CONSENT:

@@ -1,0 +1,27 @@
+# A site's whole database as one service, for Swarm or Compose.  docs/replace-relstorage.md explains
+# it.  Applications need NEO_MASTERS=neo, and the same secret.
+services:
+  neo:
+    image: neo
+    environment:
+      NEO_ADVERTISE: neo
+      NEO_SECRET_FILE: /run/secrets/neo
+      NEO_KEEP_HISTORY: 7d
+    secrets: [neo]
+    volumes:
+      - neo:/var/lib/neo
+      # Each stack needs a directory of its own, on another disk.
+      - /srv/backup/neo:/backup
+    # For Compose.  Swarm always restarts a task.
+    restart: always
+    deploy:
+      # Both mounts are local to a node, so the task must not move.
+      placement:
+        constraints: [node.labels.neo == true]
+
+secrets:
+  neo:
+    file: ./neo.secret
+
+volumes:
+  neo:

@@ -1,0 +1,120 @@
+"""How commands find the neoserver of a data directory, and send it requests.
+
+The health check runs every few seconds, so this module imports very little."""
+import json
+import os
+import socket
+import struct
+from contextlib import closing
+from typing import Any
+
+CONF = 'neoserver.conf'         # in the data directory; neoserver writes it for the commands
+CONTAINER = 'NEO_CONTAINER'     # the image sets this variable
+CONTAINER_DIRECTORY = '/var/lib/neo'
+# The distance of each port from that of the master, as with the default ports.
+STORAGE_PORT, ADMIN_PORT, PAGE_PORT = 10, -1, -2
+LONGEST = 1 << 16               # bytes of one message
+ROOT = 0
+
+# Requests.
+HEALTH = 'health'
+DESCRIBE = 'describe'
+PAUSE = 'pause'                 # the backup, until the connection is closed
+SET_ASIDE = 'set aside'         # the files of the nodes, which then create a new cluster
+ADMIT = 'admit'                 # applications, after a restore
+ACCEPT = 'accept'               # this data as the site, in place of the one in the backup
+
+Message = dict[str, Any]
+
+
+class ControlError(OSError):
+    """The neoserver is not running, or has refused the request."""
+
+
+def node_ports(master_port: int) -> list[int]:
+    return [master_port, master_port + STORAGE_PORT, master_port + ADMIN_PORT]
+
+
+def is_container() -> bool:
+    return bool(os.environ.get(CONTAINER))
+
+
+def default_directory() -> str | None:
+    if directory := os.environ.get('NEO_DIR'):
+        return directory
+    return CONTAINER_DIRECTORY if is_container() else None
+
+
+def default_conf() -> str | None:
+    """Return the file of the neoserver that the environment describes, if that has ever run."""
+    directory = default_directory()
+    if directory and os.path.exists(os.path.join(directory, CONF)):
+        return os.path.join(directory, CONF)
+    return None
+
+
+def directory_of(file: str | None) -> str | None:
+    """Return the data directory, if a command with this -f option works on a neoserver."""
+    file = file or os.environ.get('NEO_CTL_FILE') or default_conf()
+    if file is None:
+        return None
+    directory, name = os.path.split(os.path.realpath(file))
+    return directory if name == CONF else None
+
+
+def address_of(directory: str) -> str:
+    """Return an abstract address, which needs neither disk space nor a short path."""
+    found = os.stat(directory)
+    return '\0neoserver %x %x' % (found.st_dev, found.st_ino)
+
+
+def user_of(connection: socket.socket) -> int:
+    credentials = struct.Struct('3I')
+    data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, credentials.size)
+    _, user, _ = credentials.unpack(data)
+    return int(user)
+
+
+def send(connection: socket.socket, message: Message) -> None:
+    connection.send(json.dumps(message).encode())
+
+
+def receive(connection: socket.socket) -> Message | None:
+    """Return the next message, or None at the end of the connection."""
+    data = connection.recv(LONGEST)
+    message: Message | None = json.loads(data) if data else None
+    return message
+
+
+class Control:
+    """A connection to a neoserver.  All methods raise ControlError."""
+
+    def __init__(self, directory: str, timeout: float | None = None) -> None:
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._socket.settimeout(timeout)
+        try:
+            self._socket.connect(address_of(directory))
+        except OSError as error:
+            self._socket.close()
+            raise ControlError('no neoserver is running on %s: start it. In a container, run this'
+                               ' command with `exec`' % directory) from error
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def ask(self, request: str) -> Message:
+        try:
+            send(self._socket, {'request': request})
+            answer = receive(self._socket)
+        except OSError as error:
+            raise ControlError('neoserver does not answer: %s' % error) from error
+        if answer is None:
+            raise ControlError('neoserver has stopped: start it, and repeat this command')
+        if 'error' in answer:
+            raise ControlError(answer['error'])
+        return answer
+
+
+def ask(directory: str, request: str, timeout: float | None = None) -> Message:
+    with closing(Control(directory, timeout)) as control:
+        return control.ask(request)

@@ -1,0 +1,184 @@
+"""Which programs the processes of a neoserver run.  What is imported here, all of them share."""
+import logging
+import os
+import sys
+from argparse import Namespace
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+from typing import Any
+
+from ..cli.effects import HARMLESS, declare
+from ..configuration.conf_syntax import UsageError, one_line
+from ..configuration.options import ADMIN, MASTER, STORAGE, Parser
+from ..local import control
+from ..local.forked import Channel
+from ..own_version import __version__
+from ..runtime.network.host_addresses import reach_directly
+from ..runtime.network.listening import ListenError, listen
+from ..runtime.security.protection import ProtectionError
+from ..runtime.system.logs import Log, report
+from ..server import notices, settings
+from ..server.settings import Backup, Settings
+from ..server.supervisor import Mains, Supervisor
+from ..server.volume import Volume
+from . import neoadmin, neomaster, neostorage
+from .arguments import keep_private
+from .daemon.lifecycle import run_daemon
+
+Job = Callable[[Channel, Log], int]
+
+
+def parser() -> Parser:
+    result = Parser(prog='neoserver', allow_abbrev=False,
+                    description="Run a site's master, storage, admin node and continuous backup.",
+                    epilog='Each option is also a variable, such as NEO_KEEP_HISTORY. The nodes'
+                    ' take their other variables too, such as NEO_ALERT_EMAIL.')
+    for option in settings.OPTIONS:
+        option.add_to(result, None)
+    result.add_argument('--health', action='store_true', help='check the running server instead:'
+                        ' exit with 1 if a node hangs. This is no monitoring')
+    result.add_argument('--version', action='version', version='%(prog)s ' + __version__)
+    declare(result, HARMLESS)
+    return result
+
+
+def serve(given: Namespace) -> int:
+    try:
+        found, hints = settings.read(given)
+        for hint in hints:
+            report('neoserver: ' + hint, logging.WARNING)
+        volume = _open_volume(found)
+        os.dup2(sys.stdout.fileno(), sys.stderr.fileno())
+        with closing(Log('neoserver', None, found.is_verbose, found.logs_json)) as log:
+            return Supervisor(found, volume, Processes(found, volume).mains(), log).run()
+    except (UsageError, *ProtectionError) as error:
+        status, reason = 2, str(error)
+    except ListenError as error:
+        status, reason = 1, '%s. Choose another port with --bind' % error
+    except OSError as error:
+        status = 1
+        reason = '%s: %s' % (error.filename, error.strerror) if error.filename else str(error)
+    report('neoserver: ' + one_line(reason), logging.ERROR)
+    return status
+
+
+def _open_volume(found: Settings) -> Volume:
+    keep_private()
+    volume = Volume(found.directory)
+    if os.path.exists(found.directory):
+        volume.open(found.cluster)      # first: if it is in use, so are the ports
+        _check_ports(found)
+    else:
+        _check_ports(found)
+        volume.open(found.cluster)
+    volume.write_conf(found.conf())
+    if volume.is_being_set_aside:
+        volume.set_aside()
+    host, port = found.bind
+    reach_directly(found.host, control.node_ports(port), host)
+    if control.is_container():          # the root may be read-only, and small
+        os.environ.setdefault('TMPDIR', found.directory)
+    os.chdir(found.directory)
+    return volume
+
+
+def _check_ports(found: Settings) -> None:
+    for address in found.addresses:
+        for listener in listen(*address)[0]:
+            listener.close()
+
+
+class Processes:
+    """The jobs import ZODB, which the nodes do without."""
+
+    def __init__(self, found: Settings, volume: Volume) -> None:
+        self._settings = found
+        self._volume = volume
+
+    def mains(self) -> Mains:
+        jobs = self._back_up, self._check, self._keep_history, self._accept
+        return Mains(self._master, self._storage, self._admin,
+                     *[partial(self._run_job, job) for job in jobs])
+
+    def _master(self, channel: Channel) -> int:
+        def make(options: Namespace, address: tuple[str, int]) -> Any:
+            master = neomaster.make(options, address)
+            notices.attach_to_master(master, channel)
+            return master
+        return int(run_daemon(MASTER, '', self._settings.arguments(MASTER), neomaster.check, make))
+
+    def _storage(self, channel: Channel) -> int:
+        return int(neostorage.main(self._settings.arguments(STORAGE)))
+
+    def _admin(self, channel: Channel) -> int:
+        def make(options: Namespace, address: tuple[str, int]) -> Any:
+            admin = neoadmin.make(options, address)
+            notices.attach_to_admin(admin, channel)
+            return admin
+        return int(run_daemon(ADMIN, '', self._settings.arguments(ADMIN), neoadmin.check, make,
+                              neoadmin.listen))
+
+    # -- the jobs ---------------------------------------------------------------------------------
+    def _run_job(self, job: Job, channel: Channel) -> int:
+        found = self._settings
+        with closing(Log('backup', None, found.is_verbose, found.logs_json)) as log:
+            if not found.is_verbose:
+                for library in 'neo.client', 'botocore':
+                    logging.getLogger(library).setLevel(logging.WARNING)
+            return job(channel, log)
+
+    @property
+    def _backup(self) -> Backup:
+        assert self._settings.backup is not None
+        return self._settings.backup
+
+    def _neobackup(self, log: Log, location: str, arguments: list[str]) -> int:
+        from . import neobackup
+
+        class Logged(neobackup.Command):
+            def notify(self, text: str, level: int = logging.WARNING) -> None:
+                log(level, text)
+
+        words = [location, '-f', str(self._volume.path / control.CONF), *arguments]
+        if self._backup.key_file:
+            words += ['--encryption-key', self._backup.key_file]
+        job, options = neobackup.parse(words)
+        return Logged(options).run(job)
+
+    def _back_up(self, channel: Channel, log: Log) -> int:
+        from ..server.backup_job import BackupJob
+        return BackupJob(self._backup, self._volume, channel, partial(self._neobackup, log),
+                         log).run()
+
+    def _check(self, channel: Channel, log: Log) -> int:
+        from ..history.errors import reason
+        from ..server.own_cluster import OwnCluster
+        from ..server.site_backup import FAILURES, SiteBackup
+        directory = self._settings.directory
+        log.name = 'backup check'
+        try:
+            with closing(SiteBackup(self._backup.place, self._backup.key_file, directory)) as site:
+                location = site.location_for(OwnCluster(directory).id())
+            return self._neobackup(log, location, ['--check'])
+        except FAILURES as error:
+            log(logging.ERROR, reason(error))
+            return 1
+
+    def _keep_history(self, channel: Channel, log: Log) -> int:
+        from ..server.own_cluster import NO_CLUSTER, OwnCluster
+        assert self._settings.keep_history is not None
+        log.name = 'neoserver'
+        try:
+            cluster = OwnCluster(self._settings.directory)
+            if changed := cluster.set_keep_history(self._settings.keep_history):
+                log(logging.INFO, changed)
+        except NO_CLUSTER as error:
+            log(logging.WARNING, 'cannot set keep-history yet: %s' % error)
+            return 1
+        return 0
+
+    def _accept(self, channel: Channel, log: Log) -> int:
+        from ..server.acceptance import accept
+        channel.send(result=accept(self._backup, self._settings.directory))
+        return 0

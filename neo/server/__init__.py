@@ -1,0 +1,1 @@
+"""neoserver: the nodes and the backup of one site, in one directory (docs/design/server.md)."""

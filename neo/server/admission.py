@@ -1,0 +1,114 @@
+"""Whether a neoserver admits applications, and what the status says about its backup."""
+from math import inf
+
+from ..local.control import Message
+from .settings import Settings
+from .volume import Volume
+
+# Seconds for which a site waits for the first look at its backup.  An outage of the store must not
+# keep it down.
+FIRST_LOOK = 10.0
+# The values of `standing` in a report of the backup job.
+OWN, OUTDATED, FOREIGN = 'own', 'outdated', 'foreign'
+
+REFUSED = 'applications are refused, because '
+LOOKING = REFUSED + 'the backup in %(place)s is being looked at'
+UNREADABLE = (REFUSED + 'this volume is empty, and the backup in %(place)s may have the site, but'
+              ' cannot be read (%(problem)s). To start a new site anyway, run `%(neoctl)s resume'
+              ' --accept-data`')
+AWAITED = (REFUSED + 'this volume is new, and the site is in the backup %(place)s. If its own'
+           ' volume is on another machine, start the server there. If that is lost, run'
+           ' `%(neoctl)s restore --in-place`. To start a new site instead, run `%(neoctl)s resume'
+           ' --accept-data`. For a staging copy, %(staging)s')
+SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, so this one is'
+              ' outdated, or a copy. If the site has moved to another machine, start the server'
+              ' there. To get the latest data here, run `%(neoctl)s restore --in-place`. To keep'
+              ' the data of this volume as the site, run `%(neoctl)s resume --accept-data`. To run'
+              ' it as a copy, remove the backup from its settings')
+STAGING = ('remove the backup from the settings of this server, and run `neobackup --restore'
+           ' --refresh` on that backup: see "Copy production to a laptop" in'
+           ' docs/replace-relstorage.md')
+NOT_OWN = ('this site is NOT backed up, because %(place)s has the backup of another volume. Choose'
+           ' another place. If this is the real site, stop the other server, and run `%(neoctl)s'
+           ' resume --accept-data`')
+NO_BACKUP = 'this site is not backed up: mount a directory at /backup, or set NEO_BACKUP'
+NO_BACKUP_OUTSIDE = 'this site is not backed up: give neoserver a --backup'
+
+
+class Admission:
+    """`neoctl` is the command line that reaches this server."""
+
+    def __init__(self, settings: Settings, volume: Volume, neoctl: str, now: float) -> None:
+        self._backup = settings.backup
+        self._volume = volume
+        self._neoctl = neoctl
+        self._standing = ''             # until the job has reported it
+        self._problem = ''              # of the job
+        self._looks_until = -inf
+        self.is_outdated = False
+        if self._backup is None:
+            volume.end_wait()
+        elif volume.has_database:
+            self._looks_until = now + FIRST_LOOK
+        elif settings.is_alone:         # otherwise, the other machines have the site
+            volume.await_restore()
+        self.awaits_restore = volume.awaits_restore
+        self.is_looking = now < self._looks_until
+
+    def tick(self, now: float) -> None:
+        self.is_looking = now < self._looks_until
+
+    def report(self, message: Message) -> None:
+        """Take note of what the backup job has found."""
+        self._problem = message.get('problem', self._problem)
+        self._standing = message.get('standing', self._standing)
+        # A site that is serving stays up: a mistaken restore elsewhere must not stop production.
+        if message.get('standing') == OUTDATED and self.is_looking:
+            self.is_outdated = True
+        if message.get('is_free') and self.awaits_restore:
+            self.admit()
+        if self._standing or self._problem:
+            self._looks_until = -inf
+            self.is_looking = False
+
+    def admit(self) -> None:
+        self._volume.end_wait()
+        self.awaits_restore = self.is_outdated = False
+
+    def begin_again(self) -> None:
+        """The files of the nodes were set aside."""
+        self.awaits_restore = True
+        self.is_outdated = False
+
+    @property
+    def may_back_up(self) -> bool:
+        return not (self.awaits_restore or self.is_outdated or self.is_looking)
+
+    @property
+    def needs_decision(self) -> bool:
+        return self.awaits_restore or self.is_outdated or self._standing in (OUTDATED, FOREIGN)
+
+    def refusal(self) -> str:
+        """Return why applications cannot connect, or ''."""
+        if self.is_outdated:
+            return self._text(SUPERSEDED)
+        if self.awaits_restore and self._standing:
+            return self._text(AWAITED)
+        if self.awaits_restore and self._problem:
+            return self._text(UNREADABLE)
+        return self._text(LOOKING) if self.awaits_restore or self.is_looking else ''
+
+    def problem(self) -> str:
+        """Return why the site is not being backed up, or ''."""
+        if self._backup is None:
+            return NO_BACKUP if self._neoctl == 'neoctl' else NO_BACKUP_OUTSIDE
+        if not self.may_back_up:
+            return ''
+        if self._standing in (OUTDATED, FOREIGN):
+            return self._text(NOT_OWN)
+        return self._problem and 'the site is not being backed up: ' + self._problem
+
+    def _text(self, template: str) -> str:
+        assert self._backup is not None
+        return template % {'place': self._backup.place, 'problem': self._problem,
+                           'neoctl': self._neoctl, 'staging': STAGING}

@@ -1,0 +1,67 @@
+"""The cluster of a neoserver, as its jobs see it."""
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from math import inf
+
+from ..cluster.monitoring.summary import Nothing
+from ..cluster.table.partition_table import PartitionTable
+from ..cluster.table.policies import KEEP_HISTORY, POLICIES
+from ..commands.base.connection import connection_by_file
+from ..commands.base.losses import knows_last_tid
+from ..configuration.conf_syntax import UsageError
+from ..local.control import CONF
+from ..protocol.packets import AdoptPolicies, DescribeCluster, SetPolicy
+from ..runtime.ask import NoAnswer
+
+POLL = .2                       # seconds
+NO_CLUSTER = UsageError, NoAnswer, Nothing
+
+
+class OwnCluster:
+
+    def __init__(self, directory: str) -> None:
+        self.conf = os.path.join(directory, CONF)
+
+    def wait_running(self, seconds: float = inf, is_hopeless: Callable[[], bool] = lambda: False
+                     ) -> DescribeCluster.Answer | None:
+        """Return its description, or None if it is not running in time."""
+        until = time.monotonic() + seconds
+        admin = connection_by_file(self.conf)
+        while True:
+            with suppress(*NO_CLUSTER):
+                description = admin.describe()
+                if knows_last_tid(description):
+                    return description
+            if time.monotonic() >= until or is_hopeless():
+                return None
+            time.sleep(POLL)
+
+    def description(self) -> DescribeCluster.Answer:
+        description = self.wait_running()
+        assert description is not None
+        return description
+
+    def id(self) -> bytes:
+        cluster_id = self.description().cluster_id
+        assert cluster_id is not None
+        return cluster_id
+
+    def set_keep_history(self, text: str, is_restored: bool = False) -> str | None:
+        """Set the policy without ending a suspension, and begin one if the data `is_restored`.
+        Return what has changed.  Raises NO_CLUSTER."""
+        policy = POLICIES[KEEP_HISTORY]
+        seconds = policy.parse(text)
+        description = self.description()
+        table = PartitionTable.unpack(description.table)
+        before = policy.of(table.policies)
+        if before == seconds or table.follows:
+            return None
+        admin = connection_by_file(self.conf)
+        if not (is_restored or table.policies.suspended or table.restoring):
+            return str(admin.ask(SetPolicy(KEEP_HISTORY, seconds)).message)
+        with admin.client(description, read_only=False) as storage:
+            storage.internals.ask(AdoptPolicies(policy.changed(table.policies, seconds)))
+        text = '%s is %s; it was %s' % (policy.name, policy.words(seconds), policy.words(before))
+        return text if seconds is None else text + '. It is suspended until `neoctl resume`'

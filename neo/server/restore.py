@@ -1,0 +1,162 @@
+"""`neoctl restore` beside a neoserver: what comes before and after the restore in place."""
+import os
+import time
+from argparse import Namespace
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+
+from ..cli.identity import portrait
+from ..cluster.ids import tid_text, utc
+from ..cluster.monitoring.health import is_restoring
+from ..configuration.conf_syntax import UsageError
+from ..local import control
+from ..protocol.packets import DescribeCluster
+from ..protocol.types import NodeKind
+from ..restoring import places
+from ..restoring.in_place.site_backup import SiteBackup as Backups
+from ..restoring.in_place.steps import Site
+from ..restoring.overview import listing
+from ..restoring.procedure import Plan
+from ..restoring.resolve import Offer
+from ..setup.changes import locked
+from ..setup.install.restore_dialog import RestoreDialog, ask
+from .admission import STAGING
+from .own_cluster import NO_CLUSTER, OwnCluster
+from .site_backup import SiteBackup
+from .writer import Record, Standing
+
+START = 30.0                    # seconds in which an intact cluster is running
+NO_BACKUP = ('this server has no backup. To restore the site here, give it the place of the backup,'
+             ' and start it again. For a staging copy, ' + STAGING.partition(', and ')[2])
+TAKEOVER = ('this server would continue the backup in %s, which another volume has written until'
+            ' %s. If that is production, and this is a copy, do not go on')
+GROWN = ('this cluster has other machines, whose copies a restore must not ignore: see "Emergencies'
+         ' on several machines" in docs/growing.md')
+
+
+def run(options: Namespace, directory: str) -> None:
+    """`options` are those of the backup job.  The server knows the place of the backup."""
+    with closing(control.Control(directory)) as server, locked(options.file,
+                                                               'another restore is running'):
+        facts = server.ask(control.DESCRIBE)
+        if facts['place'] is None:
+            raise UsageError(NO_BACKUP)
+        os.environ.update(facts['environment'])
+        options.url = facts['place']
+        options.encryption_key = facts['key_file']
+        with (closing(SiteBackup(facts['place'], facts['key_file'], directory)) as backup,
+              closing(ServerRestore(options, directory, server, backup)) as restore):
+            restore.neoctl = facts['neoctl']
+            restore.run()
+
+
+class ServerRestore(RestoreDialog):
+
+    def __init__(self, options: Namespace, directory: str, server: control.Control,
+                 backup: SiteBackup) -> None:
+        super().__init__(options)
+        self._directory = directory
+        self._server = server
+        self._backup = backup
+        self._cluster = OwnCluster(directory)
+        self._record: Record | None = None      # as it was when no other server was writing
+        self._is_own = False
+
+    def run(self) -> None:
+        self._record = self._backup.writer.read()
+        self._is_own = self._backup.writer.standing(self._record) is Standing.OWN
+        if not self._options.dry_run:
+            self._record = self._backup.check_unused(self.show)
+            self._check_source_unused()
+        description = self._cluster.wait_running(START, self._is_failing)
+        if why := self._why_set_aside(description):
+            if not self._set_aside(why, description):
+                return
+        self._in_place()
+        if self._options.dry_run:
+            return
+        self._claim()
+        if period := self._server.ask(control.DESCRIBE)['keep_history']:
+            if changed := self._cluster.set_keep_history(period, is_restored=True):
+                self.show(changed)
+        self._server.ask(control.ADMIT)
+
+    def _check_source_unused(self) -> None:
+        """Unlike a refresh, a restore takes over the bucket of the blobs."""
+        source = self._options.source
+        if source is None or places.site_of(source) == self._backup.place:
+            return
+        with closing(SiteBackup(places.site_of(source), None, self._directory)) as other:
+            with suppress(FileNotFoundError):
+                other.check_unused(self.show)
+
+    # -- setting the files aside ------------------------------------------------------------------
+    def _is_failing(self) -> bool:
+        return bool(self._server.ask(control.DESCRIBE)['is_failing'])
+
+    def _why_set_aside(self, description: DescribeCluster.Answer | None) -> str | None:
+        if description is None or self._is_failing():
+            return 'the cluster cannot run on its present files'
+        has_data = description.last_tid and not is_restoring(description)
+        # Saving that data, as a restore in place does, would write to the other volume's backup.
+        if has_data and not self._is_own and self._has_site():
+            return 'the backup does not belong to the data of this volume'
+        return None
+
+    def _has_site(self) -> bool:
+        return places.latest_cluster(self._backup.place, self._options.encryption_key) is not None
+
+    def _set_aside(self, why: str, description: DescribeCluster.Answer | None) -> bool:
+        """Return whether the restore continues."""
+        with suppress(*NO_CLUSTER):
+            description = description or self._admin.describe()
+        if not self._server.ask(control.DESCRIBE)['is_alone'] or _has_other_nodes(description):
+            raise UsageError('%s, but %s' % (why, GROWN))
+        backups = Backups(self._backup.place, self._copier, self._admin, self._connect)
+        location = self._options.source or backups.latest()
+        chosen = self._copier.choose(location)
+        point = chosen.point if isinstance(chosen, Offer) else chosen
+        text = ('%s. Its files would be set aside in %s, and a new cluster would be restored to %s'
+                % (why, self._directory, tid_text(point.tid)))
+        if self._options.dry_run:
+            for line in *listing(self._backups, location, time.time(), True), text:
+                self.show(line)
+            return False
+        about = portrait(description) if description and description.last_tid else ''
+        ask(['\n'.join([text, *self._takeover()]), about])
+        self._backup.check_unchanged(self._record)
+        aside = self._server.ask(control.SET_ASIDE)['directory']
+        self.show('the earlier files are in %s. They may have commits that the backup lacks: delete'
+                  ' them once you have checked the site' % aside)
+        if self._cluster.wait_running(START, self._is_failing) is None:
+            raise UsageError('the new cluster is not running: see the log of the server')
+        return True
+
+    # -- the restore in place ---------------------------------------------------------------------
+    def _site(self) -> Site:
+        return replace(super()._site(), pause_backup=self._paused, claim_backup=self._claim)
+
+    @contextmanager
+    def _paused(self) -> Iterator[None]:
+        """The pause lasts until this process exits, so the backup begins after all is in place."""
+        self._server.ask(control.PAUSE)
+        yield
+
+    def _claim(self) -> None:
+        self._backup.claim(self._record)
+
+    def _takeover(self) -> list[str]:
+        if self._is_own or self._record is None:
+            return []
+        return [TAKEOVER % (self._backup.place, utc(self._record.written))]
+
+    def _ask_for_consent(self, plan: Plan) -> None:
+        super()._ask_for_consent(replace(plan, risks=(*plan.risks, *self._takeover())))
+        self._backup.check_unchanged(self._record)
+
+
+def _has_other_nodes(description: DescribeCluster.Answer | None) -> bool:
+    nodes = description.nodes if description else ()
+    return any(sum(node.kind == kind for node in nodes) > 1
+               for kind in (NodeKind.MASTER, NodeKind.STORAGE))

@@ -1,0 +1,259 @@
+"""The options of neoserver, and the arguments that they give its nodes."""
+import os
+import re
+from argparse import Namespace
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from ..cluster.addresses import (MASTER_PORT, advertisable, is_loopback, is_wildcard, parse,
+                                 parse_list, readable)
+from ..cluster.table.blob_settings import SCHEME, parse_url
+from ..cluster.table.policies import KEEP_HISTORY, POLICIES
+from ..configuration import option_sources as sources
+from ..configuration import options as daemons
+from ..configuration.conf_syntax import UsageError
+from ..configuration.option_values import address, path, time_to_keep
+from ..configuration.options import ADMIN, JSON, MASTER, STORAGE, Option
+from ..local import control
+from ..local.control import ADMIN_PORT, PAGE_PORT, STORAGE_PORT
+from ..runtime.network.host_addresses import Address
+from ..runtime.security.protection import protection
+from ..runtime.security.tls import ONLY
+from . import volume
+
+CLUSTER = 'main'
+CONTAINER_BACKUP = '/backup'
+KEEP = '30d'
+BACKUP_MAX_AGE = '15min'
+# These describe a single daemon, so neoserver cannot pass them on to all three.
+OF_ONE_NODE = ('name', 'database', 'database-password-file', 'adapter', 'engine', 'state',
+               'autostart', 'replicas', 'logfile')
+
+
+def backup_place(text: str) -> str:
+    if text.startswith(SCHEME):
+        parse_url(text)
+        return text.rstrip('/')
+    if '://' in text:
+        raise ValueError('a backup is in a directory, or in s3://BUCKET/PREFIX. Give the address of'
+                         ' the store in AWS_ENDPOINT_URL')
+    return os.path.abspath(path(text))
+
+
+def retention(text: str) -> str:
+    time_to_keep(text)
+    return text
+
+
+def history_period(text: str) -> str:
+    POLICIES[KEEP_HISTORY].parse(text)
+    if re.fullmatch(r'\d+\s*m', text):          # nobody is there to confirm it
+        raise ValueError('%r could mean minutes or months: write 15min or 180d' % text)
+    return text
+
+
+def _shared(*keys: str) -> list[Option]:
+    return [option for option in daemons.OPTIONS if option.key in keys]
+
+
+OPTIONS = [
+    Option('dir', 'd', path, 'data directory, which is created if needed', 'DIR',
+           default='%s in the image' % control.CONTAINER_DIRECTORY),
+    Option('cluster', 'c', daemons.cluster_name, 'cluster name', 'NAME',
+           default='`%s` in the image' % CLUSTER),
+    Option('bind', 'b', address, 'address of the master. The storage has the port + 10, the admin'
+           ' node - 1, and the status page - 2', 'HOST:PORT',
+           default='port %d in the image, on all addresses with --advertise' % MASTER_PORT),
+    Option('advertise', None, advertisable, 'name by which applications reach this server, such as'
+           ' that of its service. Needs --secret-file, TLS or --insecure', 'HOST'),
+    Option('masters', 'm', daemons.line, 'all masters, once the cluster has grown',
+           '"HOST:PORT …"'),
+    Option('keep-history', None, history_period, 'set this policy at each start, and after a'
+           ' restore', POLICIES[KEEP_HISTORY].syntax, default='leave it as it is'),
+    Option('backup', None, backup_place, 'directory or `s3://BUCKET/PREFIX` of the continuous'
+           ' backup', 'PLACE', default='%s in the image, if that is mounted' % CONTAINER_BACKUP),
+    Option('keep', None, retention, 'retention period of the backup', 'TIME', default=KEEP),
+    Option('encryption-key', None, path, 'key of the backup; a bucket needs one', 'FILE'),
+    *_shared('ca', 'cert', 'key', 'secret-file', 'insecure', 'log-format', 'verbose'),
+    Option('http', None, address, 'address of the status page and the metrics', 'HOST[:PORT]',
+           default='127.0.0.1')]
+KEYS = [option.key for option in OPTIONS]
+
+
+@dataclass(frozen=True)
+class Backup:
+    place: str                  # a directory, or the URL above the generations
+    keep: str
+    key_file: str | None
+
+
+@dataclass(frozen=True)
+class Settings:
+    directory: str
+    cluster: str
+    bind: Address               # of the master
+    host: str                   # by which others reach the nodes
+    masters: tuple[Address, ...]
+    http: Address
+    credentials: dict[str, str]         # files, by key
+    is_insecure: bool
+    backup: Backup | None
+    keep_history: str | None
+    logs_json: bool
+    is_verbose: bool
+
+    @property
+    def is_alone(self) -> bool:
+        return len(self.masters) == 1
+
+    def bound(self, distance: int) -> Address:
+        host, port = self.bind
+        return host, port + distance
+
+    @property
+    def addresses(self) -> list[Address]:
+        """All on which the nodes listen."""
+        return [self.bind, self.bound(STORAGE_PORT), self.bound(ADMIN_PORT), self.http]
+
+    @property
+    def _advertised(self) -> str:
+        return '[%s]' % self.host if ':' in self.host else self.host
+
+    def conf(self) -> str:
+        """Return the file for the commands."""
+        keys = {'cluster': self.cluster, 'masters': ' '.join(map(readable, self.masters)),
+                'bind': readable(self.bound(ADMIN_PORT)), 'advertise': self._advertised,
+                **self.credentials}
+        lines = ['# neoserver writes this at each start, for neoctl, neobackup and neomigrate.',
+                 '[admin]', *['%s = %s' % item for item in keys.items()]]
+        return '\n'.join(lines) + '\n'
+
+    def arguments(self, daemon: str) -> list[str]:
+        values = {'cluster': self.cluster, 'masters': ' '.join(map(readable, self.masters)),
+                  'advertise': self._advertised, **self.credentials, **self._own_values(daemon)}
+        if self.logs_json:
+            values['log-format'] = JSON
+        words = ['--%s=%s' % item for item in values.items()]
+        if self.is_insecure:
+            words.append('--insecure')
+        if self.is_verbose:
+            words.append('--verbose')
+        return words
+
+    def _own_values(self, daemon: str) -> dict[str, str]:
+        if daemon == MASTER:
+            values = {'bind': readable(self.bind),
+                      'state': os.path.join(self.directory, volume.STATE)}
+            if self.is_alone:
+                values['autostart'] = '1'
+            return values
+        if daemon == STORAGE:
+            return {'bind': readable(self.bound(STORAGE_PORT)),
+                    'database': os.path.join(self.directory, volume.DATABASE)}
+        values = {'bind': readable(self.bound(ADMIN_PORT)), 'http': readable(self.http)}
+        if self.backup and not os.environ.get('NEO_BACKUP_MAX_AGE'):
+            values['backup-max-age'] = BACKUP_MAX_AGE
+        return values
+
+
+def read(given: Namespace) -> tuple[Settings, list[str]]:
+    """Return the settings, and hints about probable mistakes.  Raises UsageError or
+    ProtectionError.  It removes its own variables, so that the nodes get only the others."""
+    host = sources.host_of(None)
+    found = sources.Settings(host, sources.command_line(given, KEYS))
+    found.add_compatible(sources.environment(KEYS, host.text))
+    for setting in sources.environment(OF_ONE_NODE, host.text).values():
+        raise UsageError('%s is a setting of a single daemon: remove it, or run neomaster,'
+                         ' neostorage and neoadmin instead' % setting.source)
+    hints = found.hints + sources.misspelled({*KEYS, *daemons.KEYS}, ['ctl-file', 'container'])
+    settings = _complete({option.key: found.value(option.key, option.convert)
+                          for option in OPTIONS})
+    for key in set(KEYS) - {'dir'}:
+        os.environ.pop(sources.variable(key), None)
+    for daemon in MASTER, STORAGE, ADMIN:
+        options = daemons.read(daemon, '', settings.arguments(daemon))
+        protection(options.ca, options.cert, options.key, options.secret_file, options.tls or ONLY)
+    return settings, hints
+
+
+def _complete(values: dict[str, Any]) -> Settings:
+    directory = values['dir'] or control.default_directory()
+    if directory is None:
+        raise UsageError('the data directory is missing: give it with --dir')
+    directory = os.path.abspath(directory)
+    if not (values['cluster'] or control.is_container()):
+        raise UsageError('outside a container, each site needs a name of its own: give it with -c')
+    bind, host = _addresses(values['bind'], values['advertise'])
+    http = parse(values['http'] or '127.0.0.1', bind[1] + PAGE_PORT)
+    credentials = {key: os.path.abspath(values[key]) for key in sources.CREDENTIALS if values[key]}
+
+    exposed = [name for name in (host, bind[0], http[0]) if not is_loopback(name)]
+    if exposed and not (credentials or values['insecure']):
+        raise UsageError('anyone who reaches %s could read and change all data. Set NEO_SECRET_FILE'
+                         ' to a file with a secret, such as the output of `openssl rand -hex 16`,'
+                         ' or use TLS. If all who can reach it are trusted, set NEO_INSECURE=yes'
+                         % exposed[0])
+    return Settings(directory, values['cluster'] or CLUSTER, bind, host,
+                    _masters(values['masters'], (host, bind[1])), http, credentials,
+                    bool(values['insecure']), _backup(values, directory), values['keep-history'],
+                    values['log-format'] == JSON, bool(values['verbose']))
+
+
+def _addresses(bind: str | None, advertise: str | None) -> tuple[Address, str]:
+    """Return the address on which the master listens, and the host that others connect to."""
+    bound, port = parse(bind or ('0.0.0.0' if advertise else '127.0.0.1'), 0)
+    if not port and not control.is_container():
+        raise UsageError('outside a container, each site needs a port of its own: give it with'
+                         ' --bind, such as 127.0.0.1:10100')
+    port = port or MASTER_PORT
+    if not 0 < port + PAGE_PORT <= port + STORAGE_PORT < 65536:
+        raise UsageError('--bind: the other nodes need the ports from %d to %d'
+                         % (port + PAGE_PORT, port + STORAGE_PORT))
+    if not advertise:
+        if is_wildcard(bound):
+            raise UsageError('applications cannot connect to %s: set NEO_ADVERTISE to the name by'
+                             ' which they reach this server' % bound)
+        return (bound, port), bound
+    host, advertised_port = parse(advertise, port)
+    if advertised_port != port:
+        raise UsageError('--advertise takes only a host: set the port with --bind, and publish it'
+                         ' under the same number')
+    if is_loopback(host) and not bind:
+        bound = host
+    return (bound, port), host
+
+
+def _masters(text: str | None, own: Address) -> tuple[Address, ...]:
+    try:
+        masters = parse_list(text, MASTER_PORT) if text else [own]
+    except ValueError as error:
+        raise UsageError('NEO_MASTERS: %s' % error) from None
+    if own not in masters:
+        raise UsageError('NEO_MASTERS does not list this server, %s: correct that or NEO_ADVERTISE.'
+                         ' A single server needs no NEO_MASTERS' % readable(own))
+    return tuple(masters)
+
+
+def _backup(values: dict[str, Any], directory: str) -> Backup | None:
+    place = values['backup']
+    if place is None and control.is_container() and volume.is_mounted(CONTAINER_BACKUP):
+        place = CONTAINER_BACKUP
+    if place is None:
+        return None
+    key_file = values['encryption-key'] and os.path.abspath(values['encryption-key'])
+    if place.startswith(SCHEME):
+        if key_file is None:
+            raise UsageError('a backup in a bucket is encrypted: set NEO_ENCRYPTION_KEY to a file'
+                             ' with the output of `openssl rand -hex 32`, and keep a copy of it')
+    elif _is_within(place, directory) or _is_within(directory, place):
+        raise UsageError('the backup %s and the data directory %s overlap, so they would be lost'
+                         ' together: choose another place' % (place, directory))
+    if key_file and _is_within(os.path.realpath(key_file), os.path.realpath(directory)):
+        raise UsageError('the key of the backup is in the data directory, and would be lost with'
+                         ' it: keep it elsewhere, such as in a secret')
+    return Backup(place, values['keep'] or KEEP, key_file)
+
+
+def _is_within(inner: str, outer: str) -> bool:
+    return Path(inner).is_relative_to(outer)

@@ -1,0 +1,131 @@
+"""The backup of a neoserver's site: whose it is, and how another volume takes it over."""
+import os
+from collections.abc import Callable
+from contextlib import closing, suppress
+
+from transaction.interfaces import TransientError
+from ZODB.POSException import POSError
+
+from ..backup.medium.bucket import BucketMedium
+from ..backup.medium.file_locks import LOCK
+from ..backup.store.errors import BackupError
+from ..backup.store.file_format import Name
+from ..cluster.table.blob_settings import SCHEME
+from ..configuration.conf_syntax import UsageError
+from ..history.errors import MigrationError
+from ..restoring import places
+from ..restoring.generations import Generations, bucket_at
+from .admission import STAGING
+from .writer import Record, Standing, Superseded, Writer, silence_left
+
+FAILURES = UsageError, MigrationError, POSError, TransientError, OSError, ValueError
+IN_USE = ('another server is still writing the backup in %s, so this one must not continue it. If'
+          ' the site has moved here, stop the other server first. For a staging copy, ' + STAGING)
+
+
+class InUse(BackupError):
+    """Another volume is the writer, and its server is running."""
+
+
+class SiteBackup:
+    """`place` is a directory, or the URL above the generations.  `directory` is the volume.  The
+    methods raise FAILURES."""
+
+    def __init__(self, place: str, key_file: str | None, directory: str) -> None:
+        self.place = place
+        self._key_file = key_file
+        self._medium = places.medium_at(place)
+        self.writer = Writer(self._medium, directory)
+
+    def close(self) -> None:
+        self._medium.close()
+
+    @property
+    def is_bucket(self) -> bool:
+        return self.place.startswith(SCHEME)
+
+    def latest_cluster(self) -> str | None:
+        """Return how the id of the cluster with the latest backup begins, or None if the place has
+        no site."""
+        if self._key_file and not os.access(self._key_file, os.R_OK):
+            raise BackupError('cannot read the key %s' % self._key_file)
+        found = places.latest_cluster(self.place, self._key_file)
+        if found is None and (other := self._other_layout()):
+            raise BackupError('%s has a backup that neoserver has not made: restore it with `neoctl'
+                              ' restore --in-place --from %s`, or choose an empty place'
+                              % (other, other))
+        return found
+
+    def _other_layout(self) -> str | None:
+        """Return a backup that is one level away from where neoserver would keep it."""
+        if self.is_bucket:
+            return self.place if _has_files(self._medium.names()) else None
+        for entry in sorted(os.scandir(self.place), key=lambda entry: entry.name, reverse=True):
+            if entry.is_dir() and not places.OWN_NAME.fullmatch(entry.name):
+                with suppress(PermissionError):
+                    if _has_files(os.listdir(entry.path)):
+                        return entry.path
+        return None
+
+    def location_for(self, cluster_id: bytes) -> str:
+        """Return the backup of this cluster, as neobackup takes it."""
+        if self.is_bucket:
+            return Generations(self.place).of(cluster_id).url
+        return self.place
+
+    # -- another writer ---------------------------------------------------------------------------
+    def check_unused(self, say: Callable[[str], None]) -> Record | None:
+        """Return the record once no other server can be writing.  Raises InUse."""
+        record = self.writer.read()
+        if self.writer.standing(record) is Standing.OWN:
+            return record
+        seconds = silence_left(record)
+        if seconds:
+            say('checking for %d s that no other server is writing to %s' % (seconds, self.place))
+        if not self.writer.stays(record, seconds):
+            raise InUse(IN_USE % self.place)
+        return record
+
+    def check_unchanged(self, seen: Record | None) -> None:
+        """Raise InUse if another writer has shown up since `check_unused`."""
+        record = self.writer.read()
+        if record != seen and self.writer.standing(record) is not Standing.OWN:
+            raise InUse(IN_USE % self.place)
+
+    def claim(self, seen: Record | None) -> None:
+        """Become the writer, unless another one has shown up since `check_unused`."""
+        if self.writer.standing(self.writer.read()) is Standing.OWN:
+            return
+        try:
+            self.writer.claim(seen)
+        except Superseded:
+            raise InUse(IN_USE % self.place) from None
+
+    def begin_generation(self, cluster_id: bytes) -> str:
+        """Let this cluster begin a backup of its own.  Return where the latest one then is."""
+        if self.is_bucket:
+            generations = Generations(self.place)
+            with closing(BucketMedium(bucket_at(generations.next_of(cluster_id).url))) as medium:
+                medium.put(LOCK, os.urandom(8).hex().encode())
+            return generations.written[-1].url
+        site = places.SiteDirectory(self.place, self._key_file)
+        with places.Access(self._key_file).opened(self.place) as directory, directory.alone():
+            # An old copy of the volume has the id of the backup, but must not continue it.
+            return site.set_aside(cluster_id=b'') or site.latest()
+
+
+def _has_files(names: list[str]) -> bool:
+    return any(Name.parse(name) for name in names)
+
+
+def check_may_write(location: str, endpoint: str, directory: str) -> None:
+    """Raise BackupError if a neoserver on another volume than `directory` writes this backup."""
+    place = places.site_of(location)
+    with closing(places.medium_at(place, endpoint)) as medium:
+        writer = Writer(medium, directory)
+        record = None
+        with suppress(FileNotFoundError):
+            record = writer.read()
+        if writer.standing(record) in (Standing.OUTDATED, Standing.FOREIGN):
+            raise BackupError('%s is the backup of a neoserver on another volume, so only that one'
+                              ' may change it' % place)

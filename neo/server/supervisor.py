@@ -1,0 +1,369 @@
+"""The main process of a neoserver.  It never waits for the backup's disk or for the network, so it
+always answers the health check."""
+import os
+import select
+import shlex
+import signal
+import socket
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import datetime
+from logging import ERROR, INFO, WARNING
+from math import inf
+from typing import NamedTuple
+
+from ..cluster.addresses import is_loopback, readable
+from ..configuration.conf_syntax import UsageError
+from ..local import control
+from ..local.forked import Main
+from ..local.keeper import ALL_STOP, how
+from ..local.schedule import next_run
+from .admission import LOOKING, Admission
+from .programs import HUNG, Node, Program
+from .requests import Caller, Listener
+from .settings import Settings
+from .volume import Volume, is_mounted
+
+TICK = .2                       # seconds between two looks at the children
+STARTING = 5.0                  # seconds after which a slow start counts as healthy
+FROZEN = 5.0                    # a longer tick means that the container was paused
+# Seconds for a clean stop.  Docker kills a container after 10 s by default.
+BACKUP_STOP, NODE_STOP = 5.0, 60.0
+CHECK_AT = 'Sun 05:00'
+USAGE_STATUS = 2
+STOP_SIGNALS = signal.SIGTERM, signal.SIGINT, signal.SIGQUIT
+FAILING = ('%s exits again and again, most recently %s: the log says why. If its files are'
+           ' damaged, run `%s restore --in-place`, which sets them aside')
+
+
+class Mains(NamedTuple):
+    """What the children run."""
+    master: Main
+    storage: Main
+    admin: Main
+    backup: Main                # continuous
+    check: Main                 # of the backup
+    keep_history: Main          # sets that policy
+    accept: Main                # takes the backup over, and reports a `result`
+
+
+class Supervisor:
+
+    def __init__(self, settings: Settings, volume: Volume, mains: Mains,
+                 log: Callable[[int, str], None]) -> None:
+        self._settings = settings
+        self._volume = volume
+        self._log = log
+        self._now = self._began = time.monotonic()
+        self._neoctl = 'neoctl'
+        if control.directory_of(None) != os.path.realpath(settings.directory):
+            self._neoctl += ' -f ' + shlex.quote(str(volume.path / control.CONF))
+        self._listener = Listener(settings.directory)
+        self._admission = Admission(settings, volume, self._neoctl, self._now)
+
+        self._master = Node('neomaster', mains.master)
+        self._storage = Node('neostorage', mains.storage)
+        self._admin = Node('neoadmin', mains.admin)
+        self._nodes = self._master, self._storage, self._admin
+        self._backup = Program('neobackup', mains.backup)
+        self._check = Program('neobackup-check', mains.check)
+        self._keep_history = Program('keep-history', mains.keep_history)
+        self._accept = Program('accept-data', mains.accept)
+        self._jobs = self._backup, self._check, self._keep_history, self._accept
+        self._check_at = next_run(volume.last_check(), CHECK_AT)
+
+        self._status: int | None = None         # for the exit, once it is stopping
+        self._told: dict[Program, object] = {}
+        self._logged: list[str] = []
+        # The commands that are waiting for something, or holding the backup.
+        self._pausing: Caller | None = None
+        self._is_paused = False
+        self._setting_aside: Caller | None = None
+        self._accepting: Caller | None = None
+
+    def run(self) -> int:
+        """Return the exit status."""
+        waker = self._listen_to_signals()
+        self._greet()
+        while True:
+            self._advance_clock()
+            self._reap()
+            for caller, request in self._listener.requests():
+                self._handle(caller, request)
+            if self._status is None:
+                self._keep_running()
+            elif self._stop_in_order():
+                self._log(INFO, 'stopped')
+                return self._status
+            select.select([waker, *self._listener.sockets], [], [], TICK)
+            with suppress(BlockingIOError):
+                waker.recv(256)
+
+    def _listen_to_signals(self) -> socket.socket:
+        """Process 1 gets only the signals that it handles."""
+        waker, self._signals = socket.socketpair()
+        waker.setblocking(False)
+        self._signals.setblocking(False)
+        signal.set_wakeup_fd(self._signals.fileno(), warn_on_full_buffer=False)
+        for number in STOP_SIGNALS:
+            signal.signal(number, lambda *_: self._begin_stop(0))
+        signal.signal(signal.SIGHUP, lambda *_: self._reload())
+        signal.signal(signal.SIGCHLD, lambda *_: None)
+        return waker
+
+    def _begin_stop(self, status: int) -> None:
+        if self._status is None:
+            self._status = status
+
+    def _reload(self) -> None:
+        for node in self._nodes:
+            if node.is_ready:           # earlier, the signal would kill it
+                with suppress(ProcessLookupError):
+                    node.send_signal(signal.SIGHUP)
+
+    def _greet(self) -> None:
+        settings = self._settings
+        self._log(INFO, 'serving cluster %s at %s, from %s' % (
+            settings.cluster, readable((settings.host, settings.bind[1])), settings.directory))
+        self._log(INFO, 'for the status, run: %s print summary' % self._neoctl)
+        if control.is_container():
+            if is_loopback(settings.host):
+                self._log(WARNING, 'other containers cannot connect: set NEO_ADVERTISE to the name'
+                          ' of this service')
+            paths = self._volume.path, *self._volume.path.parents[:-1]
+            if not any(is_mounted(str(path)) for path in paths):
+                self._log(WARNING, 'the data will be lost with this container: mount a volume at %s'
+                          % settings.directory)
+
+    # -- the children -----------------------------------------------------------------------------
+    def _advance_clock(self) -> None:
+        before, self._now = self._now, time.monotonic()
+        for node in self._nodes:
+            if self._now - before > FROZEN:
+                node.forgive(self._now)
+        for program in *self._nodes, *self._jobs:
+            program.tick(self._now)
+        self._read_reports()
+        self._admission.tick(self._now)
+
+    def _read_reports(self) -> None:
+        self._admission.report(self._backup.received())
+
+    def _reap(self) -> None:
+        """As process 1, this also reaps orphans."""
+        with suppress(ChildProcessError):
+            while (found := os.waitpid(-1, os.WNOHANG))[0]:
+                pid, status = found
+                for program in *self._nodes, *self._jobs:
+                    if program.pid == pid:
+                        self._exited(program, os.waitstatus_to_exitcode(status))
+
+    def _exited(self, program: Program, status: int) -> None:
+        was_stopped = program.is_stopping and status != -signal.SIGABRT
+        if program is self._backup:
+            self._read_reports()
+        if program is self._accept:
+            self._finish_accepting(program.received())
+        is_failure = not was_stopped and status != 0
+        program.exited(status, self._now, is_failure)
+        if was_stopped or self._status is not None:
+            return
+        if isinstance(program, Node):
+            self._node_exited(program, status)
+        elif program is self._check:
+            self._volume.note_check()
+            self._check_at = next_run(datetime.now(), CHECK_AT)
+        elif program is self._keep_history and not status:
+            program.due = inf
+        elif program is self._backup and status < 0:
+            self._admission.report({'problem': 'the backup has exited ' + how(status)})
+
+    def _node_exited(self, node: Node, status: int) -> None:
+        if not status:                  # after `neoctl stop`, the others follow
+            node.due = self._now + ALL_STOP
+            if all(not other.pid and other.status == 0 for other in self._nodes):
+                self._begin_stop(0)
+        elif node is self._admin and status == USAGE_STATUS and not node.was_ready:
+            self._begin_stop(USAGE_STATUS)      # it has no files, so a setting is wrong
+        else:
+            self._log(WARNING, '%s has exited %s: starting it again in %g s'
+                      % (node.name, how(status), round(node.due - self._now, 1)))
+
+    def _start_if_due(self, program: Program) -> None:
+        if program.pid or self._now < program.due:
+            return
+        self._told.pop(program, None)
+        try:
+            program.start(self._now)
+        except OSError as error:
+            self._log(ERROR, 'cannot start %s: %s' % (program.name, error.strerror))
+            program.exited(1, self._now, is_failure=True)
+
+    def _keep_running(self) -> None:
+        if self._setting_aside:
+            self._continue_setting_aside(self._setting_aside)
+            return
+        self._start_if_due(self._master)
+        # The others would warn that they find no master, and pause.
+        if self._master.is_ready or self._master.failures or self._now - self._began > STARTING:
+            self._start_if_due(self._storage)
+            self._start_if_due(self._admin)
+        for node in self._nodes:
+            # Swarm replaces an unhealthy container before that, but Compose does not.
+            if node.hangs_for(self._now) > HUNG and not node.is_stopping:
+                self._log(ERROR, '%s hangs: aborting it' % node.name)
+                node.stop(self._now + BACKUP_STOP, signal.SIGABRT)
+        if self._settings.keep_history and self._admission.may_back_up and not self._pausing:
+            self._start_if_due(self._keep_history)
+        if self._settings.backup:
+            self._keep_backing_up()
+        self._publish()
+
+    def _keep_backing_up(self) -> None:
+        if self._pausing and self._pausing.is_closed:
+            self._pausing = None
+            self._is_paused = False
+        if self._pausing and not self._is_paused:
+            if not self._stop(self._backup, self._check):
+                return
+            self._is_paused = True
+            self._pausing.answer()
+        if self._accepting and not self._accept.pid:
+            if not self._stop(self._backup, self._check):
+                return
+            self._start_if_due(self._accept)
+        if not self._accepting:
+            self._start_if_due(self._backup)
+        is_active = self._admission.may_back_up and not self._pausing
+        self._tell(self._backup, may_follow=is_active, is_serving=self._admission.may_back_up)
+        if is_active and not self._admission.problem() and datetime.now() >= self._check_at:
+            self._start_if_due(self._check)
+
+    def _stop(self, *programs: Program) -> bool:
+        """Return whether they have stopped."""
+        for program in programs:
+            program.stop(self._now + (NODE_STOP if isinstance(program, Node) else BACKUP_STOP))
+        return not any(program.pid for program in programs)
+
+    def _stop_in_order(self) -> bool:
+        """The backup goes first, so that it can save the last commits.  The storage goes last, so
+        that the master can finish those that are under way."""
+        return (self._stop(*self._jobs) and self._stop(self._admin, self._master)
+                and self._stop(self._storage))
+
+    # -- the status -------------------------------------------------------------------------------
+    def _problems(self) -> list[str]:
+        found = [FAILING % (node.name, how(node.status or 0), self._neoctl)
+                 for node in self._nodes if node.is_failing]
+        has_own_schedule = not self._settings.backup and os.environ.get('NEO_BACKUP_MAX_AGE')
+        if not has_own_schedule:
+            found.append(self._admission.problem())
+        return list(filter(None, found))
+
+    def _publish(self) -> None:
+        refusal = self._admission.refusal()
+        problems = self._problems()
+        self._tell(self._master, refusal=refusal)
+        self._tell(self._admin, problems=problems)
+        lines = [line for line in (refusal, *problems)
+                 if line and not line.startswith(LOOKING.partition('%')[0])]
+        for line in lines:
+            if line not in self._logged:
+                self._log(WARNING, line)
+        self._logged = lines
+
+    def _tell(self, program: Program, **message: object) -> None:
+        if program.pid and self._told.get(program) != message:
+            self._told[program] = message
+            program.send(**message)
+
+    def _why_unhealthy(self) -> str:
+        """A container that waits for a person is healthy: Swarm would kill it otherwise."""
+        for node in self._nodes:
+            if node.hangs_for(self._now):
+                return '%s hangs' % node.name
+        if self._now - self._began < STARTING and not all(node.is_ready for node in self._nodes):
+            return 'the nodes are starting'
+        return ''
+
+    # -- requests ---------------------------------------------------------------------------------
+    def _handle(self, caller: Caller, request: str) -> None:
+        try:
+            if request == control.HEALTH:
+                caller.answer(problem=self._why_unhealthy())
+            elif request == control.DESCRIBE:
+                caller.answer(**self._description())
+            elif self._status is not None:
+                raise UsageError('neoserver is stopping')
+            else:
+                self._change(caller, request)
+        except (UsageError, OSError) as error:
+            caller.answer(error=str(error))
+
+    def _description(self) -> control.Message:
+        backup = self._settings.backup
+        return {'place': backup and backup.place, 'key_file': backup and backup.key_file,
+                'environment': {name: value for name, value in os.environ.items()
+                                if name.startswith('AWS_')},
+                'keep_history': self._settings.keep_history, 'neoctl': self._neoctl,
+                'is_alone': self._settings.is_alone,
+                'is_failing': self._master.is_failing or self._storage.is_failing,
+                'needs_decision': self._admission.needs_decision}
+
+    def _change(self, caller: Caller, request: str) -> None:
+        is_restoring = self._pausing not in (None, caller) or self._setting_aside
+        if self._accepting or is_restoring:
+            raise UsageError('a restore, or `neoctl resume`, is running: let it finish')
+        if self._settings.backup is None:
+            raise UsageError('this server has no backup')
+        if request == control.PAUSE:
+            self._pausing = caller
+        elif request == control.SET_ASIDE:
+            self._volume.check_movable()
+            self._setting_aside = caller
+        elif request == control.ADMIT:
+            self._admit()
+            caller.answer()
+        elif request == control.ACCEPT:
+            self._accepting = caller
+            self._accept.due = 0
+        else:
+            raise UsageError('neoserver does not know the request %r' % request)
+
+    def _admit(self) -> None:
+        if self._admission.needs_decision:
+            self._log(INFO, 'applications are admitted')
+        self._admission.admit()
+        # The next job looks at the backup again, at once.
+        self._stop(self._backup)
+        self._backup.due = 0
+
+    def _continue_setting_aside(self, caller: Caller) -> None:
+        if not self._stop_in_order():
+            return
+        self._setting_aside = None
+        try:
+            directory = self._volume.set_aside()
+        except OSError as error:
+            caller.answer(error='cannot set the files aside: %s' % error)
+            if self._volume.is_being_set_aside:         # half of them must not be served
+                self._log(ERROR, 'cannot set the files aside: %s' % error)
+                self._begin_stop(1)
+            return
+        self._log(WARNING, 'the files of the nodes were set aside in ' + directory)
+        self._admission.begin_again()
+        for node in self._nodes:
+            node.failures = 0
+            node.due = 0
+        caller.answer(directory=directory)
+
+    def _finish_accepting(self, message: control.Message) -> None:
+        assert self._accepting is not None
+        caller, self._accepting = self._accepting, None
+        if 'result' not in message:
+            caller.answer(error=message.get('error', 'that was interrupted: repeat the command'))
+            return
+        self._admit()
+        self._log(INFO, message['result'])
+        caller.answer(result=message['result'])

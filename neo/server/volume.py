@@ -1,0 +1,170 @@
+"""The data directory of a neoserver."""
+import errno
+import fcntl
+import os
+import re
+import shlex
+import time
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+
+from ..configuration.conf_syntax import UsageError
+from ..disk import fsync_path, make_directories, open_as_owner, replace_file
+from ..local.control import CONF, is_container
+
+DATABASE = 'storage.sqlite'
+STATE = 'master.state'
+AWAITS_RESTORE = 'awaits-restore'       # an empty file: no application has been admitted yet
+ASIDE = 'set-aside-%s'          # a directory with the files of an earlier cluster
+LAST_CHECK = 'last-backup-check'        # an empty file, for its time
+MOVING = 'setting-aside'        # the same, until it is complete
+OF_FILE_SYSTEMS = 'lost+found', '.snapshot', '.zfs'
+LISTED = 3                      # foreign files in a message
+
+
+def is_mounted(path: str) -> bool:
+    """Return whether this is a mount point.  `os.path.ismount` misses some bind mounts."""
+    with suppress(OSError), open('/proc/self/mountinfo', errors='replace') as mounts:
+        return any(line.split()[4] == path for line in mounts)
+    return False
+
+
+def chown_advice(path: str) -> str:
+    """Return what gives this user a directory."""
+    owner = '%d:%d' % (os.geteuid(), os.getegid())
+    if is_container():
+        return ('on the host, run `chown -R %s DIRECTORY` for the directory that is mounted at %s.'
+                ' With rootless Podman, put `podman unshare` before that' % (owner, path))
+    return 'run `chown -R %s %s` as root' % (owner, shlex.quote(path))
+
+
+def _is_of_node(name: str) -> bool:
+    return name.lstrip('.').startswith((DATABASE, STATE))
+
+
+class Volume:
+    """Its methods raise UsageError or OSError."""
+
+    def __init__(self, directory: str) -> None:
+        self.path = Path(directory)
+
+    def open(self, cluster: str) -> None:
+        """Lock the directory until this process exits.  Nothing in it changes."""
+        with suppress(PermissionError):         # the next check has the advice
+            make_directories(str(self.path))
+        self._check_writable()
+        lock = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise UsageError('another neoserver is using %s: stop it first, or give this one a'
+                             ' directory of its own' % self.path) from None
+        if (self.path / CONF).exists():
+            self._check_name(cluster)
+        else:
+            self._check_empty()
+
+    def _check_writable(self) -> None:
+        if not self.path.exists():
+            raise UsageError('cannot create %s: create it for user %d' % (self.path, os.geteuid()))
+        if os.statvfs(self.path).f_flag & os.ST_RDONLY:
+            raise UsageError('%s is read-only: mount a writable volume there' % self.path)
+        paths = [self.path]
+        if os.access(self.path, os.R_OK | os.X_OK):
+            paths += [path for path in self.path.iterdir()
+                      if path.name == CONF or _is_of_node(path.name)]
+        for path in paths:
+            if not os.access(path, os.R_OK | os.W_OK):
+                raise UsageError('user %d cannot write to %s: %s'
+                                 % (os.geteuid(), path, chown_advice(str(self.path))))
+
+    def _check_empty(self) -> None:
+        foreign = sorted(name for name in os.listdir(self.path) if name not in OF_FILE_SYSTEMS
+                         and not _is_of_node(name) and CONF not in name)
+        if foreign and not (self.path / DATABASE).exists():
+            owner = 'PostgreSQL' if 'PG_VERSION' in foreign else 'another program'
+            raise UsageError('%s has the files of %s (%s): give neoserver an empty directory or'
+                             ' volume' % (self.path, owner, ', '.join(foreign[:LISTED])))
+
+    def _check_name(self, cluster: str) -> None:
+        text = (self.path / CONF).read_text(errors='replace')
+        found = re.search(r'^cluster = (.+)\n', text, re.MULTILINE)
+        if found and found[1] != cluster and self.has_database:
+            raise UsageError('%s has the data of cluster %s, not of %s: correct the name'
+                             % (self.path, found[1], cluster))
+
+    def write_conf(self, text: str) -> None:
+        """This must also work on a full disk."""
+        path = self.path / CONF
+        data = text.encode()
+        if path.exists() and path.read_bytes() == data:
+            return
+        try:
+            replace_file(path, data)
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not path.exists():
+                raise
+            with open(path, 'r+b', opener=open_as_owner) as file:
+                file.write(data)
+                file.truncate()
+
+    @property
+    def has_database(self) -> bool:
+        path = self.path / DATABASE
+        return path.exists() and path.stat().st_size > 0
+
+    @property
+    def awaits_restore(self) -> bool:
+        return (self.path / AWAITS_RESTORE).exists()
+
+    def await_restore(self) -> None:
+        os.close(open_as_owner(self.path / AWAITS_RESTORE, os.O_WRONLY | os.O_CREAT))
+        fsync_path(str(self.path))
+
+    def end_wait(self) -> None:
+        if self.awaits_restore:
+            (self.path / AWAITS_RESTORE).unlink()
+            fsync_path(str(self.path))
+
+    def last_check(self) -> datetime:
+        """Return when the backup was last checked, or else when the wait for that began."""
+        with suppress(FileNotFoundError):
+            return min(datetime.fromtimestamp((self.path / LAST_CHECK).stat().st_mtime),
+                       datetime.now())
+        self.note_check()
+        return datetime.now()
+
+    def note_check(self) -> None:
+        with suppress(OSError):         # after the next start, it is checked once too often
+            os.close(open_as_owner(self.path / LAST_CHECK, os.O_WRONLY | os.O_CREAT))
+            os.utime(self.path / LAST_CHECK)
+
+    # -- setting the files of the nodes aside -----------------------------------------------------
+    def check_movable(self) -> None:
+        for path in self._files_of_nodes():
+            if is_mounted(str(path)):
+                raise UsageError('%s is a mount point, and cannot be set aside: start neoserver'
+                                 ' with an empty volume and an empty directory there, and repeat'
+                                 ' this command' % path)
+
+    def set_aside(self) -> str:
+        """Move the files of the stopped nodes into a new directory, and return that."""
+        make_directories(str(self.path / MOVING))
+        self.await_restore()
+        for path in self._files_of_nodes():
+            path.rename(self.path / MOVING / path.name)
+        fsync_path(str(self.path / MOVING))
+        name = ASIDE % time.strftime('%Y-%m-%d-%H%M%S', time.gmtime())
+        while (self.path / name).exists():
+            name += '+'
+        (self.path / MOVING).rename(self.path / name)
+        fsync_path(str(self.path))
+        return str(self.path / name)
+
+    @property
+    def is_being_set_aside(self) -> bool:
+        return (self.path / MOVING).exists()
+
+    def _files_of_nodes(self) -> list[Path]:
+        return [path for path in self.path.iterdir() if _is_of_node(path.name)]
