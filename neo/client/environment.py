@@ -30,7 +30,7 @@ DEFAULTS = {'name': USUAL_CLUSTER, 'server-sync': 'true', 'wait-timeout': '60s'}
 # Plone's image has this variable.  A site sets it for its move to NEO.
 RELSTORAGE_READ_ONLY = 'RELSTORAGE_READ_ONLY'
 FINISH_MOVE = ('Keep the site on its previous database, by RELSTORAGE_DSN if that is RelStorage,'
-               ' until neomigrate says that the cluster has all transactions')
+               ' until the migration reports that the cluster has all transactions')
 
 logger = logging.getLogger('neo.client')
 

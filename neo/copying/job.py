@@ -287,10 +287,9 @@ def _history_notice(source: Source, target: Target) -> str:
     policies = target.facts().policies
     policy = POLICIES[KEEP_HISTORY]
     kept = policy.of(policies) if policies else None
-    text = '%s keeps no history, but NEO will' % source.name
-    if kept is None:
-        return ('%s, so the database grows with each edit. To limit that, give neoserver'
-                ' NEO_KEEP_HISTORY=7d, or run `neoctl set keep-history 7d` after the migration'
-                % text)
-    return ('%s, with a limit of %s. To change that, give neoserver another NEO_KEEP_HISTORY, or'
-            ' run `neoctl set keep-history 7d`, for example' % (text, policy.text(kept)))
+    outcome = 'so the database grows with each edit'
+    if kept is not None:
+        outcome = 'with a limit of ' + policy.text(kept)
+    return ('%s keeps no history, but NEO will, %s. To choose a limit, set NEO_KEEP_HISTORY for its'
+            ' container, or run `neoctl set keep-history 7d` after the migration'
+            % (source.name, outcome))

@@ -8,6 +8,7 @@ from ...client.exception import NEOStorageError
 from ...copying.zodb.uris import open_for_reading
 from ...history.errors import MigrationError
 from ...scripts import neomigrate
+from ..advice import advised
 from ..commands import run_command
 from ..daemons import Cluster, wait_for
 from .moves import succeed
@@ -53,7 +54,6 @@ def check_must_not_switch(arguments, reason):
     done = run_command('neomigrate', *arguments)
     assert done.returncode == 1
     assert 'Do not switch yet: ' + reason in done.stderr
-    return done.stderr
 
 
 def check_backend_cannot_start(reason):
@@ -80,7 +80,7 @@ def test_a_host_name_suffices(monkeypatch):
 def test_no_step_forks_the_site(kind, tmp_path, monkeypatch):
     import relstorage  # noqa: F401  (`make test` deselects the test here)
     with (Store(kind, tmp_path / 'old') as old, Store(kind, tmp_path / 'new') as new,
-          Cluster(name='main') as cluster):
+          Cluster(name='main', admin=True) as cluster):
         uri = write_zope_conf(old.directory)
         monkeypatch.setenv('NEO_MASTERS', cluster.masters)
         monkeypatch.setenv('RELSTORAGE_DSN', old.dsn)
@@ -92,8 +92,7 @@ def test_no_step_forks_the_site(kind, tmp_path, monkeypatch):
             with monkeypatch.context() as too_early:
                 too_early.setenv('RELSTORAGE_READ_ONLY', 'on')
                 check_backend_cannot_start('the cluster is empty')
-            said = check_must_not_switch(['-s', uri], 'this backend can still write')
-            assert ('NEO_KEEP_HISTORY' in said) != old.has_history
+            check_must_not_switch(['-s', uri], 'this backend can still write')
             edit(old_backend)
             # A new backend has started before the old one stops.
             monkeypatch.setenv('RELSTORAGE_READ_ONLY', 'on')
@@ -104,7 +103,12 @@ def test_no_step_forks_the_site(kind, tmp_path, monkeypatch):
         wait_for(lambda: not old.execute(
             "SELECT 1 FROM pg_stat_activity WHERE application_name = 'RS: Store'"
             ' AND datname = current_database()'), 'the end of the old backend')
-        assert 'cluster main has all' in succeed('neomigrate', '-s', uri)
+        said = succeed('neomigrate', '-s', uri)
+        assert 'cluster main has all' in said
+        assert ('NEO_KEEP_HISTORY' in said) != old.has_history
+        if not old.has_history:
+            output, status = cluster.ctl(*advised(said, 'or run `neoctl set keep-history 7d`'))
+            assert status == 0, output
 
         monkeypatch.setenv('RELSTORAGE_DSN', new.dsn)
         with closing(ZODB.DB(ZODB.config.storageFromString(ON_NEO))) as backend:
