@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from ..backup.store.branches import Branch
 from ..backup.store.sides import Side
-from ..backup.store.timeline_record import BranchPoint
+from ..backup.store.timeline_record import ACCEPTED, BranchPoint
 from ..cluster.table.timeline_ids import Event, start_of
 from ..protocol.types import MAX_TID, RestoreEnd
 from .catalog import ClusterBackup
@@ -25,6 +25,7 @@ class Era:
     given: int = 0              # the highest tid that the cluster had given until then
     branches: list[Branch] = field(default_factory=list)
     is_restored_from_other: bool = False        # from the backup of another cluster
+    is_accepted: bool = False   # until then, another volume had the site
     has_branch_point: bool = False      # the one that began it is recorded
     is_down: bool = False       # a restore was under way, or awaited
     has_no_commit: bool = False
@@ -144,7 +145,8 @@ def _after_restore(former: Era, restore: RestoreEnd, cluster_id: bytes | None) -
     former.is_down = not former.base
     return Era(former.history, restore.time, base=restore.last,
                given=max(former.given, restore.last),
-               is_restored_from_other=restore.source != cluster_id)
+               is_restored_from_other=restore.source != cluster_id,
+               is_accepted=restore.source == ACCEPTED)
 
 
 def _with_unrecorded_past(eras: list[Era]) -> list[Era]:
@@ -158,6 +160,9 @@ def _with_unrecorded_past(eras: list[Era]) -> list[Era]:
 
 def _without_wait_for_restore(eras: list[Era]) -> list[Era]:
     """A cluster that replaces a lost one is not the site until it has been restored."""
+    for position, era in enumerate(eras):
+        if era.is_accepted:
+            return eras[position:]
     for position, era in enumerate(eras):
         if era.is_restored_from_other:
             return eras[position:]

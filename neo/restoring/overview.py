@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from ..backup.store.branches import Span
+from ..backup.store.timeline_record import ACCEPTED
 from ..backup.verifying import checking, report
 from ..cluster.ids import tid_text, time_of, utc
 from ..cluster.table.timeline_ids import Event, start_of
@@ -71,7 +72,9 @@ def _events(backup: ClusterBackup, former: ClusterBackup | None) -> Iterator[tup
             text += ' to ' + tid_text(branch_points[history].tid)
         yield start.time, text
     for restore in backup.timelines.restores:
-        if restore.history in histories:
+        if restore.source == ACCEPTED:
+            yield restore.time, 'the data of another volume was accepted as the site'
+        elif restore.history in histories:
             yield restore.time, 'the cluster was restored to ' + tid_text(restore.last)
 
 

@@ -166,7 +166,8 @@ class Processes:
             return 1
 
     def _keep_history(self, channel: Channel, log: Log) -> int:
-        from ..server.own_cluster import NO_CLUSTER, OwnCluster
+        from ..restoring.recovery import NO_CLUSTER
+        from ..server.own_cluster import OwnCluster
         assert self._settings.keep_history is not None
         log.name = 'neoserver'
         try:

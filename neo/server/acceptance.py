@@ -13,11 +13,10 @@ ADMITTED = 'applications are admitted'
 def accept(backup: Backup, directory: str) -> str:
     """Take the backup over if that is possible, and return what has happened.  The site opens
     either way: it may be production, whose backup a copy has taken."""
-    cluster_id = OwnCluster(directory).id()
     try:
         with closing(SiteBackup(backup.place, backup.key_file, directory)) as site:
             try:
-                return _take_over(site, cluster_id)
+                return _take_over(site, OwnCluster(directory))
             except FAILURES:
                 with suppress(*FAILURES):       # or the next start would refuse applications again
                     record = site.writer.read()
@@ -29,13 +28,14 @@ def accept(backup: Backup, directory: str) -> str:
             ADMITTED, reason(error))
 
 
-def _take_over(site: SiteBackup, cluster_id: bytes) -> str:
+def _take_over(site: SiteBackup, cluster: OwnCluster) -> str:
     record = site.check_unused(say=lambda text: None)
     latest = site.latest_cluster()
+    state = cluster.state()
     is_own = site.writer.standing(record) is Standing.OWN
     text = '%s, and backups go to %s' % (ADMITTED, site.place)
-    if latest is not None and not (is_own and latest == cluster_id[:4].hex()):
+    if latest is not None and not (is_own and latest == state.cluster_id[:4].hex()):
         text += ('. The earlier backup is in %s, where nothing expires any more: delete it once you'
-                 ' no longer need its points in time' % site.begin_generation(cluster_id))
+                 ' no longer need its points in time' % site.begin_generation(state))
     site.claim(record)
     return text

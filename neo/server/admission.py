@@ -1,7 +1,8 @@
 """Whether a neoserver admits applications, and what the status says about its backup."""
+import re
 from math import inf
 
-from ..local.control import Message
+from ..local.control import Message, is_container
 from .settings import Settings
 from .volume import Volume
 
@@ -14,34 +15,39 @@ OWN, OUTDATED, FOREIGN = 'own', 'outdated', 'foreign'
 REFUSED = 'applications are refused, because '
 LOOKING = REFUSED + 'the backup in %(place)s is being looked at'
 UNREADABLE = (REFUSED + 'this volume is empty, and the backup in %(place)s may have the site, but'
-              ' cannot be read (%(problem)s). To start a new site anyway, run `%(neoctl)s resume'
+              ' cannot be read (%(problem)s). To start a new site anyway, run `neoctl resume'
               ' --accept-data`')
 AWAITED = (REFUSED + 'this volume is new, and the site is in the backup %(place)s. If its own'
            ' volume is on another machine, start the server there. If that is lost, run'
-           ' `%(neoctl)s restore --in-place`. To start a new site instead, run `%(neoctl)s resume'
+           ' `neoctl restore --in-place`. To begin a new site here, run `neoctl resume'
            ' --accept-data`. For a staging copy, %(staging)s')
 SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, so this one is'
               ' outdated, or a copy. If the site has moved to another machine, start the server'
-              ' there. To get the latest data here, run `%(neoctl)s restore --in-place`. To keep'
-              ' the data of this volume as the site, run `%(neoctl)s resume --accept-data`. To run'
+              ' there. To get the latest data here, run `neoctl restore --in-place`. To keep'
+              ' the data of this volume as the site, run `neoctl resume --accept-data`. To run'
               ' it as a copy, remove the backup from its settings')
 STAGING = ('remove the backup from the settings of this server, and run `neobackup --restore'
            ' --refresh` on that backup: see "Copy production to a laptop" in'
            ' docs/replace-relstorage.md')
 NOT_OWN = ('this site is NOT backed up, because %(place)s has the backup of another volume. Choose'
-           ' another place. If this is the real site, stop the other server, and run `%(neoctl)s'
+           ' another place. If this is the real site, stop the other server, and run `neoctl'
            ' resume --accept-data`')
 NO_BACKUP = 'this site is not backed up: mount a directory at /backup, or set NEO_BACKUP'
 NO_BACKUP_OUTSIDE = 'this site is not backed up: give neoserver a --backup'
 
 
-class Admission:
-    """`neoctl` is the command line that reaches this server."""
+def with_file(text: str, neoctl: str) -> str:
+    """Put this command in place of each bare `neoctl`, which may reach another cluster."""
+    return re.sub('`neoctl (?!-f )', lambda _: '`%s ' % neoctl, text)
 
-    def __init__(self, settings: Settings, volume: Volume, neoctl: str, now: float) -> None:
+
+class Admission:
+    """A volume that has no database when this is created awaits a restore, unless the backup turns
+    out to have no site."""
+
+    def __init__(self, settings: Settings, volume: Volume, now: float) -> None:
         self._backup = settings.backup
         self._volume = volume
-        self._neoctl = neoctl
         self._standing = ''             # until the job has reported it
         self._problem = ''              # of the job
         self._looks_until = -inf
@@ -101,7 +107,7 @@ class Admission:
     def problem(self) -> str:
         """Return why the site is not being backed up, or ''."""
         if self._backup is None:
-            return NO_BACKUP if self._neoctl == 'neoctl' else NO_BACKUP_OUTSIDE
+            return NO_BACKUP if is_container() else NO_BACKUP_OUTSIDE
         if not self.may_back_up:
             return ''
         if self._standing in (OUTDATED, FOREIGN):
@@ -111,4 +117,4 @@ class Admission:
     def _text(self, template: str) -> str:
         assert self._backup is not None
         return template % {'place': self._backup.place, 'problem': self._problem,
-                           'neoctl': self._neoctl, 'staging': STAGING}
+                           'staging': STAGING}

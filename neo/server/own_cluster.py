@@ -5,18 +5,16 @@ from collections.abc import Callable
 from contextlib import suppress
 from math import inf
 
-from ..cluster.monitoring.summary import Nothing
+from ..backup.source.source import BackupClient, State
 from ..cluster.table.partition_table import PartitionTable
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
 from ..commands.base.connection import connection_by_file
 from ..commands.base.losses import knows_last_tid
-from ..configuration.conf_syntax import UsageError
 from ..local.control import CONF
 from ..protocol.packets import AdoptPolicies, DescribeCluster, SetPolicy
-from ..runtime.ask import NoAnswer
+from ..restoring.recovery import NO_CLUSTER
 
 POLL = .2                       # seconds
-NO_CLUSTER = UsageError, NoAnswer, Nothing
 
 
 class OwnCluster:
@@ -47,6 +45,11 @@ class OwnCluster:
         cluster_id = self.description().cluster_id
         assert cluster_id is not None
         return cluster_id
+
+    def state(self) -> State:
+        description = self.description()
+        with connection_by_file(self.conf).client(description, cache_size=0) as storage:
+            return BackupClient(description.cluster, storage).read_state()
 
     def set_keep_history(self, text: str, is_restored: bool = False) -> str | None:
         """Set the policy without ending a suspension, and begin one if the data `is_restored`.

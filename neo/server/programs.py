@@ -10,6 +10,7 @@ from ..local.forked import Channel, Main, fork
 
 FIRST_DELAY, LAST_DELAY = .5, 30.0      # seconds before a restart; it doubles with each failure
 STEADY = 60.0                   # seconds after which a run ends a series of failures
+RECOVERED = 5.0                 # … after which a node no longer counts as failing
 HUNG = 45.0                     # seconds without a sign of life, after which a node is unhealthy
 HUNG_AT_START = 600.0           # the same until it has opened its database
 
@@ -124,7 +125,7 @@ class Node(Program):
             return 0
         return max(0, now - self._heard - (HUNG if self.is_ready else HUNG_AT_START))
 
-    @property
-    def is_failing(self) -> bool:
-        """Whether it exits again and again.  One crash says little."""
-        return self.failures > 1
+    def is_failing(self, now: float) -> bool:
+        """Return whether it exits again and again.  One crash says little."""
+        has_recovered = self.pid and self.is_ready and now - self.started >= RECOVERED
+        return self.failures > 1 and not has_recovered

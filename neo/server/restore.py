@@ -18,12 +18,14 @@ from ..restoring.in_place.site_backup import SiteBackup as Backups
 from ..restoring.in_place.steps import Site
 from ..restoring.overview import listing
 from ..restoring.procedure import Plan
+from ..restoring.recovery import NO_CLUSTER
 from ..restoring.resolve import Offer
 from ..setup.changes import locked
 from ..setup.install.restore_dialog import RestoreDialog, ask
-from .admission import STAGING
-from .own_cluster import NO_CLUSTER, OwnCluster
+from .admission import STAGING, with_file
+from .own_cluster import OwnCluster
 from .site_backup import SiteBackup
+from .volume import Volume
 from .writer import Record, Standing
 
 START = 30.0                    # seconds in which an intact cluster is running
@@ -47,7 +49,6 @@ def run(options: Namespace, directory: str) -> None:
         options.encryption_key = facts['key_file']
         with (closing(SiteBackup(facts['place'], facts['key_file'], directory)) as backup,
               closing(ServerRestore(options, directory, server, backup)) as restore):
-            restore.neoctl = facts['neoctl']
             restore.run()
 
 
@@ -62,6 +63,14 @@ class ServerRestore(RestoreDialog):
         self._cluster = OwnCluster(directory)
         self._record: Record | None = None      # as it was when no other server was writing
         self._is_own = False
+        self._neoctl = server.ask(control.DESCRIBE)['neoctl']
+
+    def show(self, line: str) -> None:
+        super().show(with_file(line, self._neoctl))
+
+    def restoring(self, location: str, branch: int, tid: int | None = None,
+                  state_only: bool = False) -> str:
+        return with_file(super().restoring(location, branch, tid, state_only), self._neoctl)
 
     def run(self) -> None:
         self._record = self._backup.writer.read()
@@ -113,6 +122,9 @@ class ServerRestore(RestoreDialog):
             description = description or self._admin.describe()
         if not self._server.ask(control.DESCRIBE)['is_alone'] or _has_other_nodes(description):
             raise UsageError('%s, but %s' % (why, GROWN))
+        if Volume(self._directory).is_full:
+            raise UsageError('the disk of %s is full, so the files may well be intact. First free'
+                             ' some space there, or enlarge it' % self._directory)
         backups = Backups(self._backup.place, self._copier, self._admin, self._connect)
         location = self._options.source or backups.latest()
         chosen = self._copier.choose(location)

@@ -67,8 +67,8 @@ OPTIONS = [
            default='port %d in the image, on all addresses with --advertise' % MASTER_PORT),
     Option('advertise', None, advertisable, 'name by which applications reach this server, such as'
            ' that of its service. Needs --secret-file, TLS or --insecure', 'HOST'),
-    Option('masters', 'm', daemons.line, 'all masters, once the cluster has grown',
-           '"HOST:PORT …"'),
+    Option('masters', 'm', daemons.line, 'masters of the cluster to join, or all masters once it'
+           ' has grown', '"HOST:PORT …"', default='only its own'),
     Option('keep-history', None, history_period, 'set this policy at each start, and after a'
            ' restore', POLICIES[KEEP_HISTORY].syntax, default='leave it as it is'),
     Option('backup', None, backup_place, 'directory or `s3://BUCKET/PREFIX` of the continuous'
@@ -105,7 +105,8 @@ class Settings:
 
     @property
     def is_alone(self) -> bool:
-        return len(self.masters) == 1
+        """Otherwise its cluster has grown, or it is to join that of other servers."""
+        return self.masters == ((self.host, self.bind[1]),)
 
     def bound(self, distance: int) -> Address:
         host, port = self.bind
@@ -125,13 +126,14 @@ class Settings:
         keys = {'cluster': self.cluster, 'masters': ' '.join(map(readable, self.masters)),
                 'bind': readable(self.bound(ADMIN_PORT)), 'advertise': self._advertised,
                 **self.credentials}
-        lines = ['# neoserver writes this at each start, for neoctl, neobackup and neomigrate.',
+        lines = ['# neoserver writes this at each start, for the commands.',
                  '[admin]', *['%s = %s' % item for item in keys.items()]]
         return '\n'.join(lines) + '\n'
 
     def arguments(self, daemon: str) -> list[str]:
         values = {'cluster': self.cluster, 'masters': ' '.join(map(readable, self.masters)),
                   'advertise': self._advertised, **self.credentials, **self._own_values(daemon)}
+        values['name'] = '%s-%s' % (self.host, daemon.removeprefix('neo'))
         if self.logs_json:
             values['log-format'] = JSON
         words = ['--%s=%s' % item for item in values.items()]
@@ -164,8 +166,8 @@ def read(given: Namespace) -> tuple[Settings, list[str]]:
     found = sources.Settings(host, sources.command_line(given, KEYS))
     found.add_compatible(sources.environment(KEYS, host.text))
     for setting in sources.environment(OF_ONE_NODE, host.text).values():
-        raise UsageError('%s is a setting of a single daemon: remove it, or run neomaster,'
-                         ' neostorage and neoadmin instead' % setting.source)
+        raise UsageError('%s is a setting of a single daemon: remove it, or run the daemons'
+                         ' separately' % setting.source)
     hints = found.hints + sources.misspelled({*KEYS, *daemons.KEYS}, ['ctl-file', 'container'])
     settings = _complete({option.key: found.value(option.key, option.convert)
                           for option in OPTIONS})
@@ -229,9 +231,6 @@ def _masters(text: str | None, own: Address) -> tuple[Address, ...]:
         masters = parse_list(text, MASTER_PORT) if text else [own]
     except ValueError as error:
         raise UsageError('NEO_MASTERS: %s' % error) from None
-    if own not in masters:
-        raise UsageError('NEO_MASTERS does not list this server, %s: correct that or NEO_ADVERTISE.'
-                         ' A single server needs no NEO_MASTERS' % readable(own))
     return tuple(masters)
 
 

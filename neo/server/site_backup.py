@@ -6,19 +6,21 @@ from contextlib import closing, suppress
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
-from ..backup.medium.bucket import BucketMedium
-from ..backup.medium.file_locks import LOCK
+from ..backup.source.source import State
 from ..backup.store.errors import BackupError
 from ..backup.store.file_format import Name
+from ..backup.store.timeline_record import ACCEPTED
+from ..cluster.ids import tid_at
 from ..cluster.table.blob_settings import SCHEME
-from ..configuration.conf_syntax import UsageError
 from ..history.errors import MigrationError
+from ..protocol.types import RestoreEnd
 from ..restoring import places
-from ..restoring.generations import Generations, bucket_at
+from ..restoring.generations import Generations
+from ..restoring.recovery import NO_CLUSTER
 from .admission import STAGING
 from .writer import Record, Standing, Superseded, Writer, silence_left
 
-FAILURES = UsageError, MigrationError, POSError, TransientError, OSError, ValueError
+FAILURES = *NO_CLUSTER, MigrationError, POSError, TransientError, OSError, ValueError
 IN_USE = ('another server is still writing the backup in %s, so this one must not continue it. If'
           ' the site has moved here, stop the other server first. For a staging copy, ' + STAGING)
 
@@ -101,17 +103,26 @@ class SiteBackup:
         except Superseded:
             raise InUse(IN_USE % self.place) from None
 
-    def begin_generation(self, cluster_id: bytes) -> str:
-        """Let this cluster begin a backup of its own.  Return where the latest one then is."""
+    def begin_generation(self, state: State) -> str:
+        """Let the cluster in this state begin a backup of its own, as the site from now on.  Return
+        where the latest backup then is."""
+        access = places.Access(self._key_file)
         if self.is_bucket:
             generations = Generations(self.place)
-            with closing(BucketMedium(bucket_at(generations.next_of(cluster_id).url))) as medium:
-                medium.put(LOCK, os.urandom(8).hex().encode())
-            return generations.written[-1].url
-        site = places.SiteDirectory(self.place, self._key_file)
-        with places.Access(self._key_file).opened(self.place) as directory, directory.alone():
-            # An old copy of the volume has the id of the backup, but must not continue it.
-            return site.set_aside(cluster_id=b'') or site.latest()
+            earlier = generations.written[-1].url
+            location = generations.next_of(state.cluster_id).url
+        else:
+            site = places.SiteDirectory(self.place, self._key_file)
+            with access.opened(self.place) as directory, directory.alone():
+                # An old copy of the volume has the id of the backup, but must not continue it.
+                earlier = site.set_aside(cluster_id=b'') or site.latest()
+            location = self.place
+        # This cluster existed before, so its own history does not show since when it is the site.
+        start = RestoreEnd(state.history, max(tid_at(state.time), state.last + 1), state.last,
+                           ACCEPTED)
+        with access.opened(location) as directory, directory.writing():
+            directory.timelines.add((), [start])
+        return earlier
 
 
 def _has_files(names: list[str]) -> bool:

@@ -19,7 +19,7 @@ from ..local import control
 from ..local.forked import Main
 from ..local.keeper import ALL_STOP, how
 from ..local.schedule import next_run
-from .admission import LOOKING, Admission
+from .admission import LOOKING, Admission, with_file
 from .programs import HUNG, Node, Program
 from .requests import Caller, Listener
 from .settings import Settings
@@ -34,7 +34,8 @@ CHECK_AT = 'Sun 05:00'
 USAGE_STATUS = 2
 STOP_SIGNALS = signal.SIGTERM, signal.SIGINT, signal.SIGQUIT
 FAILING = ('%s exits again and again, most recently %s: the log says why. If its files are'
-           ' damaged, run `%s restore --in-place`, which sets them aside')
+           ' damaged, run `neoctl restore --in-place`, which sets them aside')
+FULL = '%s cannot run, because the disk of %s is full: free some space there, or enlarge it'
 
 
 class Mains(NamedTuple):
@@ -57,10 +58,11 @@ class Supervisor:
         self._log = log
         self._now = self._began = time.monotonic()
         self._neoctl = 'neoctl'
-        if control.directory_of(None) != os.path.realpath(settings.directory):
+        is_default = control.directory_of(None) == os.path.realpath(settings.directory)
+        if not (is_default and control.is_container()):
             self._neoctl += ' -f ' + shlex.quote(str(volume.path / control.CONF))
         self._listener = Listener(settings.directory)
-        self._admission = Admission(settings, volume, self._neoctl, self._now)
+        self._admission = Admission(settings, volume, self._now)
 
         self._master = Node('neomaster', mains.master)
         self._storage = Node('neostorage', mains.storage)
@@ -127,6 +129,8 @@ class Supervisor:
         self._log(INFO, 'serving cluster %s at %s, from %s' % (
             settings.cluster, readable((settings.host, settings.bind[1])), settings.directory))
         self._log(INFO, 'for the status, run: %s print summary' % self._neoctl)
+        if not settings.is_alone:
+            self._log(INFO, 'it creates no cluster, because NEO_MASTERS names other servers')
         if control.is_container():
             if is_loopback(settings.host):
                 self._log(WARNING, 'other containers cannot connect: set NEO_ADVERTISE to the name'
@@ -254,15 +258,19 @@ class Supervisor:
 
     # -- the status -------------------------------------------------------------------------------
     def _problems(self) -> list[str]:
-        found = [FAILING % (node.name, how(node.status or 0), self._neoctl)
-                 for node in self._nodes if node.is_failing]
+        found = [self._why_failing(node) for node in self._nodes if node.is_failing(self._now)]
         has_own_schedule = not self._settings.backup and os.environ.get('NEO_BACKUP_MAX_AGE')
         if not has_own_schedule:
             found.append(self._admission.problem())
-        return list(filter(None, found))
+        return [with_file(text, self._neoctl) for text in found if text]
+
+    def _why_failing(self, node: Node) -> str:
+        if self._volume.is_full:
+            return FULL % (node.name, self._settings.directory)
+        return FAILING % (node.name, how(node.status or 0))
 
     def _publish(self) -> None:
-        refusal = self._admission.refusal()
+        refusal = with_file(self._admission.refusal(), self._neoctl)
         problems = self._problems()
         self._tell(self._master, refusal=refusal)
         self._tell(self._admin, problems=problems)
@@ -308,13 +316,14 @@ class Supervisor:
                                 if name.startswith('AWS_')},
                 'keep_history': self._settings.keep_history, 'neoctl': self._neoctl,
                 'is_alone': self._settings.is_alone,
-                'is_failing': self._master.is_failing or self._storage.is_failing,
+                'is_failing': any(node.is_failing(self._now)
+                                  for node in (self._master, self._storage)),
                 'needs_decision': self._admission.needs_decision}
 
     def _change(self, caller: Caller, request: str) -> None:
         is_restoring = self._pausing not in (None, caller) or self._setting_aside
         if self._accepting or is_restoring:
-            raise UsageError('a restore, or `neoctl resume`, is running: let it finish')
+            raise UsageError('another command is changing this server: let it finish')
         if self._settings.backup is None:
             raise UsageError('this server has no backup')
         if request == control.PAUSE:

@@ -12,6 +12,7 @@ from pathlib import Path
 from ..configuration.conf_syntax import UsageError
 from ..disk import fsync_path, make_directories, open_as_owner, replace_file
 from ..local.control import CONF, is_container
+from ..protocol.limits import MiB
 
 DATABASE = 'storage.sqlite'
 STATE = 'master.state'
@@ -20,6 +21,7 @@ ASIDE = 'set-aside-%s'          # a directory with the files of an earlier clust
 LAST_CHECK = 'last-backup-check'        # an empty file, for its time
 MOVING = 'setting-aside'        # the same, until it is complete
 OF_FILE_SYSTEMS = 'lost+found', '.snapshot', '.zfs'
+ROOM_TO_START = 16 * MiB
 LISTED = 3                      # foreign files in a message
 
 
@@ -75,7 +77,7 @@ class Volume:
             paths += [path for path in self.path.iterdir()
                       if path.name == CONF or _is_of_node(path.name)]
         for path in paths:
-            if not os.access(path, os.R_OK | os.W_OK):
+            if not os.access(path, os.R_OK | os.W_OK, effective_ids=True):
                 raise UsageError('user %d cannot write to %s: %s'
                                  % (os.geteuid(), path, chown_advice(str(self.path))))
 
@@ -113,6 +115,12 @@ class Volume:
     def has_database(self) -> bool:
         path = self.path / DATABASE
         return path.exists() and path.stat().st_size > 0
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the nodes may lack the room to start."""
+        disk = os.statvfs(self.path)
+        return bool(disk.f_blocks) and disk.f_bavail * disk.f_frsize < ROOM_TO_START
 
     @property
     def awaits_restore(self) -> bool:

@@ -9,7 +9,7 @@ from neo.client import config, uri
 from neo.client.Storage import Storage
 from neo.configuration import options
 from neo.protocol.limits import MiB
-from neo.scripts import neobackup, neomigrate, neosimple
+from neo.scripts import neobackup, neomigrate, neosimple, server_processes
 from neo.storage.engine.sqlite import sqlite
 
 from .tables import code, table, with_tables
@@ -129,4 +129,5 @@ def pages() -> dict[str, str]:
             **dict(daemons()), 'sqlite': sqlite_settings(), 'clients': clients()}),
         **with_tables('docs/reference/programs.md', {
             'neobackup': program(neobackup.parser()), 'neomigrate': program(neomigrate.parser()),
+            'neoserver': program(server_processes.parser()),
             'neosimple': program(neosimple.parser())})}

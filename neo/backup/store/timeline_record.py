@@ -10,6 +10,8 @@ from .sealed_files import SealedFile
 
 NAME = 'timelines'
 SEAL = 2 ** 32 + 1
+# The `source` of a RestoreEnd by which a cluster became the site with the data that it had.
+ACCEPTED = bytes(16)
 
 
 class BranchPoint(NamedTuple):
@@ -30,7 +32,8 @@ class Timelines(NamedTuple):
         branch_points = [BranchPoint(cut.former, cut.history, cut.tid, cut.last, bool(cut.kept))
                          for cut in cuts]
         # A restore whose end was not committed finishes again, with the same last transaction.
-        ends = {(end.history, end.last): end for end in (*self.restores, *restores)}
+        ends = {(end.history, end.last, end.source == ACCEPTED): end
+                for end in (*self.restores, *restores)}
         return Timelines(tuple(dict.fromkeys([*self.branch_points, *branch_points])),
                          tuple(ends.values()))
 

@@ -45,9 +45,17 @@ def own_release() -> Release | None:
         installed = metadata.distribution(DISTRIBUTION)
     except metadata.PackageNotFoundError:
         return None
+    if not _has_own_init():
+        raise UsageError('the unrelated package `neo` has overwritten or removed files of NEO:'
+                         ' uninstall it, and install NEO again')
     texts = {name: installed.read_text(name) for name in METADATA}
     texts['METADATA'] = texts['METADATA'] or installed.read_text('PKG-INFO')
     return packed(__version__, package_files(PACKAGE), texts, template('tested.txt'))
+
+
+def _has_own_init() -> bool:
+    path = PACKAGE / '__init__.py'
+    return path.exists() and b'own_version' in path.read_bytes()
 
 
 def package_files(package: Path) -> Files:

@@ -40,7 +40,6 @@ class RestoreDialog:
     """`options` are those of the backup job.  It also supplies the commands that advice names."""
 
     listing = '--dry-run'
-    neoctl = 'neoctl'                   # with the options that reach the cluster
 
     def __init__(self, options: Namespace) -> None:
         logging.basicConfig(format='%(asctime)s %(levelname)s %(name)s: %(message)s')
@@ -155,7 +154,7 @@ class RestoreDialog:
         if state_only:
             words.append('--no-history')
         if self._options.in_place:
-            return '`%s restore --in-place %s`' % (self.neoctl, shlex.join(words))
+            return '`neoctl restore --in-place %s`' % shlex.join(words)
         return '`neoctl restore %s`' % shlex.join(words)
 
     def opening(self, location: str) -> str:

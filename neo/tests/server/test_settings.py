@@ -1,0 +1,82 @@
+"""What neoserver refuses before it starts anything."""
+import os
+
+import pytest
+
+from ...configuration.conf_syntax import UsageError
+from ...configuration.options import MASTER, STORAGE
+from ...scripts.server_processes import parser
+from ...server import settings
+from ...server.volume import AWAITS_RESTORE, MOVING, Volume
+from ..rights import as_everybody
+
+
+@pytest.fixture
+def read(monkeypatch, tmp_path):
+    def with_variables(**variables):
+        for name, value in {'CONTAINER': 'yes', 'DIR': tmp_path / 'volume', **variables}.items():
+            monkeypatch.setenv('NEO_' + name, str(value).replace('TMP', str(tmp_path)))
+        return settings.read(parser().parse_args([]))[0]
+    (tmp_path / 'secret').write_text('0123456789abcdef')
+    return with_variables
+
+
+def test_it_listens_beyond_loopback_only_with_a_name_and_protection(read):
+    assert '--bind=127.0.0.1:10000' in read().arguments(MASTER)
+    found = read(ADVERTISE='db', SECRET_FILE='TMP/secret')
+    assert {'--bind=0.0.0.0:10010', '--advertise=db', '--masters=db:10000', '--cluster=main'} <= {
+        *found.arguments(STORAGE)}
+    assert found.http == ('127.0.0.1', 9998)
+
+
+@pytest.mark.parametrize('variables, text', [
+    ({'ADVERTISE': 'db'}, 'Set NEO_SECRET_FILE'),
+    ({'ADVERTISE': 'db', 'INSECURE': 'no'}, 'Set NEO_SECRET_FILE'),
+    ({'BIND': '10.1.2.3'}, 'Set NEO_SECRET_FILE'),
+    ({'HTTP': '0.0.0.0'}, 'Set NEO_SECRET_FILE'),
+    ({'BIND': '0.0.0.0', 'INSECURE': 'yes'}, 'set NEO_ADVERTISE'),
+    ({'ADVERTISE': 'db:5432', 'INSECURE': 'yes'}, 'takes only a host'),
+    ({'CONTAINER': '', 'CLUSTER': 'second'}, 'a port of its own'),
+    ({'DATABASE': 'neo@db'}, 'a setting of a single daemon'),
+    ({'READERS': 'many'}, 'NEO_READERS'),
+    ({'KEEP_HISTORY': '6m'}, 'minutes or months'),
+    ({'KEEP': '5'}, 'NEO_KEEP'),
+    ({'BACKUP': 's3://backups/site'}, 'set NEO_ENCRYPTION_KEY'),
+    ({'BACKUP': 'TMP/volume/backup'}, 'lost together'),
+    ({'BACKUP': 'TMP/backup', 'ENCRYPTION_KEY': 'TMP/volume/key'}, 'would be lost with it')])
+def test_a_wrong_setting_is_refused(read, variables, text):
+    with pytest.raises(UsageError, match=text):
+        read(**variables)
+
+
+def test_the_directory_must_be_empty_or_its_own(tmp_path):
+    for name in 'new', 'postgres', 'other':
+        (tmp_path / name / 'lost+found').mkdir(parents=True)
+    (tmp_path / 'postgres' / 'PG_VERSION').touch()
+    with pytest.raises(UsageError, match='the files of PostgreSQL'):
+        Volume(str(tmp_path / 'postgres')).open('main')
+    Volume(str(tmp_path / 'new')).open('main')
+
+    other = Volume(str(tmp_path / 'other'))
+    other.write_conf('[admin]\ncluster = first\n')
+    (other.path / 'storage.sqlite').write_bytes(b'data')
+    with pytest.raises(UsageError, match='the data of cluster first, not of main'):
+        other.open('main')
+
+
+def test_a_directory_of_another_user_gets_the_chown(tmp_path):
+    tmp_path.chmod(0o555)
+    with as_everybody(), pytest.raises(UsageError, match='chown -R %d:' % os.geteuid()):
+        Volume(str(tmp_path)).open('main')
+
+
+def test_files_that_were_partly_set_aside_stay_together(tmp_path):
+    (tmp_path / MOVING / 'storage.sqlite-large').mkdir(parents=True)
+    for name in 'storage.sqlite', 'storage.sqlite-wal', 'master.state', 'backup-writer.json':
+        (tmp_path / name).touch()
+    volume = Volume(str(tmp_path))
+    assert volume.is_being_set_aside
+    aside = volume.set_aside()
+    assert len(os.listdir(aside)) == 4
+    assert {*os.listdir(tmp_path)} == {os.path.basename(aside), AWAITS_RESTORE,
+                                       'backup-writer.json'}
