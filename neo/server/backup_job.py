@@ -22,6 +22,7 @@ from .volume import Volume, chown_advice
 from .writer import BEAT, NEXT_BEAT, Record, Standing, Superseded, silence_left
 
 POLL = .1                       # seconds
+INTERVAL = 2                    # seconds between two files: their fsyncs delay the database's
 STEADY = 5.0                    # seconds of following after which an earlier problem has ended
 # The room that a backup leaves to the database on a shared disk: a share of it, within limits.
 RESERVE_SHARE = .05
@@ -145,7 +146,10 @@ class BackupJob:
             location = site.location_for(self._cluster.id())
             self._log(INFO, 'backing up into %s, and keeping %s' % (location, self._settings.keep))
             threading.Thread(target=self._watch_following, daemon=True).start()
-            self._neobackup(location, ['--follow', '--keep', self._settings.keep])
+            arguments = ['--follow', '--keep', self._settings.keep]
+            if not site.is_bucket:
+                arguments += ['--interval', str(INTERVAL)]
+            self._neobackup(location, arguments)
         finally:
             signal.signal(signal.SIGTERM, signal.SIG_IGN)
             self._has_ended.set()

@@ -5,6 +5,7 @@ from argparse import Namespace
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from ..cluster.addresses import (MASTER_PORT, advertisable, is_loopback, is_wildcard, parse,
                                  parse_list, readable)
@@ -26,6 +27,9 @@ CLUSTER = 'main'
 CONTAINER_BACKUP = '/backup'
 KEEP = '30d'
 BACKUP_MAX_AGE = '15min'
+# SQLite's own cache, in the storage and in its reader.  The kernel caches the file anyway, and
+# gives that memory back when the container needs it.
+CACHE_KIB = 8192
 # These describe a single daemon, so neoserver cannot pass them on to all three.
 OF_ONE_NODE = ('name', 'database', 'database-password-file', 'adapter', 'engine', 'state',
                'autostart', 'replicas', 'logfile')
@@ -151,8 +155,9 @@ class Settings:
                 values['autostart'] = '1'
             return values
         if daemon == STORAGE:
+            path = quote(os.path.join(self.directory, volume.DATABASE))
             return {'bind': readable(self.bound(STORAGE_PORT)),
-                    'database': os.path.join(self.directory, volume.DATABASE)}
+                    'database': 'file:%s?cache_size=-%d' % (path, CACHE_KIB)}
         values = {'bind': readable(self.bound(ADMIN_PORT)), 'http': readable(self.http)}
         if self.backup and not os.environ.get('NEO_BACKUP_MAX_AGE'):
             values['backup-max-age'] = BACKUP_MAX_AGE
