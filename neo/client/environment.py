@@ -24,9 +24,8 @@ from .uri import section
 RENAMED = {'master_nodes': 'masters', 'name': 'cluster'}
 MASTERS = 'master_nodes', 'other-masters'
 # These differ from the defaults of `<NEOStorage>`.  Containers come in replicas, and a request must
-# see what another replica has saved.  It must also outlast the 30 s in which the database's
-# container is replaced, and the reconnection.
-DEFAULTS = {'name': USUAL_CLUSTER, 'server-sync': 'true', 'wait-timeout': '60s'}
+# see what another replica has saved.
+DEFAULTS = {'name': USUAL_CLUSTER, 'server-sync': 'true'}
 # Plone's image has this variable.  A site sets it for its move to NEO.
 RELSTORAGE_READ_ONLY = 'RELSTORAGE_READ_ONLY'
 FINISH_MOVE = ('Keep the site on its previous database, by RELSTORAGE_DSN if that is RelStorage,'
@@ -81,7 +80,8 @@ def check_has_site(storage: Storage, environment: Mapping[str, str]) -> None:
     if incomplete_in(report) is Incomplete.MIGRATION:
         raise NEOStorageError('the application cannot start, because the migration into the cluster'
                               ' has not finished. %s. %s' % (FINISH_MOVE, ACCEPT))
-    if not report.last_tid and RELSTORAGE_READ_ONLY in environment:
+    is_moving = environment.get(RELSTORAGE_READ_ONLY, '').lower() in ('1', 'true', 'yes', 'on')
+    if is_moving and not report.last_tid:
         raise NEOStorageError('the application cannot start, because the cluster is empty, and %s'
                               ' says that the site comes from RelStorage. %s. To begin a new site'
                               ' instead, remove that variable'

@@ -18,7 +18,7 @@ from ..runtime.network.host_addresses import reach_directly
 from ..runtime.network.listening import ListenError, listen
 from ..runtime.security.protection import ProtectionError
 from ..runtime.system.logs import Log, report
-from ..server import notices, settings
+from ..server import memory, notices, settings
 from ..server.settings import Backup, Settings
 from ..server.supervisor import Mains, Supervisor
 from ..server.volume import Volume
@@ -44,6 +44,7 @@ def parser() -> Parser:
 
 
 def serve(given: Namespace) -> int:
+    memory.use_one_arena()
     try:
         found, hints = settings.read(given)
         for hint in hints:
@@ -109,7 +110,16 @@ class Processes:
         return int(run_daemon(MASTER, '', self._settings.arguments(MASTER), neomaster.check, make))
 
     def _storage(self, channel: Channel) -> int:
-        return int(neostorage.main(self._settings.arguments(STORAGE)))
+        def release_memory(storage: Any) -> None:
+            memory.release_free_memory()
+            storage.set_timer('memory', storage.now + memory.RELEASE_EVERY, release_memory)
+
+        def make(options: Namespace, address: tuple[str, int]) -> Any:
+            storage = neostorage.make(options, address)
+            storage.set_timer('memory', 0., release_memory)
+            return storage
+        return int(run_daemon(STORAGE, '', self._settings.arguments(STORAGE), neostorage.check,
+                              make, readers=neostorage.readers))
 
     def _admin(self, channel: Channel) -> int:
         def make(options: Namespace, address: tuple[str, int]) -> Any:

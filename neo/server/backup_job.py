@@ -15,6 +15,7 @@ from ..history.errors import reason
 from ..local.forked import Channel
 from ..protocol.limits import MiB
 from . import admission
+from .memory import release_free_memory
 from .own_cluster import OwnCluster
 from .settings import Backup
 from .site_backup import FAILURES, SiteBackup
@@ -160,6 +161,7 @@ class BackupJob:
         has_failed = False
         while True:
             has_ended = self._has_ended.wait(BEAT)
+            release_free_memory()
             assert self._record is not None
             try:
                 self._record = site.writer.beat(self._record, has_stopped=has_ended)

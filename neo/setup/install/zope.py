@@ -21,7 +21,8 @@ INCLUDE = re.compile(r'^[ \t]*%include\b', re.M)
 SUFFIX = '.before-neo'
 STORAGE_CONF = '/etc/neo/clients/%s/storage.conf'
 FROM_ENVIRONMENT = '<NEOStorageFromEnvironment>'
-CACHES = {'cache-size': '128MB', 'blob-cache-size': '1GB'}
+# A request must outlast the 30 s in which the database's container is replaced, and reconnect.
+IN_CONTAINER = {'cache-size': '128MB', 'blob-cache-size': '1GB', 'wait-timeout': '60s'}
 BLOB_CACHE = 'neo-blobs'
 # The packages that define the section types which ZODB does not.
 PACKAGES = {'clientstorage': 'ZEO', 'relstorage': 'relstorage', 'pgjsonb': 'zodb_pgjsonb',
@@ -114,7 +115,7 @@ class ZopeConf:
         self._edits[section.last] = [indentation + line + ending for line in new]
 
     def _environment_section(self, kept: dict[str, str]) -> list[str]:
-        keys = dict(CACHES)
+        keys = dict(IN_CONTAINER)
         if self._blob_dir is not None:
             # The blob cache deletes files, and the previous directory may hold originals.
             parent = os.path.dirname(self._blob_dir.rstrip('/'))

@@ -72,7 +72,7 @@ def test_the_switched_image_keeps_its_blob_cache_out_of_the_originals(tmp_path: 
     storage, = parse(switched.splitlines())[0].children
     assert storage.kind == 'neostoragefromenvironment'
     assert dict(storage.keys) == {'blob-dir': '$INSTANCE/var/neo-blobs', 'blob-cache-size': '1GB',
-                                  'cache-size': '128MB'}
+                                  'cache-size': '128MB', 'wait-timeout': '60s'}
     # A project's image that has the step may be the BASE.
     assert edit_zope_conf(tmp_path, switched) == 0
     assert (tmp_path / 'zope.conf').read_text() == switched

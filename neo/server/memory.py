@@ -1,0 +1,18 @@
+"""Keeps the C library from holding on to the memory that the processes of a neoserver have freed.
+Only glibc has these functions."""
+import ctypes
+from contextlib import suppress
+
+M_ARENA_MAX = -8
+RELEASE_EVERY = 10.0            # seconds
+
+
+def use_one_arena() -> None:
+    """Each thread would otherwise keep its own peak.  Call this before the first thread starts."""
+    with suppress(AttributeError):
+        ctypes.CDLL(None).mallopt(M_ARENA_MAX, 1)
+
+
+def release_free_memory() -> None:
+    with suppress(AttributeError):
+        ctypes.CDLL(None).malloc_trim(0)
