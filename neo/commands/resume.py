@@ -34,7 +34,7 @@ class Resume(ClusterCommand):
     def prepare(self) -> None:
         options = self.general_options
         directory = None if options.address else control.directory_of(options.file)
-        if directory and self.accept_data:
+        if directory and self.accept_data and control.is_running(directory):
             facts = _ask_server(directory, control.DESCRIBE)
             if facts['needs_decision']:
                 self.server = directory

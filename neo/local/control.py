@@ -28,7 +28,11 @@ Message = dict[str, Any]
 
 
 class ControlError(OSError):
-    """The neoserver is not running, or has refused the request."""
+    """The neoserver does not answer, or has refused the request."""
+
+
+class NotRunning(ControlError):
+    """No neoserver uses the directory now."""
 
 
 def node_ports(master_port: int) -> list[int]:
@@ -96,8 +100,10 @@ class Control:
             self._socket.connect(address_of(directory))
         except OSError as error:
             self._socket.close()
-            raise ControlError('no neoserver is running on %s: start it. In a container, run this'
-                               ' command with `exec`' % directory) from error
+            if isinstance(error, (ConnectionRefusedError, FileNotFoundError)):
+                raise NotRunning('no neoserver is running on %s: start it. In a container, run this'
+                                 ' command with `exec`' % directory) from error
+            raise ControlError('neoserver does not answer: %s' % error) from error
 
     def close(self) -> None:
         self._socket.close()
@@ -118,3 +124,12 @@ class Control:
 def ask(directory: str, request: str, timeout: float | None = None) -> Message:
     with closing(Control(directory, timeout)) as control:
         return control.ask(request)
+
+
+def is_running(directory: str) -> bool:
+    """Separate daemons may have taken over the directory of a neoserver."""
+    try:
+        Control(directory).close()
+    except NotRunning:
+        return False
+    return True

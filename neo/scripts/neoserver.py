@@ -24,7 +24,7 @@ def check_health(directory: str | None) -> int:
             raise control.ControlError('the data directory is missing: give it with --dir')
         problem = control.ask(directory, control.HEALTH, HEALTH_TIMEOUT)['problem']
     except control.ControlError as error:
-        is_absent = isinstance(error.__cause__, (ConnectionRefusedError, FileNotFoundError))
+        is_absent = isinstance(error, control.NotRunning)
         if is_absent and control.is_container() and not is_server_container():
             print('this container runs no neoserver')
             return 0

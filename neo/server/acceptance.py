@@ -34,7 +34,9 @@ def _take_over(site: SiteBackup, cluster: OwnCluster) -> str:
     state = cluster.state()
     is_own = site.writer.standing(record) is Standing.OWN
     text = '%s, and backups go to %s' % (ADMITTED, site.place)
-    if latest is not None and not (is_own and latest == state.cluster_id[:4].hex()):
+    # Without a record, neobackup has made the backup, and notices by itself if it forks.
+    continues = (is_own or record is None) and latest == state.cluster_id[:4].hex()
+    if latest is not None and not continues:
         text += ('. The earlier backup is in %s, where nothing expires any more: delete it once you'
                  ' no longer need its points in time' % site.begin_generation(state))
     site.claim(record)

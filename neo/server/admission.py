@@ -29,8 +29,8 @@ SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, s
 STAGING = ('remove the backup from the settings of this server, and run `neobackup --restore'
            ' --refresh` on that backup: see "Copy production to a laptop" in'
            ' docs/replace-relstorage.md')
-NOT_OWN = ('this site is NOT backed up, because %(place)s has the backup of another volume. Choose'
-           ' another place. If this is the real site, stop the other server, and run `neoctl'
+NOT_OWN = ('this site is NOT backed up, because it is not the writer of the backup in %(place)s.'
+           ' Choose another place. If this is the real site, stop any other server, and run `neoctl'
            ' resume --accept-data`')
 NO_BACKUP = 'this site is not backed up: mount a directory at /backup, or set NEO_BACKUP'
 NO_BACKUP_OUTSIDE = 'this site is not backed up: give neoserver a --backup'

@@ -2,7 +2,6 @@
 import errno
 import fcntl
 import os
-import re
 import shlex
 import time
 from contextlib import suppress
@@ -13,6 +12,8 @@ from ..configuration.conf_syntax import UsageError
 from ..disk import fsync_path, make_directories, open_as_owner, replace_file
 from ..local.control import CONF, is_container
 from ..protocol.limits import MiB
+from ..storage import engine
+from ..storage.engine.interface import EngineError
 
 DATABASE = 'storage.sqlite'
 STATE = 'master.state'
@@ -62,9 +63,9 @@ class Volume:
         except BlockingIOError:
             raise UsageError('another neoserver is using %s: stop it first, or give this one a'
                              ' directory of its own' % self.path) from None
-        if (self.path / CONF).exists():
+        if self.has_database:
             self._check_name(cluster)
-        else:
+        elif not (self.path / CONF).exists():
             self._check_empty()
 
     def _check_writable(self) -> None:
@@ -84,17 +85,18 @@ class Volume:
     def _check_empty(self) -> None:
         foreign = sorted(name for name in os.listdir(self.path) if name not in OF_FILE_SYSTEMS
                          and not _is_of_node(name) and CONF not in name)
-        if foreign and not (self.path / DATABASE).exists():
+        if foreign:
             owner = 'PostgreSQL' if 'PG_VERSION' in foreign else 'another program'
             raise UsageError('%s has the files of %s (%s): give neoserver an empty directory or'
                              ' volume' % (self.path, owner, ', '.join(foreign[:LISTED])))
 
     def _check_name(self, cluster: str) -> None:
-        text = (self.path / CONF).read_text(errors='replace')
-        found = re.search(r'^cluster = (.+)\n', text, re.MULTILINE)
-        if found and found[1] != cluster and self.has_database:
+        found = None
+        with suppress(EngineError):             # the storage reports that, and the server stays up
+            found = engine.check('SQLite', str(self.path / DATABASE))
+        if found not in (None, cluster):
             raise UsageError('%s has the data of cluster %s, not of %s: correct the name'
-                             % (self.path, found[1], cluster))
+                             % (self.path, found, cluster))
 
     def write_conf(self, text: str) -> None:
         """This must also work on a full disk."""

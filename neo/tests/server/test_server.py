@@ -114,6 +114,8 @@ def test_outside_a_container_it_prints_how_to_reach_it(new_server):
     assert server.run('neoserver', '--dir', server.directory, '--health') == 'healthy\n'
     server.stop()
     server.run('neoserver', '--dir', server.directory, '--health', status=1)
+    assert 'the data of cluster second, not of main' in server.run(
+        'neoserver', '--dir', server.directory, '-c', 'main', '-b', '127.0.0.1:10100', status=2)
 
 
 def test_as_process_1_it_reaps_orphans(new_server):

@@ -50,18 +50,12 @@ def test_a_wrong_setting_is_refused(read, variables, text):
 
 
 def test_the_directory_must_be_empty_or_its_own(tmp_path):
-    for name in 'new', 'postgres', 'other':
+    for name in 'new', 'postgres':
         (tmp_path / name / 'lost+found').mkdir(parents=True)
     (tmp_path / 'postgres' / 'PG_VERSION').touch()
     with pytest.raises(UsageError, match='the files of PostgreSQL'):
         Volume(str(tmp_path / 'postgres')).open('main')
     Volume(str(tmp_path / 'new')).open('main')
-
-    other = Volume(str(tmp_path / 'other'))
-    other.write_conf('[admin]\ncluster = first\n')
-    (other.path / 'storage.sqlite').write_bytes(b'data')
-    with pytest.raises(UsageError, match='the data of cluster first, not of main'):
-        other.open('main')
 
 
 def test_a_directory_of_another_user_gets_the_chown(tmp_path):
