@@ -6,7 +6,7 @@ from ..local import control
 from ..protocol.packets import ResumePolicies, UnmarkStaging
 from ..runtime.ask import NoAnswer
 from .base.arguments import argument, flag
-from .base.command import ClusterCommand, Output, Risk
+from .base.command import ClusterCommand, Output, Result, Risk
 
 NEW_SITE = ('the data of this volume would become the site, in place of that in %s. This server'
             ' would continue that backup, whose earlier times stay restorable. If it is the backup'
@@ -36,6 +36,8 @@ class Resume(ClusterCommand):
         directory = None if options.address else control.directory_of(options.file)
         if directory and self.accept_data and control.is_running(directory):
             facts = _ask_server(directory, control.DESCRIBE)
+            if facts['is_busy']:
+                raise NoAnswer(control.BUSY)
             if facts['needs_decision']:
                 self.server = directory
                 self.takeover = NEW_SITE % facts['place']
@@ -61,8 +63,11 @@ class Resume(ClusterCommand):
             return answer.message
         print('Checking that no other server is writing the backup. That can take a minute',
               file=sys.stderr)
-        result = str(_ask_server(self.server, control.ACCEPT)['result'])
-        return '%s; %s' % (answer.message, result) if answer.changes else result
+        outcome = _ask_server(self.server, control.ACCEPT)
+        text = outcome['result']
+        if answer.changes:
+            text = '%s; %s' % (answer.message, text)
+        return Result({'message': text}, [text], status=0 if outcome['is_backed_up'] else 1)
 
     def _plan(self) -> ResumePolicies.Answer:
         return self.cluster.ask_when_ready(ResumePolicies(True, None, self.accept_data))

@@ -94,7 +94,7 @@ def _reach_own_nodes(file: str, found: Layer) -> None:
     if control.directory_of(file) and found.keys() >= {'advertise', 'bind'}:
         bound, admin_port = parse(found['bind'].text)
         host, _ = parse(found['advertise'].text, 0)
-        reach_directly(host, control.node_ports(admin_port - control.ADMIN_PORT), bound)
+        reach_directly(host, control.node_ports(admin_port - control.TO_ADMIN), bound)
 
 
 def _add_if_meant(settings: Settings, layer: Layer, where: str, name: str) -> None:

@@ -12,7 +12,7 @@ CONF = 'neoserver.conf'         # in the data directory; neoserver writes it for
 CONTAINER = 'NEO_CONTAINER'     # the image sets this variable
 CONTAINER_DIRECTORY = '/var/lib/neo'
 # The distance of each port from that of the master, as with the default ports.
-STORAGE_PORT, ADMIN_PORT, PAGE_PORT = 10, -1, -2
+TO_STORAGE, TO_ADMIN, TO_PAGE = 10, -1, -2
 LONGEST = 1 << 16               # bytes of one message
 ROOT = 0
 
@@ -23,6 +23,8 @@ PAUSE = 'pause'                 # the backup, until the connection is closed
 SET_ASIDE = 'set aside'         # the files of the nodes, which then create a new cluster
 ADMIT = 'admit'                 # applications, after a restore
 ACCEPT = 'accept'               # this data as the site, in place of the one in the backup
+
+BUSY = 'another command is changing this server: let it finish'
 
 Message = dict[str, Any]
 
@@ -36,7 +38,7 @@ class NotRunning(ControlError):
 
 
 def node_ports(master_port: int) -> list[int]:
-    return [master_port, master_port + STORAGE_PORT, master_port + ADMIN_PORT]
+    return [master_port, master_port + TO_STORAGE, master_port + TO_ADMIN]
 
 
 def is_container() -> bool:

@@ -57,12 +57,13 @@ def latest_cluster(site: str, key_file: str | None) -> str | None:
             generation.check_key(key_file)
             return generation.cluster
         return None
-    with Access(key_file).opened(SiteDirectory(site, key_file).latest()) as directory:
-        directory.inspect()
-        if directory.any_file and any(name.last for name in directory.intact):
-            return directory.any_file.cluster_id[:4].hex()
-        if directory.damaged:
-            raise BackupError('its files are damaged')
+    for location in SiteDirectory(site, key_file).latest(), *Path(site).glob(MOVING % '*'):
+        with Access(key_file).opened(str(location)) as directory:
+            directory.inspect()
+            if directory.any_file and any(name.last for name in directory.intact):
+                return directory.any_file.cluster_id[:4].hex()
+            if directory.damaged:
+                raise BackupError('its files are damaged')
     return None
 
 

@@ -1,10 +1,11 @@
 """Which programs the processes of a neoserver run.  What is imported here, all of them share."""
+import io
 import logging
 import os
 import sys
 from argparse import Namespace
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, redirect_stderr, redirect_stdout
 from functools import partial
 from typing import Any
 
@@ -90,6 +91,21 @@ def _check_ports(found: Settings) -> None:
             listener.close()
 
 
+class LoggedOutput(io.StringIO):
+    """Logs each line that a job prints."""
+
+    def __init__(self, log: Log) -> None:
+        super().__init__()
+        self._log = log
+        self._unfinished = ''
+
+    def write(self, text: str) -> int:
+        *lines, self._unfinished = (self._unfinished + text).split('\n')
+        for line in lines:
+            self._log(logging.INFO, line)
+        return len(text)
+
+
 class Processes:
     """The jobs import ZODB, which the nodes do without."""
 
@@ -136,7 +152,9 @@ class Processes:
             if not found.is_verbose:
                 for library in 'neo.client', 'botocore':
                     logging.getLogger(library).setLevel(logging.WARNING)
-            return job(channel, log)
+            output = LoggedOutput(log)
+            with redirect_stdout(output), redirect_stderr(output):
+                return job(channel, log)
 
     @property
     def _backup(self) -> Backup:
@@ -191,5 +209,6 @@ class Processes:
 
     def _accept(self, channel: Channel, log: Log) -> int:
         from ..server.acceptance import accept
-        channel.send(result=accept(self._backup, self._settings.directory))
+        outcome = accept(self._backup, self._settings.directory)
+        channel.send(result=outcome.text, is_backed_up=outcome.is_backed_up)
         return 0

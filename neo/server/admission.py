@@ -26,9 +26,9 @@ SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, s
               ' there. To get the latest data here, run `neoctl restore --in-place`. To keep'
               ' the data of this volume as the site, run `neoctl resume --accept-data`. To run'
               ' it as a copy, remove the backup from its settings')
-STAGING = ('remove the backup from the settings of this server, and run `neobackup --restore'
-           ' --refresh` on that backup: see "Copy production to a laptop" in'
-           ' docs/replace-relstorage.md')
+REFRESH = ('run `neobackup --restore --refresh` on the backup of production: see "Copy production'
+           ' to a laptop" in docs/replace-relstorage.md')
+STAGING = 'remove the backup from the settings of this server, and ' + REFRESH
 NOT_OWN = ('this site is NOT backed up, because it is not the writer of the backup in %(place)s.'
            ' Choose another place. If this is the real site, stop any other server, and run `neoctl'
            ' resume --accept-data`')
@@ -71,15 +71,19 @@ class Admission:
         # A site that is serving stays up: a mistaken restore elsewhere must not stop production.
         if message.get('standing') == OUTDATED and self.is_looking:
             self.is_outdated = True
-        if message.get('is_free') and self.awaits_restore:
-            self.admit()
+        is_new_site = message.get('is_free') and not self._volume.was_set_aside
+        if self.awaits_restore and (is_new_site or message.get('has_site')):
+            self._volume.end_wait()
+            self.awaits_restore = False
         if self._standing or self._problem:
             self._looks_until = -inf
             self.is_looking = False
 
     def admit(self) -> None:
+        """A person has restored or accepted the data.  The next job looks at the backup again."""
         self._volume.end_wait()
         self.awaits_restore = self.is_outdated = False
+        self._standing = self._problem = ''
 
     def begin_again(self) -> None:
         """The files of the nodes were set aside."""
@@ -94,6 +98,12 @@ class Admission:
     def needs_decision(self) -> bool:
         return self.awaits_restore or self.is_outdated or self._standing in (OUTDATED, FOREIGN)
 
+    @property
+    def is_undecided(self) -> bool:
+        """Whether it refuses applications only until the job has reported."""
+        has_report = self._standing or self._problem
+        return self.is_looking or self.awaits_restore and not has_report
+
     def refusal(self) -> str:
         """Return why applications cannot connect, or ''."""
         if self.is_outdated:
@@ -102,7 +112,7 @@ class Admission:
             return self._text(AWAITED)
         if self.awaits_restore and self._problem:
             return self._text(UNREADABLE)
-        return self._text(LOOKING) if self.awaits_restore or self.is_looking else ''
+        return self._text(LOOKING) if self.is_undecided else ''
 
     def problem(self) -> str:
         """Return why the site is not being backed up, or ''."""

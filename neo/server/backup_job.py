@@ -20,7 +20,7 @@ from .own_cluster import OwnCluster
 from .settings import Backup
 from .site_backup import FAILURES, SiteBackup
 from .volume import Volume, chown_advice
-from .writer import BEAT, NEXT_BEAT, Record, Standing, Superseded, silence_left
+from .writer import BEAT, NEXT_BEAT, SKEW, Record, Standing, Superseded, silence_left
 
 POLL = .1                       # seconds
 INTERVAL = 2                    # seconds between two files: their fsyncs delay the database's
@@ -90,51 +90,50 @@ class BackupJob:
     # -- whose backup it is -----------------------------------------------------------------------
     def _become_writer(self, site: SiteBackup) -> Record:
         """Wait for as long as the backup is that of another volume."""
+        writer = site.writer
         while True:
-            record = site.writer.read()
-            standing = site.writer.standing(record)
-            is_own = standing is Standing.OWN
-            latest = None
-            if not is_own or self._volume.awaits_restore:
-                latest = site.latest_cluster()
-            is_free = latest is None and (not is_own or self._volume.awaits_restore)
-
-            if is_own:
-                assert record is not None
-                self._channel.send(standing=admission.OWN, is_free=is_free)
-                # After a crash, it looks the same as a fresh copy of a volume that is in use.
-                doubt = 0 if record.has_stopped else NEXT_BEAT - record.age
-                if site.writer.stays(record, doubt):
-                    return site.writer.beat(record)
-            elif is_free or self._has_lost_record(site, record, latest):
-                self._channel.send(standing=admission.OWN, is_free=is_free)
-                if site.writer.stays(record, self._doubt(record, is_free)):
-                    return site.writer.beat(site.writer.claim(record))
-                self._wait_as_stranger(site, record, Standing.FOREIGN)
+            record = writer.read()
+            standing = writer.standing(record)
+            if record and standing is Standing.OWN:
+                self._report_own(site)
+                if writer.stays(record, _doubt_after_crash(record, site.is_bucket)):
+                    return writer.beat(record)
+            elif standing is not Standing.OUTDATED and self._may_claim(site, record):
+                return writer.beat(writer.claim(record))
             else:
-                self._wait_as_stranger(site, record, standing)
+                self._wait_as_stranger(site, standing)
 
-    def _has_lost_record(self, site: SiteBackup, record: Record | None, latest: str | None) -> bool:
+    def _report_own(self, site: SiteBackup) -> None:
+        is_free = has_site = False
+        if self._volume.awaits_restore:
+            latest = site.latest_cluster()
+            is_free = latest is None
+            # Somebody may have put the files of the site back.
+            has_site = not is_free and latest == self._cluster.complete_site(BEAT)
+        self._channel.send(standing=admission.OWN, is_free=is_free, has_site=has_site)
+
+    def _may_claim(self, site: SiteBackup, record: Record | None) -> bool:
+        """A place without a site is free, and so is this volume's own that has lost its record.  In
+        both cases, no other writer must show up."""
+        latest = site.latest_cluster()
+        if latest is None:
+            doubt = silence_left(record) if record and not record.has_stopped else 0
+            if not site.writer.stays(record, doubt):
+                return False
+            self._channel.send(standing=admission.OWN, is_free=True)
+            return True
         if record is not None or self._volume.awaits_restore or not site.writer.has_been_writer:
             return False
-        return latest == self._cluster.id()[:4].hex()
+        self._channel.send(standing=admission.OWN)
+        return latest == self._cluster.id()[:4].hex() and site.writer.stays(record, NEXT_BEAT)
 
-    def _doubt(self, record: Record | None, is_free: bool) -> float:
-        """Return for how many seconds no other writer must show up."""
-        if record is None:
-            return 0 if is_free else NEXT_BEAT
-        return 0 if record.has_stopped else silence_left(record)
-
-    def _wait_as_stranger(self, site: SiteBackup, record: Record | None,
-                          standing: Standing) -> None:
+    def _wait_as_stranger(self, site: SiteBackup, standing: Standing) -> None:
         is_outdated = standing is Standing.OUTDATED
         self._channel.send(standing=admission.OUTDATED if is_outdated else admission.FOREIGN,
                            problem='')
         time.sleep(BEAT)
-        # It serves regardless, and may have commits by now that nobody else has.  So the next
-        # start must not take it for outdated.
-        if is_outdated and record and self._order('is_serving'):
-            site.writer.forget(record.site)
+        if self._order('is_serving'):
+            site.writer.forget_if_outdated()
 
     # -- as the writer ----------------------------------------------------------------------------
     def _write(self, site: SiteBackup) -> None:
@@ -144,7 +143,7 @@ class BackupJob:
             while not self._order('may_follow'):
                 time.sleep(POLL)
             self._wait_for_room()
-            location = site.location_for(self._cluster.id())
+            location = self._own_location(site)
             self._log(INFO, 'backing up into %s, and keeping %s' % (location, self._settings.keep))
             threading.Thread(target=self._watch_following, daemon=True).start()
             arguments = ['--follow', '--keep', self._settings.keep]
@@ -155,6 +154,14 @@ class BackupJob:
             signal.signal(signal.SIGTERM, signal.SIG_IGN)
             self._has_ended.set()
             beating.join()
+
+    def _own_location(self, site: SiteBackup) -> str:
+        """An interrupted takeover may have left the backup of another cluster as the latest."""
+        cluster_id = self._cluster.id()
+        while not site.may_continue(cluster_id):
+            self._channel.send(standing=admission.FOREIGN, problem='')
+            time.sleep(BEAT)
+        return site.location_for(cluster_id)
 
     def _keep_beating(self, site: SiteBackup) -> None:
         """The last beat says that this volume has stopped, so that its next job need not wait."""
@@ -214,6 +221,14 @@ class BackupJob:
             if steady_at and time.monotonic() >= steady_at:
                 steady_at = None
                 self._channel.send(problem='')
+
+
+def _doubt_after_crash(record: Record, is_bucket: bool) -> float:
+    """Return for how many seconds to watch the record.  A writer that has crashed looks like a
+    fresh copy of one that is alive."""
+    if record.has_stopped or record.age > SKEW:
+        return 0
+    return NEXT_BEAT if is_bucket else NEXT_BEAT - record.age   # a store has its own clock
 
 
 def _raise_stopped(number: int, frame: object) -> None:

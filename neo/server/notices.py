@@ -25,6 +25,7 @@ def attach_to_master(master: Master, channel: Channel) -> None:
     def apply(message: Message) -> None:
         master.refusal = message['refusal']
     master.refusal = STARTING
+    master.packs_wait_for_move = True
     _follow(master, channel, apply)
 
 

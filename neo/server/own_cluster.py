@@ -6,6 +6,7 @@ from contextlib import suppress
 from math import inf
 
 from ..backup.source.source import BackupClient, State
+from ..cluster.monitoring.health import is_restoring
 from ..cluster.table.partition_table import PartitionTable
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
 from ..commands.base.connection import connection_by_file
@@ -45,6 +46,13 @@ class OwnCluster:
         cluster_id = self.description().cluster_id
         assert cluster_id is not None
         return cluster_id
+
+    def complete_site(self, seconds: float) -> str | None:
+        """Return how its id begins, if it runs in time, and has data that no restore is writing."""
+        description = self.wait_running(seconds)
+        if description and description.cluster_id and description.last_tid:
+            return None if is_restoring(description) else description.cluster_id[:4].hex()
+        return None
 
     def state(self) -> State:
         description = self.description()

@@ -6,14 +6,17 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
-from ..cli.identity import portrait
+from ..cli.identity import applications_of, portrait
+from ..client.exception import NEOStorageError
 from ..cluster.ids import tid_text, utc
 from ..cluster.monitoring.health import is_restoring
 from ..configuration.conf_syntax import UsageError
+from ..history.errors import reason
 from ..local import control
 from ..protocol.packets import DescribeCluster
-from ..protocol.types import NodeKind
+from ..protocol.types import ClusterState, NodeKind
 from ..restoring import places
+from ..restoring.in_place.cluster_checks import wait_for_applications
 from ..restoring.in_place.site_backup import SiteBackup as Backups
 from ..restoring.in_place.steps import Site
 from ..restoring.overview import listing
@@ -22,7 +25,7 @@ from ..restoring.recovery import NO_CLUSTER
 from ..restoring.resolve import Offer
 from ..setup.changes import locked
 from ..setup.install.restore_dialog import RestoreDialog, ask
-from .admission import STAGING, with_file
+from .admission import REFRESH, with_file
 from .own_cluster import OwnCluster
 from .site_backup import SiteBackup
 from .volume import Volume
@@ -30,7 +33,7 @@ from .writer import Record, Standing
 
 START = 30.0                    # seconds in which an intact cluster is running
 NO_BACKUP = ('this server has no backup. To restore the site here, give it the place of the backup,'
-             ' and start it again. For a staging copy, ' + STAGING.partition(', and ')[2])
+             ' and start it again. For a staging copy, ' + REFRESH)
 TAKEOVER = ('this server would continue the backup in %s, which another volume has written until'
             ' %s. If that is production, and this is a copy, do not go on')
 GROWN = ('this cluster has other machines, whose copies a restore must not ignore: see "Emergencies'
@@ -63,6 +66,7 @@ class ServerRestore(RestoreDialog):
         self._cluster = OwnCluster(directory)
         self._record: Record | None = None      # as it was when no other server was writing
         self._is_own = False
+        self._is_restored = False
         self._neoctl = server.ask(control.DESCRIBE)['neoctl']
 
     def show(self, line: str) -> None:
@@ -82,14 +86,25 @@ class ServerRestore(RestoreDialog):
         if why := self._why_set_aside(description):
             if not self._set_aside(why, description):
                 return
-        self._in_place()
         if self._options.dry_run:
+            self._in_place()
             return
-        self._claim()
+        self._restore_and_claim()
         if period := self._server.ask(control.DESCRIBE)['keep_history']:
             if changed := self._cluster.set_keep_history(period, is_restored=True):
                 self.show(changed)
         self._server.ask(control.ADMIT)
+
+    def _restore_and_claim(self) -> None:
+        """A backup that cannot be written, as on a full disk, must not keep the site down."""
+        try:
+            self._in_place()
+            self._claim()
+        except (OSError, NEOStorageError) as error:
+            if not self._is_restored:
+                raise
+            self.show('the site is restored, but NOT backed up: %s. Once that is solved, the status'
+                      ' says what to do' % reason(error))
 
     def _check_source_unused(self) -> None:
         """Unlike a refresh, a restore takes over the bucket of the blobs."""
@@ -105,8 +120,13 @@ class ServerRestore(RestoreDialog):
         return bool(self._server.ask(control.DESCRIBE)['is_failing'])
 
     def _why_set_aside(self, description: DescribeCluster.Answer | None) -> str | None:
-        if description is None or self._is_failing():
+        if self._is_failing():
             return 'the cluster cannot run on its present files'
+        if description is None:
+            found = self._admin.describe()      # an admin node that does not answer proves nothing
+            if found.state != ClusterState.RECOVERING or found.primary is None:
+                raise UsageError('the cluster is not running: %s' % (found.reason or 'try again'))
+            return 'the cluster does not start on its present files (%s)' % found.reason
         has_data = description.last_tid and not is_restoring(description)
         # Saving that data, as a restore in place does, would write to the other volume's backup.
         if has_data and not self._is_own and self._has_site():
@@ -129,6 +149,10 @@ class ServerRestore(RestoreDialog):
         location = self._options.source or backups.latest()
         chosen = self._copier.choose(location)
         point = chosen.point if isinstance(chosen, Offer) else chosen
+        name = point.branch.files[-1].cluster
+        if name != self._connect.cluster:
+            raise UsageError('%s is a backup of cluster %s, and this is cluster %s'
+                             % (location, name, self._connect.cluster))
         text = ('%s. Its files would be set aside in %s, and a new cluster would be restored to %s'
                 % (why, self._directory, tid_text(point.tid)))
         if self._options.dry_run:
@@ -136,14 +160,25 @@ class ServerRestore(RestoreDialog):
                 self.show(line)
             return False
         about = portrait(description) if description and description.last_tid else ''
+        self._wait_for_applications(self._options.wait)
         ask(['\n'.join([text, *self._takeover()]), about])
+        self._wait_for_applications(0)
         self._backup.check_unchanged(self._record)
         aside = self._server.ask(control.SET_ASIDE)['directory']
         self.show('the earlier files are in %s. They may have commits that the backup lacks: delete'
-                  ' them once you have checked the site' % aside)
+                  ' them once you have checked the site. To return to them, stop the server, and'
+                  ' put them in place of the new ones' % aside)
         if self._cluster.wait_running(START, self._is_failing) is None:
             raise UsageError('the new cluster is not running: see the log of the server')
         return True
+
+    def _wait_for_applications(self, seconds: float) -> None:
+        description = None if self._is_failing() else self._cluster.wait_running(0)
+        if description and (applications := applications_of(description)):
+            if seconds:
+                self.show('stop the applications now (%s). Waiting for that'
+                          % ', '.join(applications))
+            wait_for_applications(self._admin, seconds, check_wanted=lambda: ask([]))
 
     # -- the restore in place ---------------------------------------------------------------------
     def _site(self) -> Site:
@@ -156,6 +191,7 @@ class ServerRestore(RestoreDialog):
         yield
 
     def _claim(self) -> None:
+        self._is_restored = True
         self._backup.claim(self._record)
 
     def _takeover(self) -> list[str]:
@@ -170,5 +206,6 @@ class ServerRestore(RestoreDialog):
 
 def _has_other_nodes(description: DescribeCluster.Answer | None) -> bool:
     nodes = description.nodes if description else ()
-    return any(sum(node.kind == kind for node in nodes) > 1
+    # A new storage may have the address of the one whose database is lost.
+    return any(len({node.address for node in nodes if node.kind == kind and node.address}) > 1
                for kind in (NodeKind.MASTER, NodeKind.STORAGE))

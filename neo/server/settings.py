@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from ..cluster.addresses import (MASTER_PORT, advertisable, is_loopback, is_wildcard, parse,
-                                 parse_list, readable)
+from ..cluster.addresses import (MASTER_PORT, USUAL_CLUSTER, advertisable, is_loopback,
+                                 is_wildcard, parse, parse_list, readable)
 from ..cluster.table.blob_settings import SCHEME, parse_url
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
 from ..configuration import option_sources as sources
@@ -17,13 +17,12 @@ from ..configuration.conf_syntax import UsageError
 from ..configuration.option_values import address, path, time_to_keep
 from ..configuration.options import ADMIN, JSON, MASTER, STORAGE, Option
 from ..local import control
-from ..local.control import ADMIN_PORT, PAGE_PORT, STORAGE_PORT
+from ..local.control import TO_ADMIN, TO_PAGE, TO_STORAGE
 from ..runtime.network.host_addresses import Address
 from ..runtime.security.protection import protection
 from ..runtime.security.tls import ONLY
 from . import volume
 
-CLUSTER = 'main'
 CONTAINER_BACKUP = '/backup'
 KEEP = '30d'
 BACKUP_MAX_AGE = '15min'
@@ -65,7 +64,7 @@ OPTIONS = [
     Option('dir', 'd', path, 'data directory, which is created if needed', 'DIR',
            default='%s in the image' % control.CONTAINER_DIRECTORY),
     Option('cluster', 'c', daemons.cluster_name, 'cluster name', 'NAME',
-           default='`%s` in the image' % CLUSTER),
+           default='`%s` in the image' % USUAL_CLUSTER),
     Option('bind', 'b', address, 'address of the master. The storage has the port + 10, the admin'
            ' node - 1, and the status page - 2', 'HOST:PORT',
            default='port %d in the image, on all addresses with --advertise' % MASTER_PORT),
@@ -119,7 +118,7 @@ class Settings:
     @property
     def addresses(self) -> list[Address]:
         """All on which the nodes listen."""
-        return [self.bind, self.bound(STORAGE_PORT), self.bound(ADMIN_PORT), self.http]
+        return [self.bind, self.bound(TO_STORAGE), self.bound(TO_ADMIN), self.http]
 
     @property
     def _advertised(self) -> str:
@@ -128,7 +127,8 @@ class Settings:
     def conf(self) -> str:
         """Return the file for the commands."""
         keys = {'cluster': self.cluster, 'masters': ' '.join(map(readable, self.masters)),
-                'bind': readable(self.bound(ADMIN_PORT)), 'advertise': self._advertised,
+                'admin': readable((self.host, self.bind[1] + TO_ADMIN)),
+                'bind': readable(self.bound(TO_ADMIN)), 'advertise': self._advertised,
                 **self.credentials}
         lines = ['# neoserver writes this at each start, for the commands.',
                  '[admin]', *['%s = %s' % item for item in keys.items()]]
@@ -156,9 +156,9 @@ class Settings:
             return values
         if daemon == STORAGE:
             path = quote(os.path.join(self.directory, volume.DATABASE))
-            return {'bind': readable(self.bound(STORAGE_PORT)),
+            return {'bind': readable(self.bound(TO_STORAGE)),
                     'database': 'file:%s?cache_size=-%d' % (path, CACHE_KIB)}
-        values = {'bind': readable(self.bound(ADMIN_PORT)), 'http': readable(self.http)}
+        values = {'bind': readable(self.bound(TO_ADMIN)), 'http': readable(self.http)}
         if self.backup and not os.environ.get('NEO_BACKUP_MAX_AGE'):
             values['backup-max-age'] = BACKUP_MAX_AGE
         return values
@@ -192,7 +192,7 @@ def _complete(values: dict[str, Any]) -> Settings:
     if not (values['cluster'] or control.is_container()):
         raise UsageError('outside a container, each site needs a name of its own: give it with -c')
     bind, host = _addresses(values['bind'], values['advertise'])
-    http = parse(values['http'] or '127.0.0.1', bind[1] + PAGE_PORT)
+    http = parse(values['http'] or '127.0.0.1', bind[1] + TO_PAGE)
     credentials = {key: os.path.abspath(values[key]) for key in sources.CREDENTIALS if values[key]}
 
     exposed = [name for name in (host, bind[0], http[0]) if not is_loopback(name)]
@@ -201,7 +201,7 @@ def _complete(values: dict[str, Any]) -> Settings:
                          ' to a file with a secret, such as the output of `openssl rand -hex 16`,'
                          ' or use TLS. If all who can reach it are trusted, set NEO_INSECURE=yes'
                          % exposed[0])
-    return Settings(directory, values['cluster'] or CLUSTER, bind, host,
+    return Settings(directory, values['cluster'] or USUAL_CLUSTER, bind, host,
                     _masters(values['masters'], (host, bind[1])), http, credentials,
                     bool(values['insecure']), _backup(values, directory), values['keep-history'],
                     values['log-format'] == JSON, bool(values['verbose']))
@@ -214,9 +214,9 @@ def _addresses(bind: str | None, advertise: str | None) -> tuple[Address, str]:
         raise UsageError('outside a container, each site needs a port of its own: give it with'
                          ' --bind, such as 127.0.0.1:10100')
     port = port or MASTER_PORT
-    if not 0 < port + PAGE_PORT <= port + STORAGE_PORT < 65536:
+    if not 0 < port + TO_PAGE <= port + TO_STORAGE < 65536:
         raise UsageError('--bind: the other nodes need the ports from %d to %d'
-                         % (port + PAGE_PORT, port + STORAGE_PORT))
+                         % (port + TO_PAGE, port + TO_STORAGE))
     if not advertise:
         if is_wildcard(bound):
             raise UsageError('applications cannot connect to %s: set NEO_ADVERTISE to the name by'

@@ -69,6 +69,14 @@ class SiteBackup:
                         return entry.path
         return None
 
+    def may_continue(self, cluster_id: bytes) -> bool:
+        """Return whether the backups of this cluster would be the site's latest."""
+        if self.is_bucket:
+            generations = Generations(self.place)
+            own = generations.of(cluster_id)
+            return all(other.number <= own.number for other in generations.written)
+        return not places.SiteDirectory(self.place, self._key_file).is_foreign(cluster_id)
+
     def location_for(self, cluster_id: bytes) -> str:
         """Return the backup of this cluster, as neobackup takes it."""
         if self.is_bucket:

@@ -8,7 +8,7 @@ import socket
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from logging import ERROR, INFO, WARNING
 from math import inf
 from typing import NamedTuple
@@ -19,11 +19,11 @@ from ..local import control
 from ..local.forked import Main
 from ..local.keeper import ALL_STOP, how
 from ..local.schedule import next_run
-from .admission import LOOKING, Admission, with_file
+from .admission import Admission, with_file
 from .programs import HUNG, Node, Program
 from .requests import Caller, Listener
 from .settings import Settings
-from .volume import Volume, is_mounted
+from .volume import STATE, Volume, is_mounted
 
 TICK = .2                       # seconds between two looks at the children
 STARTING = 5.0                  # seconds after which a slow start counts as healthy
@@ -36,6 +36,8 @@ STOP_SIGNALS = signal.SIGTERM, signal.SIGINT, signal.SIGQUIT
 FAILING = ('%s exits again and again, most recently %s: the log says why. If its files are'
            ' damaged, run `neoctl restore --in-place`, which sets them aside')
 FULL = '%s cannot run, because the disk of %s is full: free some space there, or enlarge it'
+NO_STATE = (STATE + ' is missing. If the cluster waits for its master, and that file is lost, run'
+            ' `neoctl start --force`')
 
 
 class Mains(NamedTuple):
@@ -129,6 +131,8 @@ class Supervisor:
         self._log(INFO, 'serving cluster %s at %s, from %s' % (
             settings.cluster, readable((settings.host, settings.bind[1])), settings.directory))
         self._log(INFO, 'for the status, run: %s print summary' % self._neoctl)
+        if self._volume.has_database and not (self._volume.path / STATE).exists():
+            self._log(WARNING, with_file(NO_STATE, self._neoctl))
         if not settings.is_alone:
             self._log(INFO, 'it creates no cluster, because NEO_MASTERS names other servers')
         if control.is_container():
@@ -152,7 +156,10 @@ class Supervisor:
         self._admission.tick(self._now)
 
     def _read_reports(self) -> None:
-        self._admission.report(self._backup.received())
+        try:
+            self._admission.report(self._backup.received())
+        except OSError as error:
+            self._admission.report({'problem': 'the volume cannot be changed: %s' % error})
 
     def _reap(self) -> None:
         """As process 1, this also reaps orphans."""
@@ -175,6 +182,10 @@ class Supervisor:
             return
         if isinstance(program, Node):
             self._node_exited(program, status)
+        elif program is self._check and status < 0:
+            self._log(WARNING, 'the check of the backup has exited %s: it runs again in an hour'
+                      % how(status))
+            self._check_at = datetime.now() + timedelta(hours=1)
         elif program is self._check:
             self._volume.note_check()
             self._check_at = next_run(datetime.now(), CHECK_AT)
@@ -233,6 +244,8 @@ class Supervisor:
                 return
             self._is_paused = True
             self._pausing.answer()
+        if self._accepting and self._accepting.is_closed:
+            self._stop(self._accept)
         if self._accepting and not self._accept.pid:
             if not self._stop(self._backup, self._check):
                 return
@@ -274,8 +287,9 @@ class Supervisor:
         problems = self._problems()
         self._tell(self._master, refusal=refusal)
         self._tell(self._admin, problems=problems)
-        lines = [line for line in (refusal, *problems)
-                 if line and not line.startswith(LOOKING.partition('%')[0])]
+        lines = list(problems)
+        if refusal and not self._admission.is_undecided:
+            lines.append(refusal)
         for line in lines:
             if line not in self._logged:
                 self._log(WARNING, line)
@@ -315,6 +329,7 @@ class Supervisor:
                 'environment': {name: value for name, value in os.environ.items()
                                 if name.startswith('AWS_')},
                 'keep_history': self._settings.keep_history, 'neoctl': self._neoctl,
+                'is_busy': bool(self._pausing or self._setting_aside or self._accepting),
                 'is_alone': self._settings.is_alone,
                 'is_failing': any(node.is_failing(self._now)
                                   for node in (self._master, self._storage)),
@@ -323,7 +338,7 @@ class Supervisor:
     def _change(self, caller: Caller, request: str) -> None:
         is_restoring = self._pausing not in (None, caller) or self._setting_aside
         if self._accepting or is_restoring:
-            raise UsageError('another command is changing this server: let it finish')
+            raise UsageError(control.BUSY)
         if self._settings.backup is None:
             raise UsageError('this server has no backup')
         if request == control.PAUSE:
@@ -373,6 +388,10 @@ class Supervisor:
         if 'result' not in message:
             caller.answer(error=message.get('error', 'that was interrupted: repeat the command'))
             return
-        self._admit()
+        try:
+            self._admit()
+        except OSError as error:
+            caller.answer(error='the volume cannot be changed: %s' % error)
+            return
         self._log(INFO, message['result'])
-        caller.answer(result=message['result'])
+        caller.answer(**message)

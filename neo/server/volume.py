@@ -19,6 +19,7 @@ DATABASE = 'storage.sqlite'
 STATE = 'master.state'
 AWAITS_RESTORE = 'awaits-restore'       # an empty file: no application has been admitted yet
 ASIDE = 'set-aside-%s'          # a directory with the files of an earlier cluster
+WAS_SET_ASIDE = 'was-set-aside'         # another: the site is not new, whatever its backup has
 LAST_CHECK = 'last-backup-check'        # an empty file, for its time
 MOVING = 'setting-aside'        # the same, until it is complete
 OF_FILE_SYSTEMS = 'lost+found', '.snapshot', '.zfs'
@@ -128,14 +129,22 @@ class Volume:
     def awaits_restore(self) -> bool:
         return (self.path / AWAITS_RESTORE).exists()
 
+    @property
+    def was_set_aside(self) -> bool:
+        return (self.path / WAS_SET_ASIDE).exists()
+
     def await_restore(self) -> None:
-        os.close(open_as_owner(self.path / AWAITS_RESTORE, os.O_WRONLY | os.O_CREAT))
+        self._mark(AWAITS_RESTORE)
+
+    def _mark(self, name: str) -> None:
+        os.close(open_as_owner(self.path / name, os.O_WRONLY | os.O_CREAT))
         fsync_path(str(self.path))
 
     def end_wait(self) -> None:
-        if self.awaits_restore:
-            (self.path / AWAITS_RESTORE).unlink()
-            fsync_path(str(self.path))
+        for name in AWAITS_RESTORE, WAS_SET_ASIDE:
+            if (self.path / name).exists():
+                (self.path / name).unlink()
+                fsync_path(str(self.path))
 
     def last_check(self) -> datetime:
         """Return when the backup was last checked, or else when the wait for that began."""
@@ -161,6 +170,7 @@ class Volume:
     def set_aside(self) -> str:
         """Move the files of the stopped nodes into a new directory, and return that."""
         make_directories(str(self.path / MOVING))
+        self._mark(WAS_SET_ASIDE)
         self.await_restore()
         for path in self._files_of_nodes():
             path.rename(self.path / MOVING / path.name)

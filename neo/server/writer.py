@@ -9,10 +9,11 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum, auto
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-from ..backup.medium.interface import FULL_DISK, Medium
+from ..backup.medium.interface import FULL_DISK, Listed, Medium
 from ..disk import replace_file
 from ..restoring.places import WRITER
 
@@ -23,6 +24,9 @@ NEXT_BEAT = 1.5 * BEAT          # … after which a living writer has certainly 
 SILENCE = 60.0                  # … after which another volume may take over: a restart takes less
 SKEW = 900.0                    # … by which the clocks may differ: S3 accepts no more
 VERSIONS = 100                  # beats under one name: Object Lock keeps each as a version
+FIRST_NAME = 10 ** 12 - 1       # the names count down, so that a listing begins with the newest
+LISTED = 100
+HALF = 16                       # characters of a token
 POLL = 1.0
 
 
@@ -30,7 +34,7 @@ class Record(NamedTuple):
     """What the backup says about its writer.  `site` and the count of beats outlast a takeover."""
     site: str
     beat: int
-    token: str
+    token: str                  # the first half stays the same until the next takeover
     has_stopped: bool = False
     written: float = 0          # by the clock of the backup's medium; it is not stored
 
@@ -69,13 +73,17 @@ class Writer:
     def read(self) -> Record | None:
         """Return the record, unless it is missing or damaged."""
         while True:
-            files = [file for file in self._medium.files(WRITER)
-                     if file.name.rpartition('/')[2].isdecimal()]
+            files = self._files()
             if not files:
                 return None
-            newest = max(files, key=lambda file: file.name)
+            newest = files[0]
             with suppress(FileNotFoundError):   # the writer has gone on to the next name
                 return _parse(self._medium.get(newest.name), newest.time)
+
+    def _files(self) -> list[Listed]:
+        """Return the records, newest first.  Credentials that cannot delete leave many."""
+        listing = islice(self._medium.files(WRITER), LISTED)
+        return sorted(file for file in listing if file.name.rpartition('/')[2].isdecimal())
 
     def standing(self, record: Record | None) -> Standing:
         if record is None:
@@ -84,7 +92,8 @@ class Writer:
         if claim is None:
             return Standing.FOREIGN
         # An earlier beat is this volume's own past: the backup was brought back from a mirror.
-        if record.token in (claim.token, claim.next_token) or record.beat < claim.beat:
+        is_past = record.beat < claim.beat and record.token[:HALF] == claim.token[:HALF]
+        if is_past or record.token in (claim.token, claim.next_token):
             return Standing.OWN
         return Standing.OUTDATED if claim.token else Standing.FOREIGN
 
@@ -108,10 +117,7 @@ class Writer:
         """Become the writer, unless the record has changed since it was `seen`."""
         if self.read() != seen:
             raise Superseded
-        if seen is None:
-            return self._write(Record(_random(), 0, ''), has_stopped=True)
-        # The previous writer may have counted one beat that has not arrived.
-        return self._write(seen._replace(beat=seen.beat + 1), has_stopped=True)
+        return self._write(seen or Record(_random(), 0, ''), has_stopped=True)
 
     def beat(self, last: Record, has_stopped: bool = False) -> Record:
         """Replace the token, and return the new record.  Raises Superseded."""
@@ -122,6 +128,13 @@ class Writer:
             last = found
         return self._write(last, has_stopped)
 
+    def forget_if_outdated(self) -> None:
+        """Call this once the volume serves regardless, so that its next start admits applications.
+        It may have commits by then that nobody else has."""
+        record = self.read()
+        if record and self.standing(record) is Standing.OUTDATED:
+            self.forget(record.site)
+
     def forget(self, site: str) -> None:
         claims = self._claims()
         if claims.pop(site, None):
@@ -131,12 +144,12 @@ class Writer:
         claims = self._claims()
         known = claims.pop(last.site, None)
         beat = max(last.beat, known.beat if known else 0)
-        token = _random()
+        # Only a token that this volume has made may count as its own, should the backup not change.
+        is_own = known is not None and self.standing(last) is Standing.OWN
+        token = (last.token[:HALF] if is_own else _random()) + _random()
         if known and known.token and known.token == last.token:
             token = known.next_token    # that write has failed, but may still arrive
         record = Record(last.site, beat + 1, token, has_stopped)
-        # Only a token that this volume has made may count as its own, should the backup not change.
-        is_own = known is not None and self.standing(last) is Standing.OWN
         claim = Claim(beat, last.token, record.token) if is_own else Claim(0, '', record.token)
         try:
             self._save({**claims, last.site: claim})
@@ -150,10 +163,10 @@ class Writer:
 
     def _put(self, record: Record) -> None:
         medium = self._medium
-        name = '%s/%012d' % (WRITER, record.beat // VERSIONS)
+        name = '%s/%012d' % (WRITER, FIRST_NAME - record.beat // VERSIONS)
         data = json.dumps({'site': record.site, 'beat': record.beat, 'token': record.token,
                            'stopped': record.has_stopped}).encode()
-        before = [file.name for file in medium.files(WRITER)]
+        before = [file.name for file in islice(medium.files(WRITER), LISTED)]
         if medium.is_remote:
             medium.put(name, data)
         else:
@@ -164,7 +177,7 @@ class Writer:
                 medium.publish([file])
             finally:
                 file.discard()
-        # A damaged record may have a higher number than the one that replaces it.
+        # A damaged record may seem newer than the one that replaces it.
         if name not in before or not medium.is_remote:
             with suppress(PermissionError):
                 for other in set(before) - {name}:

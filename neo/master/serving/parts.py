@@ -201,6 +201,8 @@ class Serving:
         master = self._master
         if is_partial(self.completeness.reason):
             return 'the rest of the data'
+        if master.packs_wait_for_move and self.ends_with_migration():
+            return 'the first commit after the migration'
         if master.phase != ClusterState.RUNNING or master.hand_over.begun:
             return 'the next primary'
         if master.truncations or self.standby.is_starting:
@@ -208,6 +210,12 @@ class Serving:
         if self.replication.is_advancing():
             return 'replication'
         return '' if self.pruning.is_over() else 'the previous one to remove metadata'
+
+    def ends_with_migration(self) -> bool:
+        """Return whether the last transaction was imported, and not by a restore."""
+        last = self.transactions.last_told
+        is_imported = 0 < last <= self._master.imports.last.remaining()
+        return is_imported and not self.finished_restores.has_restored(last)
 
     def _pruned(self) -> None:
         self.packing.advance()

@@ -251,7 +251,8 @@ class InPlaceRestore:
         was_restored = cluster.plan and cluster.state.restored_from and not cluster.state.incomplete
         if not (was_restored or self._site_backup.is_being_set_aside()):
             return False
-        self._site.claim_backup()
+        if was_restored:
+            self._site.claim_backup()
         earlier = self._site_backup.set_aside(cluster.state.cluster_id)
         if earlier:
             self._say(EARLIER % earlier)

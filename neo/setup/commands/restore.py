@@ -11,9 +11,7 @@ from ...configuration.command_line import typed
 from ...configuration.conf_syntax import UsageError
 from ...configuration.option_values import seconds
 from ...local import control
-from ..grammar import OUT
-from ..install.in_place import UNTIL_STOPPED
-from ..install.job_process import ServerJobProcess
+from ..grammar import OUT, UNTIL_STOPPED
 from .base import SetupCommand
 
 if TYPE_CHECKING:
@@ -101,6 +99,7 @@ class Restore(SetupCommand):
 
     def restore_server(self, directory: str) -> None:
         """It always restores in place.  Setting its files aside is a question of its own."""
+        from ..install.job_process import ServerJobProcess
         cluster = settings_of(self.general_options).value('cluster', str)
         job = ServerJobProcess(directory, self._in_place_arguments())
         while (line := job.follow()) is not None:

@@ -8,12 +8,12 @@ from typing import NamedTuple
 
 from ...configuration.conf_syntax import UsageError
 from ..bundles.config_files import BACKUP_JOB
+from ..grammar import UNTIL_STOPPED
 from .bucket_backup import restart_backup
 from .job_process import JobProcess
 from .services import BACKUP, call, service_manager
 
 KEY_OPTION = '--encryption-key'
-UNTIL_STOPPED = '--wait=inf'    # the default on a terminal
 RECENT_OPTIONS = '--in-place', '--wait', '--no-history'         # earlier releases lack them
 # The loss, and some lines about the cluster.  It is empty while the job waits for the applications.
 Question = list[str]

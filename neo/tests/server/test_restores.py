@@ -39,6 +39,7 @@ def test_a_bad_night_and_a_lost_volume_leave_all_times_restorable(new_server, ba
     second.edit('noon')
     second.wait_backup()
     second.wait_status('OK')
+    assert 'NOT backed up' not in second.log()
 
     # The variable has replaced the policy of the backup, but no start ends its suspension.
     second.stop()
@@ -51,6 +52,7 @@ def test_a_bad_night_and_a_lost_volume_leave_all_times_restorable(new_server, ba
     assert second.names() == 'bad evening'
 
 
+@pytest.mark.release
 def test_a_volume_that_returns_after_a_restore_elsewhere_is_outdated(new_server, backup):
     old = new_server('old', BACKUP=backup).start()
     old.edit('shared')
@@ -125,7 +127,7 @@ def test_copies_of_production_leave_its_backup_alone(new_server, backup, tmp_pat
 
     # A person may decide otherwise, but not while production is running.
     said = staging.ctl(*advised(status, 'other server, and run `neoctl resume --accept-data`'),
-                       '-y')
+                       '-y', status=1)
     assert 'still writing' in said
     production.edit('later')
     production.wait_backup()
@@ -155,6 +157,7 @@ def test_a_damaged_database_is_set_aside_by_the_restore(new_server, backup):
     server.wait_status('OK')
 
 
+@pytest.mark.release
 def test_a_backup_that_cannot_be_read_stops_only_an_empty_volume(new_server, backup):
     away = backup.with_name('away')
     backup.rename(away)
@@ -171,7 +174,7 @@ def test_a_backup_that_cannot_be_read_stops_only_an_empty_volume(new_server, bac
     assert server.wait_status('is not being backed up').startswith('WARNING')
     other = new_server('other', BACKUP=backup).start()
     status = other.wait_status('cannot be read')
-    other.ctl(*advised(status, 'anyway, run `neoctl resume --accept-data`'), '-y')
+    other.ctl(*advised(status, 'anyway, run `neoctl resume --accept-data`'), '-y', status=1)
     assert other.names() == ''
     other.stop()
     away.rename(backup)
@@ -179,7 +182,7 @@ def test_a_backup_that_cannot_be_read_stops_only_an_empty_volume(new_server, bac
     server.wait_status('OK')
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_new_site_keeps_the_earlier_one_restorable(new_server, backup):
     first = new_server('first', BACKUP=backup).start()
     on_first = first.edit('first')
@@ -196,7 +199,7 @@ def test_a_new_site_keeps_the_earlier_one_restorable(new_server, backup):
     assert second.names() == 'first'
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_backup_that_was_made_by_hand_is_no_empty_place(new_server, backup):
     first = new_server('first').start()
     first.edit('page')

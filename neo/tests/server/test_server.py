@@ -48,6 +48,7 @@ def test_the_nodes_and_the_commands_inside_do_without_the_advertised_name(new_se
     assert server.process.wait(DEADLINE) == 0
 
 
+@pytest.mark.release
 def test_no_commit_fails_while_nodes_crash_and_the_server_is_replaced(new_server, backup):
     server = new_server('volume', BACKUP=backup).start()
     database = ZODB.DB(server.storage())
@@ -134,6 +135,7 @@ def test_as_process_1_it_reaps_orphans(new_server):
     assert server.process.wait(DEADLINE) == 0
 
 
+@pytest.mark.release
 def test_on_a_shared_disk_the_backup_leaves_room_for_the_database(new_server, tmp_path):
     with closing(SmallDisk(tmp_path / 'disk', 600 * MiB)) as disk:
         (tmp_path / 'disk/backup').mkdir()

@@ -7,7 +7,7 @@ from ...configuration.conf_syntax import UsageError
 from ...configuration.options import MASTER, STORAGE
 from ...scripts.server_processes import parser
 from ...server import settings
-from ...server.volume import AWAITS_RESTORE, MOVING, Volume
+from ...server.volume import AWAITS_RESTORE, MOVING, WAS_SET_ASIDE, Volume
 from ..rights import as_everybody
 
 
@@ -72,5 +72,5 @@ def test_files_that_were_partly_set_aside_stay_together(tmp_path):
     assert volume.is_being_set_aside
     aside = volume.set_aside()
     assert len(os.listdir(aside)) == 4
-    assert {*os.listdir(tmp_path)} == {os.path.basename(aside), AWAITS_RESTORE,
+    assert {*os.listdir(tmp_path)} == {os.path.basename(aside), AWAITS_RESTORE, WAS_SET_ASIDE,
                                        'backup-writer.json'}

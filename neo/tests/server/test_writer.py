@@ -89,6 +89,19 @@ def test_a_backup_that_comes_back_from_its_mirror_is_continued(volume, backup, t
     assert (standing(writer), standing(copy)) == (Standing.OWN, Standing.OUTDATED)
 
 
+def test_a_takeover_of_the_mirror_outdates_a_volume_that_has_counted_further(volume, backup,
+                                                                             tmp_path):
+    old = volume('old')
+    record = begin(old)
+    shutil.copytree(backup, tmp_path / 'mirror')
+    for _ in range(5):
+        record = old.beat(record)
+    shutil.rmtree(backup)
+    (tmp_path / 'mirror').rename(backup)
+    begin(volume('new'))
+    assert standing(old) is Standing.OUTDATED
+
+
 def test_a_volume_remembers_an_earlier_place(volume, tmp_path):
     (tmp_path / 'second').mkdir()
     first, second = volume('production'), volume('production', place=tmp_path / 'second')
