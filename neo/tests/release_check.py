@@ -45,7 +45,7 @@ PARTS = {
     'rehearsal': 'make rehearsal PARTS="--resume $RESULTS/rehearsal.json"',
 }
 # Each of these could make a part check less.
-SELECTING = 'MAKEFLAGS', 'PYTEST_ADDOPTS', 'LOWEST', 'NEO_TEST_DATABASE'
+SELECTING = 'MAKEFLAGS', 'PYTEST_ADDOPTS', 'LOWEST', 'NEO_TEST_DATABASE', 'NEO_REHEARSAL_STEPS'
 
 
 def current_commit(checkout: Path) -> str:

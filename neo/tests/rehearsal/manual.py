@@ -40,6 +40,13 @@ class Manual:
                 for found in BLOCK.finditer(self.section(page, heading))
                 if found['language'] in (None, 'sh')]
 
+    def listing(self, page: str, heading: str, language: str) -> str:
+        """Return the text of the first code block in this language."""
+        for found in BLOCK.finditer(self.section(page, heading)):
+            if found['language'] == language:
+                return textwrap.dedent(found['fenced'])
+        raise Failure('"%s" of the page %s has no %s' % (heading, page, language))
+
     def blocks(self, page: str, heading: str) -> list[list[str]]:
         """Return the commands of each of these blocks."""
         return [_commands(script) for script in self.scripts(page, heading)]

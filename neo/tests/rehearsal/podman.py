@@ -1,6 +1,6 @@
 """A machine with Debian 13's Podman, a checkout of NEO, and base images instead of a registry."""
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -51,16 +51,21 @@ done
 '''
 
 
-class Podman:
+def base_system() -> Path:
+    return cache.debian(SUITE, 'apt')
 
-    def __init__(self, lab: Lab) -> None:
+
+class Podman:
+    """`layers` add files to the machine's disk."""
+
+    def __init__(self, lab: Lab, layers: Sequence[Path] = ()) -> None:
         lab.substitute('Podman runs as root, without cgroups, and keeps its volumes in memory')
         lab.substitute("a loop starts Podman's health checks, instead of systemd's timers")
         lab.substitute(BASE + ' is a debootstrap tree')
         self.lab = lab
-        system = cache.debian(SUITE, 'apt')
+        system = base_system()
         packages = lab.with_packages(cache.BASE_PACKAGES.replace(',', ' ') + ' ' + PACKAGES, system)
-        self.machine: Machine = lab.machine('engine', [packages], system=system)
+        self.machine: Machine = lab.machine('engine', [*layers, packages], system=system)
         self.machine.write('/etc/containers/containers.conf', SETTINGS)
         self.machine.environment['BUILDAH_ISOLATION'] = 'chroot'    # the default needs a cgroup
         self.machine.run(MOUNTS + HEALTH_CHECKS)
@@ -82,6 +87,12 @@ class Podman:
         self.machine.run('podman import --change ENV=PATH=$PATH %s /run/image.tar %s'
                          % (options, name))
         archive.unlink()
+
+    def import_configured(self, name: str, tree: Path, instructions: str) -> None:
+        """Also apply instructions of a Containerfile: an import cannot set a health check."""
+        self.import_image(name, tree)
+        self.machine.write('/run/image/Containerfile', 'FROM %s\n%s' % (name, instructions))
+        self.machine.run('podman build --format docker --tag %s /run/image' % name)
 
     def inspect(self, container: str) -> Any:
         return json.loads(self.machine.run('podman container inspect ' + container))[0]
@@ -106,8 +117,8 @@ class Podman:
 
 
 @contextmanager
-def open_podman(lab: Lab) -> Iterator[Podman]:
-    podman = Podman(lab)
+def open_podman(lab: Lab, layers: Sequence[Path] = ()) -> Iterator[Podman]:
+    podman = Podman(lab, layers)
     try:
         yield podman
     except Failure:

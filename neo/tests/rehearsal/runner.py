@@ -27,6 +27,7 @@ PARTS = {
     'short': 'story:short',
     'bare': 'bare:rehearse',
     'containers': 'containers:rehearse',
+    'stack': 'stack.story:rehearse',
     'pods': 'pods:rehearse',
     'systemd': 'systemd:rehearse',
     'zeo-pip': 'zeo_pip:rehearse',

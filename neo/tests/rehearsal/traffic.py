@@ -5,6 +5,7 @@ import random
 import re
 import struct
 import threading
+import time
 import zlib
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -13,6 +14,7 @@ from contextlib import contextmanager
 from functools import partial
 from http.client import HTTPConnection, HTTPException
 from itertools import count, cycle
+from typing import NamedTuple
 
 from .cache import Failure
 from .lab import Lab, wait_until
@@ -50,17 +52,69 @@ def image_data(number: int) -> bytes:
 CONTENTS = {'file': file_data, 'image': image_data}
 
 
+class Edit(NamedTuple):
+    acknowledged_at: float
+    kind: str                   # `page`, or a key of CONTENTS
+    number: int
+    revision: int               # equal to the number, if the edit has added the object
+
+
 class Ledger:
     """Writes to the site, and compares what it reads with what was acknowledged."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, port: int = PORT) -> None:
         self._address = address
+        self._port = port
         self._numbers = count(1)
         self.pages: dict[int, int] = {}                 # the last acknowledged revision of each
         self.uploads: dict[str, list[int]] = {kind: [] for kind in CONTENTS}
+        self.edits: list[Edit] = []
+        self._postponed: list[Edit] | None = None
+
+    def record(self, edit: Edit) -> None:
+        if self._postponed is not None:
+            self._postponed.append(edit)
+            return
+        self.edits.append(edit)
+        if edit.kind == 'page':
+            self.pages[edit.number] = edit.revision
+        else:
+            self.uploads[edit.kind].append(edit.number)
+
+    def postpone(self) -> None:
+        """Expect further edits only after `catch_up`."""
+        self._postponed = []
+
+    def catch_up(self) -> None:
+        postponed = self._postponed or []
+        self._postponed = None
+        for edit in postponed:
+            self.record(edit)
+
+    def forget_since(self, moment: float) -> list[Edit]:
+        """Return the edits that were acknowledged after that moment, and expect them no longer."""
+        kept = Ledger(self._address)
+        for edit in self.edits:
+            if edit.acknowledged_at <= moment:
+                kept.record(edit)
+        forgotten = self.edits[len(kept.edits):]
+        self.edits = kept.edits
+        self.pages = kept.pages
+        self.uploads = kept.uploads
+        return forgotten
+
+    def has(self, name: str) -> bool:
+        listed = json.loads(self.request('GET', '/@search?id=' + name, {}))
+        return bool(listed['items'])
+
+    def shows(self, edit: Edit) -> bool:
+        """Tell whether the site has this edit, or a later one of the same page."""
+        if not self.has('%s%d' % (edit.kind, edit.number)):
+            return False
+        return edit.kind != 'page' or self._revision(edit.number) >= edit.revision
 
     def request(self, method: str, path: str, fields: object = None) -> bytes:
-        connection = HTTPConnection(self._address, PORT, timeout=TIMEOUT)
+        connection = HTTPConnection(self._address, self._port, timeout=TIMEOUT)
         try:
             if fields is None:
                 connection.request(method, '/Plone' + path)
@@ -79,12 +133,12 @@ class Ledger:
     def add_page(self) -> None:
         number = next(self._numbers)
         self.request('POST', '', {'@type': 'Document', 'id': 'page%d' % number, **_text(number)})
-        self.pages[number] = number
+        self.record(Edit(time.time(), 'page', number, number))
 
     def edit_page(self) -> None:
         number, revision = random.choice(list(self.pages)), next(self._numbers)
         self.request('PATCH', '/page%d' % number, _text(revision))
-        self.pages[number] = revision
+        self.record(Edit(time.time(), 'page', number, revision))
 
     def upload(self, kind: str) -> None:
         number = next(self._numbers)
@@ -92,14 +146,17 @@ class Ledger:
             'data': base64.b64encode(CONTENTS[kind](number)).decode(), 'encoding': 'base64',
             'filename': kind,
             'content-type': 'image/png' if kind == 'image' else 'application/octet-stream'}})
-        self.uploads[kind].append(number)
+        self.record(Edit(time.time(), kind, number, number))
+
+    def _revision(self, number: int) -> int:
+        shown = re.search(rb'This is revision (\d+)', self.request('GET', '/page%d' % number))
+        return int(shown[1]) if shown else 0
 
     def view_page(self, number: int = 0) -> None:
         number = number or random.choice(list(self.pages))
         acknowledged = self.pages[number]
-        shown = re.search(rb'This is revision (\d+)', self.request('GET', '/page%d' % number))
         # A later revision is an edit that is running, or whose answer was lost.
-        if not shown or int(shown[1]) < acknowledged:
+        if self._revision(number) < acknowledged:
             raise Corruption('page%d has lost revision %d' % (number, acknowledged))
 
     def download(self, kind: str, number: int = 0) -> None:
@@ -131,9 +188,9 @@ def _text(revision: int) -> dict[str, object]:
 class Traffic:
     """No request may fail, unless it overlaps an `outage`."""
 
-    def __init__(self, lab: Lab, host: str) -> None:
+    def __init__(self, lab: Lab, host: str, port: int = PORT, visitors: int = 1) -> None:
         self._lab = lab
-        self.ledger = ledger = Ledger(lab.address(host))
+        self.ledger = ledger = Ledger(lab.address(host), port)
         self._writes: list[Action] = [
             ledger.add_page, ledger.edit_page, partial(ledger.upload, 'image'), ledger.edit_page,
             partial(ledger.upload, 'file'), ledger.edit_page]
@@ -142,16 +199,18 @@ class Traffic:
             partial(ledger.download, 'image')]
         self.counts: Counter[str] = Counter()
         self._failures: list[Failure] = []
-        self._phase = 0                 # odd during an outage
+        self._phases = {'writes': 0, 'reads': 0}        # odd while such requests may fail
         self._editing = threading.Lock()
         self._ending = threading.Event()
         self._threads = [
-            threading.Thread(target=self._act, args=('writes', self._writes, self._editing)),
-            threading.Thread(target=self._act, args=('reads', self._reads, threading.Lock()))]
+            threading.Thread(target=self._act, args=('writes', self._writes, self._editing))]
+        for _ in range(visitors):
+            self._threads.append(
+                threading.Thread(target=self._act, args=('reads', self._reads, threading.Lock())))
 
     def __enter__(self) -> 'Traffic':
         self._wait_for_site()
-        self._call(*self._writes, *self._reads)
+        self.call(*self._writes, *self._reads)
         for thread in self._threads:
             thread.daemon = True
             thread.start()
@@ -169,26 +228,32 @@ class Traffic:
             if self._ending.wait(PAUSE):
                 return
             with turn:
-                phase = self._phase
+                phase = self._phases[name]
                 try:
                     action()
                     self.counts[name] += 1
                 except Failure as failure:
-                    in_outage = phase % 2 == 1 or phase != self._phase
+                    in_outage = phase % 2 == 1 or phase != self._phases[name]
                     if in_outage and not isinstance(failure, Corruption):
                         self.counts['failed in outages'] += 1
                     else:
                         self._lab.say('FAILED REQUEST %s' % failure)
                         self._failures.append(failure)
 
-    def _call(self, *actions: Action) -> None:
+    def call(self, *actions: Action) -> None:
         """Run actions in the lab's network. This thread stays outside, for downloads."""
         with ThreadPoolExecutor(1, initializer=self._lab.enter) as inside:
             for action in actions:
                 inside.submit(action).result()
 
+    def shown(self, edits: list[Edit]) -> list[Edit]:
+        """Return those that the site has."""
+        found: list[Edit] = []
+        self.call(lambda: found.extend(filter(self.ledger.shows, edits)))
+        return found
+
     def _wait_for_site(self) -> None:
-        wait_until(lambda: self._call(lambda: self.ledger.request('GET', '')))
+        wait_until(lambda: self.call(lambda: self.ledger.request('GET', '')))
 
     def check(self) -> None:
         """Wait for one more request of each kind, and fail if any has failed so far."""
@@ -205,7 +270,7 @@ class Traffic:
     def verify(self) -> None:
         """Read back everything that was ever acknowledged."""
         with self.without_edits():
-            self._call(self.ledger.verify)
+            self.call(self.ledger.verify)
         self.check()
         self._lab.say('verified %d pages and %d uploads' % (
             len(self.ledger.pages), sum(map(len, self.ledger.uploads.values()))))
@@ -213,10 +278,30 @@ class Traffic:
     @contextmanager
     def outage(self) -> Iterator[None]:
         """Let requests fail, until the site answers again after this block."""
-        self._phase += 1
+        self._next_phase('writes', 'reads')
         yield
         self._wait_for_site()
-        self._phase += 1
+        self._next_phase('writes', 'reads')
+
+    @contextmanager
+    def read_only(self) -> Iterator[None]:
+        """Let the editor's requests fail, but no visitor's.
+
+        Visitors ask only for what is there now: Plone writes a scale at its first view, and a Zope
+        that still reads the previous database lacks newer edits.
+        """
+        with self.without_edits():
+            self.call(self.ledger.verify)
+            self.ledger.postpone()
+            self._next_phase('writes')
+        yield
+        with self.without_edits():
+            self.ledger.catch_up()
+            self._next_phase('writes')
+
+    def _next_phase(self, *names: str) -> None:
+        for name in names:
+            self._phases[name] += 1
 
     @contextmanager
     def without_edits(self) -> Iterator[None]:

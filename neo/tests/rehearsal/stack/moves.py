@@ -1,0 +1,120 @@
+"""The site begins on RelStorage, moves to NEO, and returns."""
+import copy
+import shlex
+from typing import Any
+
+import yaml
+
+from ..lab import wait_until
+from ..mishaps import expect
+from ..podman import Podman
+from ..traffic import Traffic
+from . import project
+from .stack import PAGE, PROJECT, Stack
+
+MOVE, AFTER, RETURN = 'Move the site', 'After the move', 'Return to RelStorage'
+HISTORY = 'Keep or limit the history'
+BUILD = 'docker build --quiet -t site-backend backend'
+COMPLETE, TOO_EARLY = 'has all', 'Do not switch yet'
+
+
+def start_on_relstorage(podman: Podman) -> Stack:
+    for name, text in project.FILES.items():
+        podman.machine.write('%s/%s' % (PROJECT, name), text)
+    site = Stack(podman, 'site', yaml.safe_load(project.STACK))
+    site.type('uv lock --directory backend', BUILD, 'mkdir -p /srv/site/data')
+    # Two backends would both try to fill the empty database.
+    site.backend['deploy']['replicas'] = 1
+    site.deploy()
+    site.type('docker exec BACKEND ./docker-entrypoint.sh create-site 2>/dev/null')
+    site.backend['deploy']['replicas'] = 2
+    site.deploy()
+    return site
+
+
+def move(site: Stack, traffic: Traffic) -> None:
+    """Take the page's longer way, in which the first copy is made while the editor works."""
+    site.lab.substitute('during a move, visitors ask for no new edit, and for no new image scale')
+    _prepare(site)
+    environment = site.backend['environment']
+    read_only = environment.pop('RELSTORAGE_READ_ONLY')
+    site.deploy()
+    copy_command, = site.lab.manual.block(PAGE, MOVE, 1)
+    expect(TOO_EARLY in site.type(copy_command + ' || true'), 'neomigrate overlooks the editor')
+    traffic.check()
+    with traffic.read_only():
+        environment['RELSTORAGE_READ_ONLY'] = read_only
+        site.deploy()
+        _switch_too_early(site)
+        expect(COMPLETE in site.type(copy_command), 'the copy is not complete')
+        del environment['RELSTORAGE_DSN']
+        site.deploy()
+    # From now on, only NEO can have answered.
+    del site.file['services']['db']
+    del site.backend['depends_on']
+    site.deploy()
+    site.wait_until_gone('db')
+    summary = site.type(site.lab.manual.quoted(PAGE, AFTER, 'docker exec'))
+    expect('RUNNING' in summary, summary)
+    site.follow(HISTORY)
+    expect('collect-every 7 days' in site.type('docker exec NEO neoctl print summary'),
+           'deleted objects stay')
+
+
+def _prepare(site: Stack) -> None:
+    manual = site.lab.manual
+    # The stack gets the page's diff, so the example is only read.
+    site.type('docker stack config -c ~/deploy/container/stack.yaml | grep NEO_ADVERTISE')
+    site.follow(MOVE)
+    site.type(manual.quoted(PAGE, MOVE, 'install -d'))
+    line = manual.listing(PAGE, MOVE, 'dockerfile').strip()
+    site.type('echo %s >> backend/Dockerfile' % shlex.quote(line), BUILD)
+    diff = manual.listing(PAGE, MOVE, 'diff').replace('NODE', site.machine.name)
+    after = '\n'.join(line[1:] for line in diff.splitlines() if not line.startswith('-'))
+    _merge(site.file, yaml.safe_load(after))
+    site.neo['networks'] = copy.copy(site.file['services']['db']['networks'])
+
+
+def _merge(file: Any, additions: Any) -> None:
+    for key, value in additions.items():
+        if isinstance(file.get(key), dict):
+            _merge(file[key], value)
+        else:
+            file[key] = value
+
+
+def _switch_too_early(site: Stack) -> None:
+    """A backend that started on the incomplete copy would fork the site."""
+    old_backends = site.containers('backend')
+    failures = len(site.events('backend', 'exited with 1'))
+    address = site.backend['environment'].pop('RELSTORAGE_DSN')
+    site.deploy(wait=False)
+    wait_until(lambda: expect(len(site.events('backend', 'exited with 1')) > failures,
+                              'a backend has started on the incomplete copy'))
+    site.wait_for_log('backend', '.*neomigrate.*')
+    site.backend['environment']['RELSTORAGE_DSN'] = address
+    site.deploy()
+    expect(site.containers('backend') == old_backends, 'Swarm has replaced a backend')
+
+
+def return_to_relstorage(site: Stack, traffic: Traffic) -> None:
+    create, export = site.lab.manual.block(PAGE, RETURN)
+    environment = site.backend['environment']
+    site.file['services']['db'] = yaml.safe_load(project.STACK)['services']['db']
+    site.deploy()
+    wait_until(lambda: site.type('docker exec DB pg_isready'))
+    site.type(create)
+    expect(TOO_EARLY in site.type(export + ' || true'), 'neomigrate overlooks the editor')
+    traffic.check()
+    with traffic.read_only():
+        environment.update(yaml.safe_load(site.lab.manual.quoted(PAGE, RETURN, 'NEO_READ_ONLY:')))
+        site.deploy()
+        expect(COMPLETE in site.type(export), 'the export is not complete')
+        setting = next(word for word in shlex.split(export) if word.startswith('RELSTORAGE_DSN='))
+        environment['RELSTORAGE_DSN'] = setting.partition('=')[2]
+        del environment['RELSTORAGE_READ_ONLY']
+        site.deploy()
+    # From now on, only PostgreSQL can have answered.
+    site.file['services'] = {name: site.file['services'][name] for name in ('backend', 'db')}
+    site.deploy()
+    site.wait_until_gone('neo.?')

@@ -1,0 +1,97 @@
+"""Other servers on production's machine, with the same names. Production must not notice."""
+import copy
+import re
+import time
+
+from ..lab import wait_until
+from ..mishaps import expect
+from ..traffic import Ledger, Traffic
+from .restores import OBSERVATION
+from .stack import BACKUP, PAGE, Stack
+
+LAPTOP = 'Copy production to a laptop'
+PORT = 8081
+GROUP = 2000        # of a copy, so that any file that it creates can be told apart
+
+
+def _copy_of(site: Stack, name: str) -> Stack:
+    other = Stack(site.podman, name, copy.deepcopy(site.file))
+    other.file['volumes']['neo'] = {}
+    other.backend['ports'] = ['%d:8080' % PORT]
+    other.backend['deploy']['replicas'] = 0
+    return other
+
+
+def laptop(site: Stack, traffic: Traffic) -> None:
+    """Run the page's block. The copy must have the last transaction of the backup's files."""
+    last_tid = r'last_tid = (\S+)'
+    with traffic.without_edits():
+        expected, = re.findall(last_tid, site.type('docker exec NEO neoctl print ids'))
+        _wait_for_backup(site, expected)
+        # A file may vanish while the backup runs.
+        wait_until(lambda: site.type('rm -rf production; cp -a %s production' % BACKUP))
+    site.follow(LAPTOP)
+    found, = re.findall(last_tid, site.type('docker exec neo neoctl print ids'))
+    # A visitor's first view of a scale is a commit too.
+    expect(found >= expected, 'the copy ends at %s, before %s' % (found, expected))
+    site.type('docker rm --force neo')
+
+
+def _wait_for_backup(site: Stack, tid: str) -> None:
+    def check() -> None:
+        summary = site.machine.run('podman exec %s neoctl print summary' % site.container('neo'))
+        saved = re.findall(r'(?m)^backup .* up to (0x\w+)', summary)
+        expect(saved and saved[0] >= tid, summary)
+    wait_until(check)
+
+
+def staging(site: Stack, traffic: Traffic) -> None:
+    """A second stack reads the backup that production is writing, and then goes its own way."""
+    other = _copy_of(site, 'staging')
+    other.neo['volumes'] = ['neo:/var/lib/neo', BACKUP + ':/production:ro']
+    other.deploy()
+    ledger = Ledger(site.lab.address(site.machine.name), PORT)
+    for edit in list(traffic.ledger.edits):
+        ledger.record(edit)
+    last_tid, = re.findall(r'last_tid = (\S+)', site.type('docker exec NEO neoctl print ids'))
+    _wait_for_backup(site, last_tid)
+    refresh = site.lab.manual.block(PAGE, LAPTOP)[-1]
+    other.type(refresh.replace(' neo ', ' NEO '))
+    other.scale('backend', 1)
+    traffic.call(ledger.verify)
+    expect('not backed up' in other.status()['why'], 'the status does not miss the backup')
+
+    traffic.call(lambda: ledger.request('POST', '', {'@type': 'Document', 'title': 'Trial'}))
+    traffic.check()
+    traffic.call(
+        lambda: expect(ledger.has('trial'), 'staging lacks its own page'),
+        lambda: expect(not traffic.ledger.has('trial'), "production has staging's page"),
+        lambda: expect(not ledger.has('page%d' % max(traffic.ledger.pages)),
+                       "staging has production's new page"))
+    other.remove()
+
+
+def copied_file(site: Stack, traffic: Traffic) -> None:
+    """Somebody deploys production's file again, with its backup: first on an empty volume, then on
+    a copy of production's."""
+    other = _copy_of(site, 'copy')
+    other.neo['user'] = '1000:%d' % GROUP
+    other.deploy()
+    other.wait_for_log('neo', 'applications are refused, because this volume is new.*')
+    refusal = other.refused('docker exec NEO neoctl restore --in-place -y')
+    expect('still writing' in refusal and LAPTOP in refusal, refusal)
+
+    other.scale('neo', 0)
+    site.scale('neo', 0)
+    site.type('find {1} -mindepth 1 -delete; cp -a {0}/. {1}'.format(site.volume(), other.volume()))
+    site.scale('neo', 1)
+    site.expect_ok()
+    other.scale('neo', 1)
+    other.wait_for_log('neo', 'applications are refused, because another volume has.*')
+    refusal = other.refused('docker exec NEO neobackup /backup --keep 1h')
+    expect('only that one may change it' in refusal, refusal)
+    time.sleep(OBSERVATION)
+    other.remove()
+
+    written = site.machine.run('find %s -gid %d' % (BACKUP, GROUP))
+    expect(not written, 'the copy has written ' + written)
