@@ -28,8 +28,8 @@ MASTERS = 'master_nodes', 'other-masters'
 DEFAULTS = {'name': USUAL_CLUSTER, 'server-sync': 'true'}
 # Plone's image has this variable.  A site sets it for its move to NEO.
 RELSTORAGE_READ_ONLY = 'RELSTORAGE_READ_ONLY'
-FINISH_MOVE = ('Keep the site on its previous database, by RELSTORAGE_DSN if that is RelStorage,'
-               ' until the migration reports that the cluster has all transactions')
+FINISH_MOVE = ('Keep RELSTORAGE_DSN until the migration reports that the cluster has all'
+               ' transactions')
 
 logger = logging.getLogger('neo.client')
 
@@ -73,6 +73,9 @@ def options(environment: Mapping[str, str], keys: Mapping[str, str] = {}) -> dic
 def check_has_site(storage: Storage, environment: Mapping[str, str]) -> None:
     """Refuse a cluster to which the site has not finished moving.  Zope commits when it starts,
     which would fork the site.  A container that fails to start replaces no running one."""
+    read_only = environment.get(RELSTORAGE_READ_ONLY, '').strip().lower()
+    if not read_only:
+        return
     try:
         report = storage.internals.ask(DescribeSite()).report
     except RequestRefused:
@@ -80,8 +83,7 @@ def check_has_site(storage: Storage, environment: Mapping[str, str]) -> None:
     if incomplete_in(report) is Incomplete.MIGRATION:
         raise NEOStorageError('the application cannot start, because the migration into the cluster'
                               ' has not finished. %s. %s' % (FINISH_MOVE, ACCEPT))
-    is_moving = environment.get(RELSTORAGE_READ_ONLY, '').lower() in ('1', 'true', 'yes', 'on')
-    if is_moving and not report.last_tid:
+    if read_only in ('1', 'true', 'yes', 'on') and not report.last_tid:
         raise NEOStorageError('the application cannot start, because the cluster is empty, and %s'
                               ' says that the site comes from RelStorage. %s. To begin a new site'
                               ' instead, remove that variable'

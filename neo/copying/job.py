@@ -112,6 +112,8 @@ class Job:
         if self._plan.history:
             check_has_history(source, target)
         target.check()
+        if self._plan.hands_over:
+            self._source.writers()      # an older release cannot tell: fail before the copy
         self._warn()
 
     def _warn(self) -> None:

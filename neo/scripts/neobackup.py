@@ -59,7 +59,7 @@ from ..restoring.resolve import Offer, Request
 from ..restoring.targets import ClusterTarget, FileTarget
 from ..runtime.system import journal
 from ..runtime.system.output import declare_result, program
-from ..server.site_backup import check_may_write
+from ..server.site_backup import check_may_write, check_mounted
 from .arguments import keep_private
 from .backup_options import (COMPARE, DECISION, EXPIRE_WITH_CLUSTER, RestoreCommands, connector_of,
                              copy_options, oid, parse, parser, show_config, time_to_keep)
@@ -99,6 +99,7 @@ class Command:
 
     def run_job(self, job: str) -> int:
         if job not in ('--list', '--check', COMPARE) and not self.options.dry_run:
+            check_mounted(self.options.directory)
             self.refuse_other_writer()
         if job == COMPARE:
             return self.check_with_cluster()

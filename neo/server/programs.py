@@ -12,7 +12,6 @@ FIRST_DELAY, LAST_DELAY = .5, 30.0      # seconds before a restart; it doubles w
 STEADY = 60.0                   # seconds after which a run ends a series of failures
 RECOVERED = 5.0                 # … after which a node no longer counts as failing
 HUNG = 45.0                     # seconds without a sign of life, after which a node is unhealthy
-HUNG_AT_START = 600.0           # the same until it has opened its database
 
 
 class Program:
@@ -121,9 +120,10 @@ class Node(Program):
 
     def hangs_for(self, now: float) -> float:
         """Return for how many seconds it has been silent beyond the limit, or 0."""
-        if not self.pid:
+        # After a crash or an upgrade, opening a database can take any time, and gives no sign.
+        if not (self.pid and self.is_ready):
             return 0
-        return max(0, now - self._heard - (HUNG if self.is_ready else HUNG_AT_START))
+        return max(0, now - self._heard - HUNG)
 
     def is_failing(self, now: float) -> bool:
         """Return whether it exits again and again.  One crash says little."""

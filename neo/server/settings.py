@@ -22,8 +22,8 @@ from ..runtime.network.host_addresses import Address
 from ..runtime.security.protection import protection
 from ..runtime.security.tls import ONLY
 from . import volume
+from .volume import CONTAINER_BACKUP
 
-CONTAINER_BACKUP = '/backup'
 KEEP = '30d'
 BACKUP_MAX_AGE = '15min'
 # SQLite's own cache, in the storage and in its reader.  The kernel caches the file anyway, and

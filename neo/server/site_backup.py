@@ -18,6 +18,7 @@ from ..restoring import places
 from ..restoring.generations import Generations
 from ..restoring.recovery import NO_CLUSTER
 from .admission import STAGING
+from .volume import is_unmounted_backup
 from .writer import Record, Standing, Superseded, Writer, silence_left
 
 FAILURES = *NO_CLUSTER, MigrationError, POSError, TransientError, OSError, ValueError
@@ -34,6 +35,7 @@ class SiteBackup:
     methods raise FAILURES."""
 
     def __init__(self, place: str, key_file: str | None, directory: str) -> None:
+        check_mounted(place)
         self.place = place
         self._key_file = key_file
         self._medium = places.medium_at(place)
@@ -135,6 +137,12 @@ class SiteBackup:
 
 def _has_files(names: list[str]) -> bool:
     return any(Name.parse(name) for name in names)
+
+
+def check_mounted(location: str) -> None:
+    if is_unmounted_backup(location):
+        raise BackupError('nothing is mounted at %s, so a backup there would be lost with this'
+                          ' container' % location)
 
 
 def check_may_write(location: str, endpoint: str, directory: str) -> None:

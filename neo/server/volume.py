@@ -15,6 +15,7 @@ from ..protocol.limits import MiB
 from ..storage import engine
 from ..storage.engine.interface import EngineError
 
+CONTAINER_BACKUP = '/backup'
 DATABASE = 'storage.sqlite'
 STATE = 'master.state'
 AWAITS_RESTORE = 'awaits-restore'       # an empty file: no application has been admitted yet
@@ -32,6 +33,14 @@ def is_mounted(path: str) -> bool:
     with suppress(OSError), open('/proc/self/mountinfo', errors='replace') as mounts:
         return any(line.split()[4] == path for line in mounts)
     return False
+
+
+def is_unmounted_backup(place: str) -> bool:
+    """Return whether this is in the image's own /backup, which is lost with the container."""
+    path = Path(os.path.realpath(place))
+    if '://' in place or not (is_container() and path.is_relative_to(CONTAINER_BACKUP)):
+        return False
+    return not any(is_mounted(str(part)) for part in (path, *path.parents[:-1]))
 
 
 def chown_advice(path: str) -> str:

@@ -47,6 +47,8 @@ class ZopeFile:
         if not uri.startswith(PREFIX):
             return None
         path, name = file_of(uri)
+        if not Path(path).is_file():    # a pipe can be read only once
+            return None
         try:
             lines = Path(path).read_text().split('\n')
             sections = parse(lines)

@@ -175,7 +175,7 @@ def test_a_missing_master_state_needs_a_forced_start(new_server, backup):
     for path in server.directory.glob('master.state*'):
         path.unlink()
     line = server.start().wait_log('master.state is missing')
-    server.wait_log('S1 (storage')
+    server.wait_log('waiting for M1')
     server.ctl(*advised(line, 'that file is lost, run `neoctl start --force`'), '-y')
     assert server.names() == 'page'
 

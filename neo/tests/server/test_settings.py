@@ -7,7 +7,8 @@ from ...configuration.conf_syntax import UsageError
 from ...configuration.options import MASTER, STORAGE
 from ...scripts.server_processes import parser
 from ...server import settings
-from ...server.volume import AWAITS_RESTORE, MOVING, WAS_SET_ASIDE, Volume
+from ...server.volume import (AWAITS_RESTORE, MOVING, WAS_SET_ASIDE, Volume, is_mounted,
+                              is_unmounted_backup)
 from ..rights import as_everybody
 
 
@@ -56,6 +57,13 @@ def test_the_directory_must_be_empty_or_its_own(tmp_path):
     with pytest.raises(UsageError, match='the files of PostgreSQL'):
         Volume(str(tmp_path / 'postgres')).open('main')
     Volume(str(tmp_path / 'new')).open('main')
+
+
+def test_the_unmounted_directory_of_the_image_takes_no_backup(monkeypatch):
+    assert not is_unmounted_backup('/backup/1')
+    monkeypatch.setenv('NEO_CONTAINER', 'yes')
+    assert is_unmounted_backup('/backup/1') != is_mounted('/backup')
+    assert not is_unmounted_backup('/backups')
 
 
 def test_a_directory_of_another_user_gets_the_chown(tmp_path):
