@@ -5,10 +5,16 @@ import pytest
 import ZODB.config
 
 from ...client.exception import NEOStorageError
+from ...copying.endpoints import Destination
+from ...copying.filestorage.source import FileSource
+from ...copying.filestorage.target import FileTarget
+from ...copying.job import Job
+from ...copying.plan import Plan
 from ...copying.zodb.uris import open_for_reading
 from ...history.errors import MigrationError
 from ...scripts import neomigrate
 from ..advice import advised
+from ..backup.watched import console_for
 from ..commands import run_command
 from ..daemons import Cluster, wait_for
 from .moves import succeed
@@ -75,6 +81,24 @@ def test_a_host_name_suffices(monkeypatch):
     assert (options.destination, options.cluster) == ('neo:10000', 'main')
 
 
+def test_a_writer_that_commits_and_exits_at_the_last_moment_is_noticed(tmp_path):
+    path = str(tmp_path / 'Data.fs')
+
+    class SourceWithLateWriter(FileSource):
+        def writers(self):
+            with closing(ZODB.DB(path)) as backend, backend.transaction() as connection:
+                connection.root()['late'] = True
+            return ''
+
+    ZODB.DB(path).close()
+    plan, console = Plan(hands_over=True), console_for(print)
+    copy = str(tmp_path / 'Copy.fs')
+    destination = Destination(lambda spool: FileTarget(copy, None, console), copy)
+    with (closing(SourceWithLateWriter(path, None, plan, console)) as source,
+          pytest.raises(MigrationError, match='Do not switch yet: .* has new transactions')):
+        Job(source, destination, console).run()
+
+
 @pytest.mark.parametrize('kind', [
     'postgresql-free', pytest.param('postgresql', marks=pytest.mark.release)])
 def test_no_step_forks_the_site(kind, tmp_path, monkeypatch):
@@ -109,6 +133,13 @@ def test_no_step_forks_the_site(kind, tmp_path, monkeypatch):
         if not old.has_history:
             output, status = cluster.ctl(*advised(said, 'or run `neoctl set keep-history 7d`'))
             assert status == 0, output
+
+        # The move was called off after all, so the finished copy is closed again.
+        with monkeypatch.context() as called_off:
+            called_off.setenv('RELSTORAGE_READ_ONLY', 'off')
+            check_must_not_switch(['-s', uri], 'this backend can still write')
+            check_backend_cannot_start('the migration into the cluster has not finished')
+        succeed('neomigrate', '-s', uri)
 
         monkeypatch.setenv('RELSTORAGE_DSN', new.dsn)
         with closing(ZODB.DB(ZODB.config.storageFromString(ON_NEO))) as backend:

@@ -1,0 +1,65 @@
+"""When a neoserver admits applications, given its volume and what its backup job reports."""
+import random
+import socket
+
+import pytest
+
+from ...local.forked import Channel
+from ...master.node import Master
+from ...scripts.server_processes import parser
+from ...server import notices, settings
+from ...server.admission import FIRST_LOOK, OUTDATED, OWN, Admission
+from ...server.volume import DATABASE, Volume
+
+
+@pytest.fixture
+def start(tmp_path, backup):
+    """A function that returns the Admission of a server that starts at the time 0."""
+    directory = tmp_path / 'volume'
+    directory.mkdir()
+
+    def admission(*more, has_database=True):
+        if has_database:
+            (directory / DATABASE).write_bytes(b'data')
+        words = ['--dir', directory, '--backup', backup, '-c', 'main', '-b', '127.0.0.1:10100']
+        found, _ = settings.read(parser().parse_args([*map(str, words), *more]))
+        return Admission(found, Volume(str(directory)), 0)
+    return admission
+
+
+def test_a_site_waits_for_the_first_look_but_not_for_a_store_that_hangs(start):
+    admission = start()
+    admission.tick(FIRST_LOOK - 1)
+    assert 'is being looked at' in admission.refusal() and not admission.may_back_up
+    admission.tick(FIRST_LOOK)
+    assert not admission.refusal()
+
+
+def test_a_restore_elsewhere_does_not_close_a_running_site(start):
+    admission = start()
+    admission.report({'standing': OWN})
+    admission.report({'standing': OUTDATED})
+    assert not admission.refusal()
+    assert 'NOT backed up' in admission.problem()
+
+
+def test_a_new_volume_still_awaits_its_restore_after_a_restart(start):
+    start(has_database=False)
+    admission = start()                 # the storage has created its database meanwhile
+    admission.report({'problem': 'the store is down'})
+    admission.tick(2 * FIRST_LOOK)
+    assert 'cannot be read' in admission.refusal() and not admission.may_back_up
+    admission.admit()
+    assert not start().awaits_restore
+
+
+def test_a_new_volume_that_joins_other_servers_awaits_no_restore(start):
+    assert not start('--masters', '127.0.0.1:10200', has_database=False).refusal()
+
+
+def test_a_master_refuses_applications_until_it_has_heard_from_the_server():
+    master = Master(random.Random(1), 'main', ('127.0.0.1', 10100))
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        notices.attach_to_master(master, Channel(theirs))
+    assert master.refusal
