@@ -91,7 +91,7 @@ def _switch_too_early(site: Stack) -> None:
     site.deploy(wait=False)
     wait_until(lambda: expect(len(site.events('backend', 'exited with 1')) > failures,
                               'a backend has started on the incomplete copy'))
-    site.wait_for_log('backend', '.*neomigrate.*')
+    site.wait_for_log('backend', 'the application cannot start, because the migration.*')
     site.backend['environment']['RELSTORAGE_DSN'] = address
     site.deploy()
     expect(site.containers('backend') == old_backends, 'Swarm has replaced a backend')
