@@ -29,6 +29,8 @@ x-node: &node
   # This is the only policy with which both Docker and Podman start a container after a reboot.
   restart: always
   stop_grace_period: 60s
+  # That of the image is for neoserver.
+  healthcheck: {disable: true}
   # By default, Docker lets a log fill the disk.  Podman ignores max-file, and empties a full log.
   logging:
     driver: json-file

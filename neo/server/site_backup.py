@@ -18,7 +18,7 @@ from ..restoring import places
 from ..restoring.generations import Generations
 from ..restoring.recovery import NO_CLUSTER
 from .admission import STAGING
-from .volume import is_unmounted_backup
+from .volume import Volume, is_unmounted_backup
 from .writer import Record, Standing, Superseded, Writer, silence_left
 
 FAILURES = *NO_CLUSTER, MigrationError, POSError, TransientError, OSError, ValueError
@@ -38,6 +38,7 @@ class SiteBackup:
         check_mounted(place)
         self.place = place
         self._key_file = key_file
+        self._volume = Volume(directory)
         self._medium = places.medium_at(place)
         self.writer = Writer(self._medium, directory)
 
@@ -54,10 +55,14 @@ class SiteBackup:
         if self._key_file and not os.access(self._key_file, os.R_OK):
             raise BackupError('cannot read the key %s' % self._key_file)
         found = places.latest_cluster(self.place, self._key_file)
-        if found is None and (other := self._other_layout()):
+        other = None if found else self._other_layout()
+        if other and self._volume.awaits_restore:
             raise BackupError('%s has a backup that neoserver has not made: restore it with `neoctl'
                               ' restore --in-place --from %s`, or choose an empty place'
                               % (other, other))
+        if other == self.place:
+            raise BackupError('%s has a backup that neoserver has not made: choose an empty place'
+                              % other)
         return found
 
     def _other_layout(self) -> str | None:

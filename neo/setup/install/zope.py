@@ -13,7 +13,7 @@ from ZConfig.substitution import substitute
 from ...configuration.conf_syntax import UsageError
 from ...copying.zodb.sections import Section, parse
 from ..changes import write_file
-from ..storage_keys import WRAPPERS, translate
+from ..storage_keys import KEPT, WRAPPERS, translate
 
 SECRET = re.compile(r'(dsn|passw|secret|access-key)(\S*\s).*', re.I)
 DEFINE = re.compile(r'^[ \t]*%define[ \t]+(\w+)[ \t]+(.*\S)', re.M)
@@ -103,7 +103,11 @@ class ZopeConf:
             return
         self._storage = section
         new = [self._line]
-        keys = translate(section.kind, dict(section.keys))
+        keys = dict(section.keys)
+        if self._uses_environment and section.kind == 'filestorage':
+            # In an image, that is only a default, which the site has never run on.
+            keys = {key: value for key, value in keys.items() if key in KEPT}
+        keys = translate(section.kind, keys)
         if self._uses_environment:
             new = self._environment_section(keys)
         elif keys:
