@@ -59,7 +59,7 @@ from ..restoring.resolve import Offer, Request
 from ..restoring.targets import ClusterTarget, FileTarget
 from ..runtime.system import journal
 from ..runtime.system.output import declare_result, program
-from ..server.site_backup import check_may_write, check_mounted
+from ..server.backup_place import check_may_write, check_mounted
 from .arguments import keep_private
 from .backup_options import (COMPARE, DECISION, EXPIRE_WITH_CLUSTER, RestoreCommands, connector_of,
                              copy_options, oid, parse, parser, show_config, time_to_keep)

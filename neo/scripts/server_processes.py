@@ -182,11 +182,11 @@ class Processes:
     def _check(self, channel: Channel, log: Log) -> int:
         from ..history.errors import reason
         from ..server.own_cluster import OwnCluster
-        from ..server.site_backup import FAILURES, SiteBackup
+        from ..server.backup_place import FAILURES, BackupPlace
         directory = self._settings.directory
         log.name = 'backup check'
         try:
-            with closing(SiteBackup(self._backup.place, self._backup.key_file, directory)) as site:
+            with closing(BackupPlace(self._backup.place, self._backup.key_file, directory)) as site:
                 location = site.location_for(OwnCluster(directory).id())
             return self._neobackup(log, location, ['--check'])
         except FAILURES as error:

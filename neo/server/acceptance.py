@@ -3,9 +3,9 @@ from contextlib import closing, suppress
 from typing import NamedTuple
 
 from ..history.errors import reason
+from .backup_place import FAILURES, BackupPlace
 from .own_cluster import OwnCluster
 from .settings import Backup
-from .site_backup import FAILURES, SiteBackup
 from .writer import Standing
 
 ADMITTED = 'applications are admitted'
@@ -20,7 +20,7 @@ def accept(backup: Backup, directory: str) -> Outcome:
     """Take the backup over if that is possible.  The site opens either way: it may be production,
     whose backup a copy has taken."""
     try:
-        with closing(SiteBackup(backup.place, backup.key_file, directory)) as site:
+        with closing(BackupPlace(backup.place, backup.key_file, directory)) as site:
             try:
                 return Outcome(_take_over(site, OwnCluster(directory)), True)
             except FAILURES:
@@ -32,7 +32,7 @@ def accept(backup: Backup, directory: str) -> Outcome:
                        ' solved' % (ADMITTED, reason(error)), False)
 
 
-def _take_over(site: SiteBackup, cluster: OwnCluster) -> str:
+def _take_over(site: BackupPlace, cluster: OwnCluster) -> str:
     record = site.check_unused(say=lambda text: None)
     latest = site.latest_cluster()
     state = cluster.state()

@@ -15,10 +15,10 @@ from ..history.errors import reason
 from ..local.forked import Channel
 from ..protocol.limits import MiB
 from . import admission
+from .backup_place import FAILURES, BackupPlace
 from .memory import release_free_memory
 from .own_cluster import OwnCluster
 from .settings import Backup
-from .site_backup import FAILURES, SiteBackup
 from .volume import Volume, chown_advice
 from .writer import BEAT, NEXT_BEAT, SKEW, Record, Standing, Superseded, silence_left
 
@@ -64,7 +64,8 @@ class BackupJob:
         signal.signal(signal.SIGTERM, _raise_stopped)
         backup = self._settings
         try:
-            with closing(SiteBackup(backup.place, backup.key_file, str(self._volume.path))) as site:
+            site = BackupPlace(backup.place, backup.key_file, str(self._volume.path))
+            with closing(site):
                 self._record = self._become_writer(site)
                 self._write(site)
         except (Stopped, Superseded):
@@ -88,7 +89,7 @@ class BackupJob:
         return self._orders[name]
 
     # -- whose backup it is -----------------------------------------------------------------------
-    def _become_writer(self, site: SiteBackup) -> Record:
+    def _become_writer(self, site: BackupPlace) -> Record:
         """Wait for as long as the backup is that of another volume."""
         writer = site.writer
         while True:
@@ -103,7 +104,7 @@ class BackupJob:
             else:
                 self._wait_as_stranger(site, standing)
 
-    def _report_own(self, site: SiteBackup) -> None:
+    def _report_own(self, site: BackupPlace) -> None:
         is_free = has_site = False
         if self._volume.awaits_restore:
             latest = site.latest_cluster()
@@ -112,7 +113,7 @@ class BackupJob:
             has_site = not is_free and latest == self._cluster.complete_site(BEAT)
         self._channel.send(standing=admission.OWN, is_free=is_free, has_site=has_site)
 
-    def _may_claim(self, site: SiteBackup, record: Record | None) -> bool:
+    def _may_claim(self, site: BackupPlace, record: Record | None) -> bool:
         """A place without a site is free, and so is this volume's own that has lost its record.  In
         both cases, no other writer must show up."""
         latest = site.latest_cluster()
@@ -127,7 +128,7 @@ class BackupJob:
         self._channel.send(standing=admission.OWN)
         return latest == self._cluster.id()[:4].hex() and site.writer.stays(record, NEXT_BEAT)
 
-    def _wait_as_stranger(self, site: SiteBackup, standing: Standing) -> None:
+    def _wait_as_stranger(self, site: BackupPlace, standing: Standing) -> None:
         is_outdated = standing is Standing.OUTDATED
         self._channel.send(standing=admission.OUTDATED if is_outdated else admission.FOREIGN,
                            problem='')
@@ -136,7 +137,7 @@ class BackupJob:
             site.writer.forget_if_outdated()
 
     # -- as the writer ----------------------------------------------------------------------------
-    def _write(self, site: SiteBackup) -> None:
+    def _write(self, site: BackupPlace) -> None:
         beating = threading.Thread(target=self._keep_beating, args=(site,), daemon=True)
         beating.start()
         try:
@@ -155,7 +156,7 @@ class BackupJob:
             self._has_ended.set()
             beating.join()
 
-    def _own_location(self, site: SiteBackup) -> str:
+    def _own_location(self, site: BackupPlace) -> str:
         """An interrupted takeover may have left the backup of another cluster as the latest."""
         cluster_id = self._cluster.id()
         while not site.may_continue(cluster_id):
@@ -163,7 +164,7 @@ class BackupJob:
             time.sleep(BEAT)
         return site.location_for(cluster_id)
 
-    def _keep_beating(self, site: SiteBackup) -> None:
+    def _keep_beating(self, site: BackupPlace) -> None:
         """The last beat says that this volume has stopped, so that its next job need not wait."""
         has_failed = False
         while True:

@@ -17,7 +17,7 @@ from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeKind
 from ..restoring import places
 from ..restoring.in_place.cluster_checks import wait_for_applications
-from ..restoring.in_place.site_backup import SiteBackup as Backups
+from ..restoring.in_place.site_backup import SiteBackup
 from ..restoring.in_place.steps import Site
 from ..restoring.overview import listing
 from ..restoring.procedure import Plan
@@ -26,8 +26,8 @@ from ..restoring.resolve import Offer
 from ..setup.changes import locked
 from ..setup.install.restore_dialog import RestoreDialog, ask
 from .admission import REFRESH, with_file
+from .backup_place import BackupPlace
 from .own_cluster import OwnCluster
-from .site_backup import SiteBackup
 from .volume import Volume
 from .writer import Record, Standing
 
@@ -50,7 +50,7 @@ def run(options: Namespace, directory: str) -> None:
         os.environ.update(facts['environment'])
         options.url = facts['place']
         options.encryption_key = facts['key_file']
-        with (closing(SiteBackup(facts['place'], facts['key_file'], directory)) as backup,
+        with (closing(BackupPlace(facts['place'], facts['key_file'], directory)) as backup,
               closing(ServerRestore(options, directory, server, backup)) as restore):
             restore.run()
 
@@ -58,7 +58,7 @@ def run(options: Namespace, directory: str) -> None:
 class ServerRestore(RestoreDialog):
 
     def __init__(self, options: Namespace, directory: str, server: control.Control,
-                 backup: SiteBackup) -> None:
+                 backup: BackupPlace) -> None:
         super().__init__(options)
         self._directory = directory
         self._server = server
@@ -111,7 +111,7 @@ class ServerRestore(RestoreDialog):
         source = self._options.source
         if source is None or places.site_of(source) == self._backup.place:
             return
-        with closing(SiteBackup(places.site_of(source), None, self._directory)) as other:
+        with closing(BackupPlace(places.site_of(source), None, self._directory)) as other:
             with suppress(FileNotFoundError):
                 other.check_unused(self.show)
 
@@ -145,7 +145,7 @@ class ServerRestore(RestoreDialog):
         if Volume(self._directory).is_full:
             raise UsageError('the disk of %s is full, so the files may well be intact. First free'
                              ' some space there, or enlarge it' % self._directory)
-        backups = Backups(self._backup.place, self._copier, self._admin, self._connect)
+        backups = SiteBackup(self._backup.place, self._copier, self._admin, self._connect)
         location = self._options.source or backups.latest()
         chosen = self._copier.choose(location)
         point = chosen.point if isinstance(chosen, Offer) else chosen

@@ -9,7 +9,7 @@ from ...restoring.eras import eras_of
 from ...server.acceptance import accept
 from ...server.own_cluster import OwnCluster
 from ...server.settings import Backup
-from ...server.site_backup import SiteBackup
+from ...server.backup_place import BackupPlace
 from ..backup.handmade import add, summary
 from .servers import make_silent
 
@@ -18,7 +18,7 @@ def test_a_copy_with_the_id_of_the_backup_begins_a_new_generation(new_server, ba
     directory = str(new_server('copy').start().directory)
     with Directory(str(backup)).writing() as folder:
         name = add(folder, summary(0, 10, cluster_id=OwnCluster(directory).id()))
-    SiteBackup(str(backup), None, str(tmp_path)).claim(None)
+    BackupPlace(str(backup), None, str(tmp_path)).claim(None)
     make_silent(backup)
     assert accept(Backup(str(backup), '30d', None), directory).is_backed_up
     kept, = backup.rglob(str(name))

@@ -7,7 +7,7 @@ import pytest
 
 from ...backup.medium.local import LocalMedium
 from ...backup.store.errors import BackupError
-from ...server.site_backup import check_may_write
+from ...server.backup_place import check_may_write
 from ...server.writer import (NEXT_BEAT, SILENCE, SKEW, VERSIONS, Record, Standing, Superseded,
                               Writer, silence_left)
 from ..rights import as_everybody

@@ -37,7 +37,8 @@ def move(site: Stack, traffic: Traffic) -> None:
     site.lab.substitute('during a move, visitors ask for no new edit, and for no new image scale')
     _prepare(site)
     environment = site.backend['environment']
-    read_only = environment.pop('RELSTORAGE_READ_ONLY')
+    read_only = environment['RELSTORAGE_READ_ONLY']
+    environment.update(yaml.safe_load(site.lab.manual.quoted(PAGE, MOVE, 'RELSTORAGE_READ_ONLY:')))
     site.deploy()
     copy_command, = site.lab.manual.block(PAGE, MOVE, 1)
     expect(TOO_EARLY in site.type(copy_command + ' || true'), 'neomigrate overlooks the editor')

@@ -30,7 +30,7 @@ class InUse(BackupError):
     """Another volume is the writer, and its server is running."""
 
 
-class SiteBackup:
+class BackupPlace:
     """`place` is a directory, or the URL above the generations.  `directory` is the volume.  The
     methods raise FAILURES."""
 

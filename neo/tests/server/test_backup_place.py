@@ -17,7 +17,7 @@ from ...server.acceptance import accept
 from ...server.admission import FOREIGN, OUTDATED, OWN
 from ...server.backup_job import BackupJob, reserve_of
 from ...server.settings import Backup
-from ...server.site_backup import InUse, SiteBackup, check_may_write
+from ...server.backup_place import InUse, BackupPlace, check_may_write
 from ...server.volume import Volume
 from ...server.writer import Standing
 from ..backup.handmade import add, summary
@@ -32,7 +32,7 @@ def volume(tmp_path, backup):
     """A function that returns the backup as the volume of this name sees it."""
     def make(name):
         (tmp_path / name).mkdir(exist_ok=True)
-        return SiteBackup(str(backup), None, str(tmp_path / name))
+        return BackupPlace(str(backup), None, str(tmp_path / name))
     return make
 
 
