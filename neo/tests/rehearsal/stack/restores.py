@@ -148,4 +148,4 @@ def _restore(site: Stack, moment: float | None) -> None:
 
 
 def _resume(site: Stack) -> None:
-    site.type(site.lab.manual.quoted(PAGE, RESTORE, 'docker exec NEO neoctl resume'))
+    site.type(site.lab.manual.quoted(PAGE, RESTORE, 'docker exec -it NEO neoctl resume'))
