@@ -66,7 +66,7 @@ class ServerRestore(RestoreDialog):
         self._cluster = OwnCluster(directory)
         self._record: Record | None = None      # as it was when no other server was writing
         self._is_own = False
-        self._is_restored = False
+        self._has_consent = self._is_restored = False
         self._neoctl = server.ask(control.DESCRIBE)['neoctl']
 
     def show(self, line: str) -> None:
@@ -99,6 +99,7 @@ class ServerRestore(RestoreDialog):
         """A backup that cannot be written, as on a full disk, must not keep the site down."""
         try:
             self._in_place()
+            self._is_restored = True
             self._claim()
         except (OSError, NEOStorageError) as error:
             if not self._is_restored:
@@ -191,7 +192,8 @@ class ServerRestore(RestoreDialog):
         yield
 
     def _claim(self) -> None:
-        self._is_restored = True
+        # Before the question, it only completes an earlier restore, and this one may still fail.
+        self._is_restored |= self._has_consent
         self._backup.claim(self._record)
 
     def _takeover(self) -> list[str]:
@@ -202,6 +204,7 @@ class ServerRestore(RestoreDialog):
     def _ask_for_consent(self, plan: Plan) -> None:
         super()._ask_for_consent(replace(plan, risks=(*plan.risks, *self._takeover())))
         self._backup.check_unchanged(self._record)
+        self._has_consent = True
 
 
 def _has_other_nodes(description: DescribeCluster.Answer | None) -> bool:

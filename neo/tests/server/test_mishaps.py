@@ -3,7 +3,9 @@ import json
 import os
 import shutil
 import signal
+from collections.abc import Callable
 from contextlib import closing, suppress
+from pathlib import Path
 
 import pytest
 import ZODB
@@ -19,9 +21,10 @@ from ..daemons import wait_for
 from ..full_disk import SmallDisk
 from ..migrate.sites import edit
 from ..migrate.stores import Store
-from .servers import files_of, make_silent
+from .servers import Server, files_of, make_silent
 
 pytestmark = pytest.mark.release
+NewServer = Callable[..., Server]
 
 
 def lost_site(new_server, backup, name='lost', **variables):
@@ -107,6 +110,16 @@ def test_no_application_gets_the_empty_cluster_after_the_files_are_set_aside(new
         restore.ask(control.SET_ASIDE)
         server.wait_status('this volume is new')
         assert server.refuses_applications()
+
+
+def test_an_earlier_restore_does_not_make_a_failed_one_a_success(new_server: NewServer,
+                                                                 backup: Path) -> None:
+    lost_site(new_server, backup)
+    server = new_server('volume', BACKUP=backup).start()
+    server.ctl('restore', '-y')
+    server.edit('bad')
+    said = server.ctl('restore', '-y', '--from', backup.with_name('typo'), status=1)
+    assert 'is restored' not in said
 
 
 # -- whose backup it is ---------------------------------------------------------------------------
