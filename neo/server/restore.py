@@ -132,7 +132,15 @@ class ServerRestore(RestoreDialog):
         # Saving that data, as a restore in place does, would write to the other volume's backup.
         if has_data and not self._is_own and self._has_site():
             return 'the backup does not belong to the data of this volume'
+        if is_restoring(description) and self._was_backup_continued():
+            return 'another volume has continued the backup since the unfinished restore began'
         return None
+
+    def _was_backup_continued(self) -> bool:
+        """A restore resumes towards the point that was the latest when it began."""
+        if self._is_own or self._record is None:
+            return False
+        return self._record.token != Volume(self._directory).restore_token()
 
     def _has_site(self) -> bool:
         return places.latest_cluster(self._backup.place, self._options.encryption_key) is not None
@@ -205,6 +213,8 @@ class ServerRestore(RestoreDialog):
         super()._ask_for_consent(replace(plan, risks=(*plan.risks, *self._takeover())))
         self._backup.check_unchanged(self._record)
         self._has_consent = True
+        if self._record:
+            Volume(self._directory).note_restore(self._record.token)
 
 
 def _has_other_nodes(description: DescribeCluster.Answer | None) -> bool:

@@ -23,6 +23,7 @@ ASIDE = 'set-aside-%s'          # a directory with the files of an earlier clust
 WAS_SET_ASIDE = 'was-set-aside'         # another: the site is not new, whatever its backup has
 LAST_CHECK = 'last-backup-check'        # an empty file, for its time
 MOVING = 'setting-aside'        # the same, until it is complete
+RESTORE_TOKEN = 'restore-token'         # that of the backup's writer when the last restore began
 OF_FILE_SYSTEMS = 'lost+found', '.snapshot', '.zfs'
 ROOM_TO_START = 16 * MiB
 LISTED = 3                      # foreign files in a message
@@ -154,6 +155,15 @@ class Volume:
             if (self.path / name).exists():
                 (self.path / name).unlink()
                 fsync_path(str(self.path))
+
+    def restore_token(self) -> str:
+        with suppress(FileNotFoundError):
+            return (self.path / RESTORE_TOKEN).read_text(errors='replace')
+        return ''
+
+    def note_restore(self, token: str) -> None:
+        with suppress(OSError):         # the restore then cannot be resumed
+            replace_file(self.path / RESTORE_TOKEN, token.encode())
 
     def last_check(self) -> datetime:
         """Return when the backup was last checked, or else when the wait for that began."""

@@ -3,6 +3,8 @@ import json
 import os
 import shutil
 import signal
+import subprocess
+import sys
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
@@ -12,6 +14,7 @@ import ZODB
 import ZODB.config
 
 from ...client.Storage import Storage
+from ...cluster.monitoring.health import is_restoring
 from ...local import control
 from ...protocol.limits import MiB
 from ...restoring.places import MOVING, SiteDirectory
@@ -120,6 +123,42 @@ def test_an_earlier_restore_does_not_make_a_failed_one_a_success(new_server: New
     server.edit('bad')
     said = server.ctl('restore', '-y', '--from', backup.with_name('typo'), status=1)
     assert 'is restored' not in said
+
+
+def kill_during_restore(server: Server) -> None:
+    """Kill the server with all that runs beside it, as a container ends."""
+    cluster = OwnCluster(str(server.directory))
+    with subprocess.Popen([sys.executable, '-m', 'neo.scripts.neoctl', 'restore', '-y'], cwd='/',
+                          env=server.environment, start_new_session=True) as restore:
+        try:
+            wait_for(lambda: (found := cluster.wait_running(0)) and is_restoring(found),
+                     'the restore', interval=.01)
+        finally:
+            os.killpg(restore.pid, signal.SIGKILL)
+    server.kill()
+
+
+@pytest.mark.parametrize('has_returned', [False, True])
+def test_a_restore_resumes_only_if_the_old_volume_has_not_returned(
+        new_server: NewServer, backup: Path, has_returned: bool) -> None:
+    old = new_server('old', BACKUP=backup).start()
+    with closing(ZODB.DB(old.storage())) as database:
+        for _ in range(500):
+            with database.transaction() as connection:
+                connection.root()['page'] = os.urandom(50_000)
+    old.wait_backup()
+    old.stop()
+    make_silent(backup)
+    new = new_server('new', BACKUP=backup).start()
+    kill_during_restore(new)
+    if has_returned:
+        old.start().edit('later')
+        old.wait_backup()
+        old.stop()
+        make_silent(backup)
+    said = new.start().ctl('restore', '-y')
+    assert new.names() == ('later page' if has_returned else 'page')
+    assert ('the unfinished restore of' in said) != has_returned
 
 
 # -- whose backup it is ---------------------------------------------------------------------------
