@@ -42,6 +42,13 @@ def _take_over(site: BackupPlace, cluster: OwnCluster) -> str:
     # Without a record, neobackup has made the backup, and notices by itself if it forks.
     continues = (is_own or record is None) and latest == state.cluster_id[:4].hex()
     if latest is not None and not continues:
+        try:
+            earlier = site.begin_generation(state)
+        except FAILURES:
+            # As the writer, an old copy of the volume would fork the backup, with nobody asked.
+            if record and not is_own:
+                site.writer.forget(record.site)
+            raise
         text += ('. The earlier backup is in %s, where nothing expires any more: delete it once you'
-                 ' no longer need its points in time' % site.begin_generation(state))
+                 ' no longer need its points in time' % earlier)
     return text

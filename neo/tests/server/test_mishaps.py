@@ -17,7 +17,7 @@ from ...client.Storage import Storage
 from ...cluster.monitoring.health import is_restoring
 from ...local import control
 from ...protocol.limits import MiB
-from ...restoring.places import MOVING, SiteDirectory
+from ...restoring.places import MOVING, Access, SiteDirectory
 from ...server.own_cluster import OwnCluster
 from ..advice import advised
 from ..daemons import wait_for
@@ -209,6 +209,27 @@ def test_an_acceptance_can_be_repeated_as_it_says(new_server, backup):
     server.wait_status('is NOT backed up', 60)
     server.ctl('resume', '--accept-data', '-y')
     server.wait_backup(20)
+
+
+def test_an_acceptance_that_fails_halfway_does_not_fork_the_backup(new_server: NewServer,
+                                                                   backup: Path) -> None:
+    """A frozen server, or a neobackup, has the lock of the backup."""
+    original = lost_site(new_server, backup)
+    shutil.copytree(original.directory, backup.with_name('snapshot'))
+    original.start().edit('newer')
+    original.wait_backup()
+    original.stop()
+    make_silent(backup)
+    server = new_server('snapshot', BACKUP=backup).start()
+    server.wait_status('another volume has continued')
+    with Access().opened(str(backup)) as directory, directory.alone():
+        assert 'Repeat this command' in server.ctl('resume', '--accept-data', '-y', status=1)
+    server.edit('accepted')
+    server.wait_status('is NOT backed up')
+    make_silent(backup)
+    assert 'The earlier backup is in' in server.ctl('resume', '--accept-data', '-y')
+    server.wait_backup()
+    server.wait_status('OK')
 
 
 # -- the volume -----------------------------------------------------------------------------------
