@@ -36,14 +36,16 @@ NO_BACKUP = ('this server has no backup. To restore the site here, give it the p
              ' and start it again. For a staging copy, ' + REFRESH)
 TAKEOVER = ('this server would continue the backup in %s, which another volume has written until'
             ' %s. If that is production, and this is a copy, do not go on')
+# `docker exec` does not end a command whose terminal has closed.  The image has no `kill` program.
+ORPHAN = "If its terminal is gone, end it with `sh -c 'kill %d'`, and repeat this command"
 GROWN = ('this cluster has other machines, whose copies a restore must not ignore: see "Emergencies'
          ' on several machines" in docs/growing.md')
 
 
 def run(options: Namespace, directory: str) -> None:
     """`options` are those of the backup job.  The server knows the place of the backup."""
-    with closing(control.Control(directory)) as server, locked(options.file,
-                                                               'another restore is running'):
+    with (closing(control.Control(directory)) as server,
+          locked(options.file, 'another restore is running', ORPHAN)):
         facts = server.ask(control.DESCRIBE)
         if facts['place'] is None:
             raise UsageError(NO_BACKUP)

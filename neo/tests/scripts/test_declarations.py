@@ -31,7 +31,8 @@ def test_each_command_is_harmless_or_has_the_options_of_the_guard(program: str) 
         parser = parser_of(program, '')
         needed['-n'] = 'name'           # as in all releases
     else:
-        parser = import_module('neo.scripts.' + program).parser()
+        module = 'server_processes' if program == 'neoserver' else program
+        parser = import_module('neo.scripts.' + module).parser()
         needed['-n'] = 'dry_run'
     for command in commands(parser):
         destroys = command.get_default('destroys')

@@ -125,6 +125,28 @@ def test_an_earlier_restore_does_not_make_a_failed_one_a_success(new_server: New
     assert 'is restored' not in said
 
 
+def test_a_restore_whose_terminal_is_gone_can_be_ended(new_server: NewServer, backup: Path) -> None:
+    server = new_server('volume', BACKUP=backup).start()
+    server.edit('page')
+    with closing(server.storage()) as storage:
+        restore = 'restore', '-y', '--at', '0x' + storage.lastTransaction().hex()
+    server.edit('bad')
+    server.wait_backup()
+    command = [sys.executable, '-m', 'neo.scripts.neoctl', *restore, '--wait', '600']
+    with (closing(ZODB.DB(server.storage())),
+          subprocess.Popen(command, cwd='/', env=server.environment, text=True,
+                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as orphan):
+        try:
+            assert any('stop the applications' in line for line in orphan.stdout or ())
+            said = server.ctl(*restore, status=None)
+            subprocess.run(said.split('`')[1], shell=True, check=True)
+            orphan.wait(30)
+        finally:
+            orphan.kill()
+    server.ctl(*restore)
+    assert server.names() == 'page'
+
+
 def kill_during_restore(server: Server) -> None:
     """Kill the server with all that runs beside it, as a container ends."""
     cluster = OwnCluster(str(server.directory))
