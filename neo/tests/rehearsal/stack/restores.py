@@ -118,11 +118,16 @@ def _time(moment: float) -> str:
 
 
 def _restore(site: Stack, moment: float | None) -> None:
-    """Run the page's command on a terminal, and do what it asks for."""
     command, = site.lab.manual.block(PAGE, RESTORE)
-    command = command.partition(' --at ')[0].replace(' NEO ', ' %s ' % site.container('neo'))
+    command = command.partition(' --at ')[0]
     if moment:
         command += ' --at ' + _time(moment)
+    _converse(site, command)
+
+
+def _converse(site: Stack, command: str) -> None:
+    """Run the page's command on a terminal, and do what it asks for."""
+    command = command.replace(' NEO ', ' %s ' % site.container('neo'))
     site.lab.say('%s# %s' % (site.machine.name, command))
     began = time.monotonic()
     site.machine.run('true >%s; rm -f %s; mkfifo %s' % (DIALOG, KEYBOARD, KEYBOARD))
@@ -144,8 +149,8 @@ def _restore(site: Stack, moment: float | None) -> None:
     terminal.communicate()
     text = re.sub(r'\n+', '\n' + ' ' * 12, dialog.read_text())
     site.lab.say('after %.0f s: %s' % (time.monotonic() - began, text))
-    expect(not terminal.returncode, 'the restore exited with %d' % terminal.returncode)
+    expect(not terminal.returncode, 'the command exited with %d' % terminal.returncode)
 
 
 def _resume(site: Stack) -> None:
-    site.type(site.lab.manual.quoted(PAGE, RESTORE, 'docker exec -it NEO neoctl resume'))
+    _converse(site, site.lab.manual.quoted(PAGE, RESTORE, 'docker exec -it NEO neoctl resume'))
