@@ -293,5 +293,5 @@ def _history_notice(source: Source, target: Target) -> str:
     if kept is not None:
         outcome = 'with a limit of ' + policy.text(kept)
     return ('%s keeps no history, but NEO will, %s. To choose a limit, set NEO_KEEP_HISTORY for its'
-            ' container, or run `neoctl set keep-history 7d` after the migration'
+            ' container, or run `neoctl set keep-history 7d` once the site runs on NEO'
             % (source.name, outcome))

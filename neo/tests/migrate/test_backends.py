@@ -130,9 +130,6 @@ def test_no_step_forks_the_site(kind, tmp_path, monkeypatch):
         said = succeed('neomigrate', '-s', uri)
         assert 'cluster main has all' in said
         assert ('NEO_KEEP_HISTORY' in said) != old.has_history
-        if not old.has_history:
-            output, status = cluster.ctl(*advised(said, 'or run `neoctl set keep-history 7d`'))
-            assert status == 0, output
 
         # The move was called off after all, so the finished copy is closed again.
         with monkeypatch.context() as called_off:
@@ -144,6 +141,9 @@ def test_no_step_forks_the_site(kind, tmp_path, monkeypatch):
         monkeypatch.setenv('RELSTORAGE_DSN', new.dsn)
         with closing(ZODB.DB(ZODB.config.storageFromString(ON_NEO))) as backend:
             assert read(backend) == pages
+            if not old.has_history:
+                output, status = cluster.ctl(*advised(said, 'or run `neoctl set keep-history 7d`'))
+                assert status == 0, output
             edit(backend)
             check_must_not_switch(['-d', uri], '1 application can still write')
             edit(backend)

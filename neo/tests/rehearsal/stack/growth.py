@@ -22,7 +22,9 @@ def grow(site: Stack, traffic: Traffic) -> None:
                                           **_setting(site, 'NEO_BACKUP_MAX_AGE')}
         site.file['volumes'][name] = {}
     site.deploy()
-    site.type(*['docker exec NEO ' + command for command in site.lab.manual.block(*GROWTH)])
+    add, *others = ['docker exec NEO ' + command for command in site.lab.manual.block(*GROWTH)]
+    wait_until(lambda: site.type(add))
+    site.type(*others)
     _wait_for_ok(site)
     for name in *NODES, 'backend':
         services[name]['environment'] |= _setting(site, 'NEO_MASTERS: neo neo2')
