@@ -67,8 +67,8 @@ class Backup:
         self._notify, self._stop = notify, stop
         self._coordination = directory.medium.coordination
         if keep is not None and not directory.may_remove:
-            notify('nothing expires: these credentials cannot delete in %s. Use neobackup'
-                   ' with --expire, and with credentials that can' % directory.path)
+            notify('nothing expires: these credentials cannot delete in %s. Use --expire with'
+                   ' credentials that can' % directory.path)
         self._shows_progress = True
         self._warning: str | None = None
         self._repair: Repair | None = None      # the one that is running
