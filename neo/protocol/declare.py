@@ -23,6 +23,7 @@ def packet(code, route, since=OLDEST, writes=False):
     example `'client -> storage, storage -> storage'`; `any` stands for each kind.  It exists
     `since` that version of the protocol; what `writes` is not taken from clients
     that may only read."""
+    assert not code & ANSWER, 'this code is that of an answer'
     return lambda cls: _declare(cls, code, _parse(route), since, writes)
 
 

@@ -387,7 +387,8 @@ class Work:
             self.procedure.vote()
         except ConflictError:
             self.loss = loss_of(self.procedure, self.seconds_to_vote, earlier,
-                                lambda oid: self.resolve is not None)
+                                lambda oid: self.resolve is not None,
+                                lambda oid: self.resolve is None)
             raise GaveUp from None
         except POSKeyError:
             raise GaveUp from None

@@ -80,6 +80,7 @@ class WatchedRetry(Retry):
             return False
         attempt = work.attempt
         written = attempt.writes.keys() - work.created
-        reserved = self.loss.writes | self.loss.checks
-        written -= self.loss.merging
-        return self.loss.writes.issuperset(written) and reserved.issuperset(attempt.checks)
+        loss = self.reservation.loss
+        reserved = loss.writes | loss.checks
+        written -= loss.merging
+        return loss.writes.issuperset(written) and reserved.issuperset(attempt.checks)

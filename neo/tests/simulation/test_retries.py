@@ -184,12 +184,12 @@ def test_a_promised_vote_precedes_reservations(sim: Simulation,
     end(sim)
     sim.run_for(3)
     assert earlier.reservation.result is False
-    revoked = reserve(sim, 'C3')
-    assert not revoked.reservation.done
+    barred = reserve(sim, 'C3')
+    assert not barred.reservation.done
     sim.wait(voted, seconds=2)
-    assert revoked.reservation.result is False
-    later = reserve(sim, 'C3')
-    retried = sim.do('C3', increment(sim, 'C3', later))
+    sim.run_for(.1)
+    assert barred.reservation.is_held
+    retried = sim.do('C3', increment(sim, 'C3', barred))
     sim.wait(retried, seconds=1)
     assert voted.tid < retried.tid
     verify(sim)
