@@ -130,6 +130,15 @@ def visitors(run: Run) -> Rows:
     yield 'editors', load.figures()
 
 
+def reading_zope(run: Run) -> Rows:
+    """The last Zope serves only the visitors, and the others only the editors."""
+    *for_editors, for_visitors = run.site.ports
+    with editing(run.site.through(for_editors), 'reading') as load:
+        load.wait_for(1)
+        yield 'pages', browse(run.site.through([for_visitors]), PAGES * run.rounds)
+    yield 'editors', load.figures()
+
+
 def renames(run: Run) -> Rows:
     folder = RENAMED_FOLDER
     results = []
@@ -181,5 +190,5 @@ def failover(run: Run) -> Rows:
     cluster.wait_complete()
 
 
-SCENARIOS = {'normal': normal, 'edits': edits, 'visitors': visitors, 'renames': renames,
-             'uploads': uploads, 'import': batches, 'failover': failover}
+SCENARIOS = {'normal': normal, 'edits': edits, 'visitors': visitors, 'reading-zope': reading_zope,
+             'renames': renames, 'uploads': uploads, 'import': batches, 'failover': failover}

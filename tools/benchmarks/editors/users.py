@@ -4,6 +4,7 @@ import json
 import time
 from collections import Counter
 from contextlib import closing
+from copy import copy
 from http.client import HTTPConnection, HTTPException
 from itertools import cycle
 from typing import Any, NamedTuple
@@ -56,6 +57,12 @@ class Site:
         self.ports = ports
         self.expected = dict(content)
         self._balancer = cycle(ports)
+
+    def through(self, ports: list[int]) -> 'Site':
+        """Return the same site, as only these Zopes serve it."""
+        site = copy(self)
+        site._balancer = cycle(ports)
+        return site
 
     def counters(self) -> Counter[str]:
         total: Counter[str] = Counter()

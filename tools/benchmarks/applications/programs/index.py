@@ -7,6 +7,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
+import transaction
 import ZODB
 from BTrees.Length import Length
 from BTrees.OOBTree import OOBTree
@@ -60,12 +61,34 @@ class Index(Application):
             for key in keys:
                 root['index'][key] = 1
             root['length'].change(len(keys))
+            self.join_others()
             self._spend(seconds)
 
         # With requests of 0.5 s, these are Zope's own pauses.
         publish(db, view, random, backoff=2 * self._work)
 
+    def join_others(self) -> None:
+        """A subclass lets other data managers take part in the request."""
+
     def violation(self, root: Any, kind: str, successes: int) -> str:
         expected = INITIAL_KEYS + successes * self._keys
         return (compare_counts('keys', len(root['index']), expected)
                 or compare_counts('in the Length', root['length'](), expected))
+
+
+class SearchQueue:
+    """A data manager that holds no lock, which NEO cannot know."""
+
+    def sortKey(self) -> str:
+        return '~'
+
+    def abort(self, transaction: object) -> None:
+        pass
+
+    tpc_begin = commit = tpc_vote = tpc_finish = tpc_abort = abort
+
+
+class IndexWithQueue(Index):
+
+    def join_others(self) -> None:
+        transaction.get().join(SearchQueue())

@@ -59,6 +59,20 @@ class Sessions(OnePage):
         edit(connection.root()['page'], self.KIND)
 
 
+class SharedSessions(Sessions):
+    """All edits go to one client, so the plain ones have the sessions' database open too."""
+
+    def prepare(self) -> None:
+        db = self.open_database()
+        mount_sessions(db)
+        self.add_users('edit', 4, partial(publish, db, self._plain_view), PAUSE)
+        self.add_users(self.KIND, 2, partial(publish, db, self._view), PAUSE)
+
+    def _plain_view(self, connection: Connection) -> None:
+        connection.get_connection('sessions')
+        edit(connection.root()['page'], 'edit')
+
+
 class AbortLoop(OnePage):
     KIND = 'edit without begin()'
 
