@@ -6,7 +6,7 @@ from typing import Any
 from ..cluster.formatting import rows_text
 from ..cluster.ids import LETTERS, utc
 from ..cluster.monitoring.problems import (COPIES_DIFFER, FOUND_CORRUPT, REFUSED, RIVAL, SILENT,
-                                           UNREACHABLE, joined, with_problems)
+                                           UNREACHABLE, joined, read_only_server, with_problems)
 from ..cluster.nodes.node import Node, Peer
 from ..protocol.limits import STALE_NAME
 from ..protocol.packets import NodesChanged
@@ -69,8 +69,11 @@ class Announcements:
             known = self._members.known.get(id)
             if known is None:
                 return NodeInfo(id, kind, None, NodeState.DOWN, '', '', '', '')
-            return NodeInfo(id, kind, known.address, NodeState.DOWN, known.name, known.topology,
+            info = NodeInfo(id, kind, known.address, NodeState.DOWN, known.name, known.topology,
                             '', '')
+            if id in self._members.read_only:
+                return with_problems(info, [read_only_server()])
+            return info
         data = peer.data
         pending = kind == NodeKind.STORAGE and not self._storages.belongs(id)
         lacks = self._storages.lacks(peer) if kind == NodeKind.STORAGE and self._is_served() else ()

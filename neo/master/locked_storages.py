@@ -37,8 +37,8 @@ class WriteTest(Context):
         self._writing.add(peer.id)
         is_waiting = self._members.joined.get(locked.id) is locked and is_locked(locked)
         if is_waiting and self._suffice(self._writing):
-            node.part(locked, 'its database is locked, and other storages have copies of its'
-                      ' partitions')
+            node.part(locked, 'its database is locked or read-only, and other storages have copies'
+                      ' of its partitions')
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
         pass

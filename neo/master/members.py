@@ -4,6 +4,7 @@ from itertools import islice
 from ..cluster.addresses import readable
 from ..cluster.ids import LETTERS, node_id, node_order, number_of
 from ..cluster.monitoring.activity import Histogram
+from ..cluster.monitoring.problems import is_read_only_server
 from ..cluster.nodes.node import Refused
 from ..cluster.nodes.roles import parse_client_label
 from ..protocol.limits import MAX_ANNOUNCED, MAX_TTIDS_OPEN
@@ -101,6 +102,7 @@ class Members:
         self.known = {}         # id -> Member
         self.refused = {}       # id -> the condition of a node whose certificate its peers refuse
         self.last_heard = {}    # id of a storage that has gone -> when it was heard last
+        self.read_only = set()  # ids of storages that have gone while their servers were that
         # {identity: id}: what was given stays.
         self._owned = {kind: {} for kind in (MASTER, STORAGE)}
         self._numbers = dict.fromkeys(LETTERS, 0)       # the highest given
@@ -169,6 +171,7 @@ class Members:
         peer.data = Joined(packet, packet.address or peer.address, self._sessions, now)
         self.joined[id] = self.of_kind[kind][id] = peer
         self.last_heard.pop(id, None)
+        self.read_only.discard(id)
         if id in self.known:
             self._remember(id, peer.data)
         return id
@@ -207,6 +210,8 @@ class Members:
         del self.joined[peer.id], self.of_kind[peer.kind][peer.id]
         if peer.kind == STORAGE:
             self.last_heard[peer.id] = peer.heard
+            if any(map(is_read_only_server, peer.data.problems)):
+                self.read_only.add(peer.id)
         return True
 
     # -- what stays ---------------------------------------------------------------------------

@@ -96,6 +96,14 @@ class Conditions:
             % (LOST_FILES, len(paths), paths[0]))
         self.update(FILES, text, FILES not in self._problems)
 
+    def database_refuses(self, problem: Problem | None) -> None:
+        """Report why the database takes no writes, or with None that it takes them."""
+        name = problems.DATABASE_LOCKED.name
+        found = [problem] if problem else []
+        before = self._problems.get(name, [])
+        if found != before:
+            self.report(name, found, problems.joined(found) != problems.joined(before))
+
     def damaged_index(self, tid, oid):
         """Report a record that one of the indexes lacks.  No repair in place is possible."""
         if INDEX not in self._problems:

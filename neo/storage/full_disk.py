@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 
 from ..cluster.balancing.nearly_full import low_space
 from ..cluster.formatting import size_text
+from ..cluster.monitoring.problems import read_only_server
 from ..cluster.nodes.node import Refused
 from ..protocol import limits
 from ..protocol.packets import DiskFull
@@ -136,6 +137,7 @@ class Space:
         space = self.seen = node.engine.space()
         self.reports.measured(space)
         self._conditions.lost_files(node.engine.lost_files())
+        self._conditions.database_refuses(read_only_server() if node.engine.is_read_only else None)
         if self.full and self.may_replicate():
             if self._cells.complete:
                 self._on_room()

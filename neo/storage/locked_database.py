@@ -1,5 +1,5 @@
-"""What a storage does while another program has locked its database against writes
-(docs/design/databases.md, "A locked database").
+"""What a storage does while another program has locked its database against writes, or its server is
+read-only (docs/design/databases.md, "A locked database").
 
 The engine is then in the middle of a call, and the storage in the middle of a turn.  So a stand-in
 receives the events.  It passes on those that need only the last commit and change no transaction,
@@ -12,7 +12,7 @@ from functools import partial
 from math import inf
 from typing import Any
 
-from ..cluster.monitoring.problems import DATABASE_LOCKED
+from ..cluster.monitoring.problems import DATABASE_LOCKED, read_only_server
 from ..cluster.nodes import events
 from ..cluster.nodes.node import Node, Peer
 from ..protocol import limits
@@ -102,8 +102,8 @@ class StandIn:
         node.batch = events.Batch()
         # No client can know of a transaction whose lock is not committed here.
         self._transactions.conceal_only({it.ttid for it in committed.locked()})
-        self._conditions.report(DATABASE_LOCKED.name, [DATABASE_LOCKED.problem()])
         self._critical_at = now + CRITICAL_AFTER
+        self._report_cause()
         self._report_at = now + limits.DATABASE_LOCK_REPORT
         self.serves = self._may_be_needed()
         self._has_taken_read = False
@@ -134,13 +134,46 @@ class StandIn:
         """Remind the primary, which continues without this storage once others can."""
         node = self._node
         node.now = now
-        if now >= self._critical_at:
-            self._critical_at = inf
-            self._conditions.report(DATABASE_LOCKED.name,
-                                    [DATABASE_LOCKED.problem(Severity.CRITICAL)], is_news=False)
+        self._report_cause()
+        if self._refuses_writes():
+            self._refuse_held_writes()
         if now >= self._report_at:
             self._report_at = now + limits.DATABASE_LOCK_REPORT
             node.send(node.master, DatabaseLocked())
+
+    def _report_cause(self) -> None:
+        """The cause may change during a wait."""
+        node = self._node
+        severity = Severity.CRITICAL if node.now >= self._critical_at else Severity.WARNING
+        if node.engine.is_read_only:
+            self._conditions.database_refuses(read_only_server(severity))
+        else:
+            self._conditions.database_refuses(DATABASE_LOCKED.problem(severity))
+
+    def _refuses_writes(self) -> bool:
+        """A server may stay read-only for hours, and commits that wait would take all threads of an
+        application.  So they fail, as on a full disk, unless a failover ends soon."""
+        return bool(self._node.engine.is_read_only and self._node.now >= self._critical_at)
+
+    def _refuse_held_writes(self) -> None:
+        if not self._bytes:
+            return
+        held = self._held
+        self._held = []
+        self._bytes = 0
+        for event in held:
+            if not self._refuse(event):
+                self._held.append(event)
+
+    def _refuse(self, event: Any) -> bool:
+        """Answer a client's write with an error.  Return False for any other event."""
+        if type(getattr(event, 'packet', None)) not in (Store, Vote):
+            return False
+        peer = self._node.peers.get(event.connection)
+        if peer is None or peer.kind != NodeKind.CLIENT:
+            return False
+        self._node.send(peer, Error(ErrorCode.FULL, read_only_server().text), event.request_id)
+        return True
 
     def end(self, now: float) -> list[Any]:
         """Let the interrupted turn continue, and return the events that were held back."""
@@ -152,7 +185,7 @@ class StandIn:
         self._batch.effects += node.batch.effects
         node.batch = self._batch
         self._batch = events.Batch()
-        self._conditions.report(DATABASE_LOCKED.name, [])
+        self._conditions.database_refuses(None)
         held = self._held
         self._held = []
         self._bytes = 0
@@ -213,6 +246,8 @@ class StandIn:
         if peer is node.master:
             self._preview(packet)
         elif type(packet) in (Store, Vote) and peer is not None:
+            if self._refuses_writes() and self._refuse(event):
+                return
             if self._bytes >= MOST_BYTES:
                 node.send(peer, Error(ErrorCode.RETRY, 'its database is locked, and too many'
                                       ' writes are waiting'), event.request_id)
@@ -261,7 +296,7 @@ def _needs_no_commit(effect: Any) -> bool:
 
 
 def _size(packet: Any) -> int:
-    size = RECORD_OVERHEAD * (len(packet.records) + len(packet.checks))
+    size = RECORD_OVERHEAD * (1 + len(packet.records) + len(packet.checks))
     size += sum([len(record.data or b'') for record in packet.records])
     for it in packet.transactions if type(packet) is Vote else ():
         size += len(it.user) + len(it.description) + len(it.extension) + 8 * len(it.oids)

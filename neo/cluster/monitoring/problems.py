@@ -73,6 +73,10 @@ DATABASE_LOCKED = _declare(Kind(
     'locked database',
     'another program has locked the database, so commits wait: let it finish, or stop it.'
     ' Dump with --single-transaction'))
+# The same kind, so that a primary of NEO 2.7 continues without that storage too.
+READ_ONLY_SERVER = DATABASE_LOCKED._replace(
+    template='the database server is read-only, so this storage cannot commit: free its disk or'
+             ' finish its failover, then turn read_only off')
 CORRUPT = _declare(Kind('corrupt data', is_damage=True))
 DAMAGED_INDEX = _declare(Kind(
     'damaged index',
@@ -88,6 +92,15 @@ SERVER = _declare(Kind('server'))       # what a neoserver knows of its backup a
 # Read from the text of an older release.
 OTHER = _declare(Kind('other'))
 OTHER_DAMAGE = _declare(Kind('other damage', is_damage=True))
+
+
+def read_only_server(severity: Severity = Severity.WARNING) -> Problem:
+    return READ_ONLY_SERVER.problem(severity, read_only=1)
+
+
+def is_read_only_server(problem: Problem) -> bool:
+    return problem.kind == DATABASE_LOCKED.name and any(
+        figure.name == 'read_only' for figure in problem.figures)
 
 
 def kind_of(problem: Problem) -> Kind:

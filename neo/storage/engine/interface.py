@@ -118,6 +118,12 @@ class Engine(ABC):
     trims_log = False       # set it to have the next commit release the space of a long log
     pack_lacks = 0          # bytes for which a pack has found no space; its caller resets this
 
+    @property
+    def is_read_only(self):
+        """Whether the database server refused all writes, when that was last seen.  A write then
+        waits as for a lock."""
+        return False
+
     def outlast_locks(self, wait):
         """Return whether another program can lock this database against writes.  If so, a call that
         meets such a lock from now on calls `wait(committed, attempt)`, and then continues.  `wait`

@@ -142,6 +142,21 @@ class MariaDB:
         self.execute('CREATE DATABASE %s' % name)
         return 'root@%s%s' % (name, self.socket)
 
+    def managed_database(self) -> str:
+        """Return a new database, for an account that has no rights on the server itself."""
+        database: str = self.new_database()
+        name = database.partition('@')[2].partition('/')[0]
+        self.execute('CREATE USER IF NOT EXISTS app@localhost',
+                     'GRANT ALL ON %s.* TO app@localhost' % name)
+        return database.replace('root@', 'app@')
+
+    def set_read_only(self, is_on: bool, for_everybody: bool = False) -> None:
+        """With `for_everybody`, set `super_read_only`, which only MySQL has."""
+        name = 'read_only'
+        if for_everybody and self.execute("SHOW VARIABLES LIKE 'super_read_only'"):
+            name = 'super_read_only'
+        self.execute('SET GLOBAL %s = %d' % (name, is_on))
+
     def empty(self, database):
         """Nobody needs what is there: another one gets it, which is faster than to make tables."""
         name = database.partition('@')[2].partition('/')[0]

@@ -23,8 +23,9 @@ from ..sql import schema
 from ..sql.sql import SqlEngine
 from . import half_loaded, mysql_probe, mysql_snapshots, mysql_space
 from .mysql_dialect import COMMENT, MysqlDialect
-from .mysql_locks import Retry
-from .mysql_server import IMPATIENT, LOCK_TIMEOUT, PART, ROWS, Server, describe, parse
+from .mysql_locks import Retry, refuses_writes
+from .mysql_server import (IMPATIENT, LOCK_TIMEOUT, PART, ROWS, Server, describe, is_read_only,
+                           parse)
 from .mysql_settings import check_kind, check_settings
 from .recent import Recent
 
@@ -107,6 +108,10 @@ class MysqlEngine(SqlEngine):
     @property
     def database_server(self):
         return self._server.machine
+
+    @property
+    def is_read_only(self):
+        return self._server.is_read_only
 
     def snapshot_source(self):
         return 'MySQL', *self._source
@@ -332,9 +337,12 @@ class MysqlEngine(SqlEngine):
     def space(self):
         """The server hears that somebody is here, too."""
         self._check_current()
-        self._server.execute('DO 0')
+        server = self._server
+        is_set, = server.execute('SELECT @@read_only').fetchone()
         if not self._changed:
-            self._server.writes.clear()
+            server.writes.clear()
+            # The setting does not bind an administrator's account.
+            server.is_read_only = is_set not in (0, 'OFF') and refuses_writes(server, schema.TABLES)
         self._space.maintain()
         if self._failed:                # in a wait for a lock, whose errors `maintain` only logs
             raise EngineError(self._failed)
@@ -430,10 +438,16 @@ def _sort(address, wait):
 
 def _check_rights(server):
     """Better now than with the first commit."""
-    for statement in ('BEGIN', "INSERT INTO hidden (first, last, checksum) VALUES (-1, -1, '')",
-                      'UPDATE hidden SET last = -2 WHERE first = -1',
-                      'DELETE FROM hidden WHERE first = -1', 'ROLLBACK'):
-        server.execute(statement)
+    try:
+        for statement in ('BEGIN', "INSERT INTO hidden (first, last, checksum) VALUES (-1, -1, '')",
+                          'UPDATE hidden SET last = -2 WHERE first = -1',
+                          'DELETE FROM hidden WHERE first = -1'):
+            server.execute(statement)
+    except server.Error as error:
+        if not is_read_only(error):
+            raise
+        server.is_read_only = True
+    server.execute('ROLLBACK')
 
 
 def _check_rights_to_create(server):

@@ -46,6 +46,9 @@ NO_TLS = 'SSL is required, but the server does not support it'
 DENIED = {1044, 1142}                   # the second one if a right for tables is missing
 # A statement has waited too long for a lock, was in a deadlock, or was to wait for no time (MySQL).
 LOCKED = {1205, 1213, 3024}
+# An option prevents the statement: `read_only` and `super_read_only` are two of several.
+PREVENTED, READ_ONLY_OPTION = 1290, re.compile('read.only')
+READ_ONLY = {1836, 3989}                # a reader of Aurora; a schema of MySQL
 IMPATIENT = 'SET SESSION lock_wait_timeout = 1'
 # Errors of a full disk: the first one if there is no space for the undo log.  Others tell it with
 # the words of the system.
@@ -71,6 +74,10 @@ Address = namedtuple('Address', 'user password name socket host port settings')
 
 class TablesLocked(EngineError):
     """Another program has locked the tables."""
+
+
+class ReadOnly(TablesLocked):
+    """The server refuses all writes.  That is outlasted like a lock."""
 
 
 def parse(database):
@@ -135,8 +142,14 @@ def is_full(error):
     return _code(error) in FULL or SYSTEM_FULL in str(error)
 
 
+def is_read_only(error: BaseException) -> bool:
+    if _code(error) == PREVENTED:
+        return READ_ONLY_OPTION.search(str(error)) is not None
+    return isinstance(error, ReadOnly) or _code(error) in READ_ONLY
+
+
 def is_locked(error):
-    return isinstance(error, TablesLocked) or _code(error) in LOCKED
+    return isinstance(error, TablesLocked) or _code(error) in LOCKED or is_read_only(error)
 
 
 def _options(address, driver, timeout):
@@ -241,10 +254,11 @@ class Server:
     the driver raises, `kind` MariaDB or MySQL, `packet` the bytes that it takes at once, `timeout`
     the seconds that it may be silent.  `answered()` is called whenever it has answered.
 
-    If there is an `on_locked(last)`, it is called when a statement has given up on a lock.  It
-    repeats the `writes`, and returns `last()`."""
+    If there is an `on_locked(last)`, it is called when a statement has given up on a lock, or the
+    server is read-only.  It repeats the `writes`, and returns `last()`."""
 
     def __init__(self, address, wait=0, answered=lambda: None):
+        self.address = address
         self.name, self.wait = describe(address), wait
         self.timeout = int(address.settings.get('timeout', TIMEOUT))
         self.wants_durability = address.settings.get('durable') != 'no'
@@ -255,6 +269,7 @@ class Server:
         self._texts, self._size, self.packet = [], 0, LEAST_PACKET
         self.writes = []                # (text, values) of the open transaction
         self.on_locked = None
+        self.is_read_only = False       # for this account, when that was last seen
         self._connection = self._connect(_options(address, driver, self.timeout),
                                          time.monotonic() + wait)
         try:
@@ -314,6 +329,8 @@ class Server:
 
     def explain(self, error):
         """The EngineError for what the driver or the system has raised."""
+        if is_read_only(error):
+            return ReadOnly('%s: the server is read-only (%s)' % (self.name, error.args[-1]))
         return (TablesLocked if is_locked(error) else EngineError)('%s: %s%s%s' % (
             self.name, error.args[-1] if error.args else error,
             ' (it must exist, and the user needs all privileges on it)' * (_code(error) in DENIED),
@@ -335,6 +352,7 @@ class Server:
         except self.Error as error:
             if self.on_locked is None or not is_locked(error):
                 raise
+            self.is_read_only = is_read_only(error)
             return self.on_locked(lambda: self.execute(last, values))
         self._answered()
         return Rows(rows)

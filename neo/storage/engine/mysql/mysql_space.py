@@ -10,6 +10,7 @@ import os
 import socket
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -21,7 +22,7 @@ from . import mysql_probe
 from .mysql_dialect import COMMENT
 from .mysql_locks import patiently
 from .mysql_probe import NotConnected, probe
-from .mysql_server import IMPATIENT, Address, Server
+from .mysql_server import IMPATIENT, Address, ReadOnly, Server
 
 LOGGER = logging.getLogger(__name__)
 
@@ -164,8 +165,9 @@ class ServerReserve(Promises):
 
     def make_room(self, size: int = 0) -> None:
         if self._size and self._left() < 2 * size + MARGIN:
-            self._execute(EMPTY)
-            self._size = 0
+            with suppress(ReadOnly):    # each commit calls this again, and waits for the server
+                self._execute(EMPTY)
+                self._size = 0
 
     def affordable(self, amount: int) -> int:
         self.make_room()
@@ -186,6 +188,8 @@ class ServerReserve(Promises):
                     self._create()
                 self._execute(FILL % rows)
                 self._size += rows * ROW
+            except ReadOnly:
+                pass                    # a later call continues
             except EngineError as error:
                 LOGGER.warning('%s; no space is kept in reserve', error)
                 self._can_grow = False
@@ -223,7 +227,7 @@ class ProbedReserve(ServerReserve):
         """Probe the disk; while that is impossible, assume the last result."""
         try:
             found = self._probe(size)
-        except NotConnected as error:
+        except (NotConnected, ReadOnly) as error:
             if not self._has_warned:
                 LOGGER.warning('%s; the disk is not probed until this is resolved', error)
             self._has_warned = True
