@@ -27,7 +27,8 @@ PARTS = {
                      ' neo/tests/{protocol,cluster,client,storage,ctl,runtime}'
                      ' neo/tests/scripts/test_options.py neo/tests/zodb/test_suites.py',
     'sources': 'EXTRA=suites,sources tools/test-python newest -k pgjsonb'
-               ' neo/tests/migrate/test_{matrix,real_sources,sql_readers}.py',
+               ' neo/tests/migrate/test_{matrix,real_sources,sql_readers}.py &&'
+               ' tools/test-oldest-sources',
     'mariadb-11.8': 'make test-all ARGS=neo/tests/engine/test_mysql_costs.py &&'
                     ' tools/mariadb-11.8 .venv/bin/python -m pytest -q'
                     ' neo/tests/engine/test_{mysql_costs,mysql_releases,snapshot_reads,packs}.py'

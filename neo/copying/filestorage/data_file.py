@@ -16,6 +16,7 @@ from ZODB.utils import p64, u64
 from ...history.file_limits import check_format
 from ..endpoints import Cursor
 from ..errors import DamagedSource, SourcePacked
+from ..private_names import check_filestorage
 from .mentions import Mentions
 from .revision_chains import RevisionChains
 
@@ -44,6 +45,7 @@ class DataFile:
 
     def __init__(self, path: str, checks_oids: bool = True) -> None:
         check_format(path)
+        check_filestorage()
         self.path = path
         self.cursor = Cursor(size=os.path.getsize(path), in_bytes=True)
         self._checks_oids = checks_oids

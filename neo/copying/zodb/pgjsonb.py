@@ -21,15 +21,15 @@ LAST_WITHOUT_PAST = """
                   FROM revision),
          bound AS (SELECT min(new) - 1 AS packed, max(new) FILTER (WHERE tid IS NULL) AS omitted
                    FROM step LEFT JOIN transaction_log ON tid = old)
-    SELECT max(tid) AS value FROM transaction_log, bound
+    SELECT max(tid) FROM transaction_log, bound
     WHERE tid <= least(greatest(packed, omitted), %s)"""
 OTHER_TABLES = """
-    SELECT relname AS value FROM pg_class
+    SELECT relname FROM pg_class
     WHERE relkind IN ('r', 'p') AND NOT relispartition AND relname <> ALL(%s)
       AND relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'object_state'::regclass)
     ORDER BY relname"""
 OTHER_COLUMNS = """
-    SELECT attname AS value FROM pg_attribute
+    SELECT attname FROM pg_attribute
     WHERE attrelid = 'object_state'::regclass AND attnum > 0 AND NOT attisdropped
       AND attname <> ALL(%s)
     ORDER BY attnum"""
@@ -60,9 +60,7 @@ class PGJsonbSource(StorageSource):
 
     def _query(self, statement: str, parameter: object) -> list[Any]:
         with reading(self.name):
-            rows = self.storage._with_admin_conn(
-                lambda connection: connection.execute(statement, [parameter]).fetchall())
-        return [row['value'] for row in rows]
+            return [value for value, in self.storage.select(statement, [parameter])]
 
 
 def _some(names: Sequence[str]) -> str:

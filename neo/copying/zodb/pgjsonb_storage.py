@@ -1,10 +1,10 @@
 """No object of zodb-pgjsonb is taken for deleted because it has no state.  Only a migration that
 names that storage imports this module."""
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-from psycopg.rows import tuple_row
+import psycopg
 from ZODB.interfaces import IStorage
 from ZODB.POSException import POSKeyError
 from zodb_json_codec import decode_zodb_record, encode_zodb_record
@@ -16,6 +16,26 @@ from .sql_readers import LARGEST, Row, SqlReader
 
 class CompleteStorage(PGJsonbStorage):
     """The original iterator reports each object without state as deleted: blobs, empty BTrees."""
+
+    def __init__(self, dsn: str, **options: Any) -> None:
+        self._own_dsn = dsn
+        self._own_connection: Any = None
+        super().__init__(dsn, **options)
+
+    def select(self, statement: str, parameters: Sequence[object] | None = None) -> list[Any]:
+        """Return the rows of a query, as tuples.  It sees the last commit."""
+        if self._own_connection is not None:
+            # The server or a proxy may have closed the connection during a long copy.
+            with suppress(psycopg.OperationalError):
+                return list(self._own_connection.execute(statement, parameters).fetchall())
+            self._own_connection.close()
+        self._own_connection = psycopg.connect(self._own_dsn, autocommit=True)
+        return list(self._own_connection.execute(statement, parameters).fetchall())
+
+    def close(self) -> None:
+        if self._own_connection is not None:
+            self._own_connection.close()
+        super().close()
 
     def iterator(self, start: bytes | None = None, stop: bytes | None = None) -> Iterator[Any]:
         for transaction in super().iterator(start, stop):
@@ -57,10 +77,8 @@ class PGJsonbReader(SqlReader):
         is_wanted = 'state_size <= %d' % LARGEST if with_data else 'FALSE'
         statement = ('SELECT zoid, tid, class_mod, class_name, %s, CASE WHEN %s THEN state END'
                      ' FROM %s' % (is_wanted, is_wanted, tables))
-        found = self._base._with_admin_conn(lambda connection: connection.cursor(
-            row_factory=tuple_row).execute(statement).fetchall())
         rows = []
-        for oid, tid, module, name, has_state, state in found:
+        for oid, tid, module, name, has_state, state in self._base.select(statement):
             exists = bool(module or name)       # a blob has no state, but it has a class
             data = None
             if exists and has_state:

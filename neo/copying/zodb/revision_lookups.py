@@ -103,10 +103,17 @@ class RelStorageLookup:
         self._connection.drop()
 
 
-def lookup_in(storage: IStorage) -> Lookup:
+def relstorage_in(storage: IStorage) -> IStorage | None:
     inner = storage
     while hasattr(inner, 'base') and not hasattr(inner, 'changes'):     # a wrapper, no DemoStorage
         inner = inner.base
     if type(inner).__module__.partition('.')[0] == 'relstorage':
-        return RelStorageLookup(inner)
+        return inner
+    return None
+
+
+def lookup_in(storage: IStorage) -> Lookup:
+    relstorage = relstorage_in(storage)
+    if relstorage is not None:
+        return RelStorageLookup(relstorage)
     return StorageLookup(storage)

@@ -17,7 +17,9 @@ from ZODB.interfaces import IStorage, IStorageRestoreable
 
 from ...history.errors import MigrationError, reason, without_passwords
 from ...history.index_files import restricted_indexes
+from ..private_names import check_relstorage
 from .guards import RELSTORAGE_SCHEMES, ZEO_KINDS, DestinationGuard, Guard, SourceGuard
+from .revision_lookups import relstorage_in
 from .zope_file import PREFIX, ZopeFile, file_of
 
 LOGGER = logging.getLogger('neo.migrate')
@@ -77,8 +79,16 @@ def _open(uri: str, make_guard: Callable[[str], Guard]) -> OpenStorage:
     except Exception as error:          # each storage and each parser has its own
         scratch.cleanup()
         raise MigrationError('%s cannot be opened: %s' % (uri, reason(error)))
-    return OpenStorage(without_passwords(uri), storage, guard.file, frozenset(guard.kinds),
-                       guard.keeps_history, guard.collects, scratch)
+    opened = OpenStorage(without_passwords(uri), storage, guard.file, frozenset(guard.kinds),
+                         guard.keeps_history, guard.collects, scratch)
+    relstorage = relstorage_in(storage)
+    if relstorage is not None:
+        try:
+            check_relstorage(relstorage)
+        except MigrationError:
+            opened.close()
+            raise
+    return opened
 
 
 def _resolve(uri: str, guard: Guard) -> Callable[[], IStorage]:
