@@ -2,12 +2,12 @@
 from typing import Any
 
 from ..cluster.nodes.misdirection import ANOTHER_NODE, names_a_storage
-from ..cluster.nodes.node import Peer, Refused, make_room
+from ..cluster.nodes.node import Peer, Refused, handles, make_room
 from ..cluster.nodes.roles import FOLLOWER, WATCHER, parse_client_label
 from ..cluster.table.cluster_version import PREVIOUS, TOO_OLD, is_too_old
 from ..cluster.table.earlier_backup import IMPORTER
 from ..protocol.limits import MAX_CLIENTS
-from ..protocol.packets import Identify
+from ..protocol.packets import Identify, RefusePrimary
 from ..protocol.types import ClientKind, ClusterState, ErrorCode, NodeKind
 from . import site_watchers
 from .serving.history.in_place_note import KEPT_OUT, UNFINISHED
@@ -149,6 +149,13 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     master.serving.holds.joined(peer, packet, master.serving.standby.last_shown)
     master.announcements.describe_to(peer)
     master.application_certificates.joined(peer)
+    if packet.term > master.term and not peer.knows(RefusePrimary):
+        master.locked_out.note(packet.name)     # it will leave without saying why
+
+
+@handles(RefusePrimary, sender=CLIENT)
+def refuse_primary(master: Any, peer: Peer, packet: RefusePrimary, request_id: int) -> None:
+    master.locked_out.note(packet.name)
 
 
 def _why_kept_out(master: Any, packet: Identify) -> str:

@@ -31,6 +31,7 @@ class Announcements:
         self._absent: list[str] = []        # admin nodes, likewise
         self._masters: list[str] = []       # ids of all, as admins know them
         self._rival: tuple[Problem, ...] = ()   # RIVAL, while that is so
+        self._locked_out: tuple[Problem, ...] = ()      # LOCKED_OUT, likewise
         self._measured: dict[str, tuple[Problem, ...]] = {}     # by node id
         self.unreachable: dict[str, tuple[Reach, str]] = {}     # by node id; who cannot reach it
         # Ids of storages that clients take for down, and that hear of no client.
@@ -71,7 +72,7 @@ class Announcements:
                 return NodeInfo(id, kind, None, NodeState.DOWN, '', '', '', '')
             info = NodeInfo(id, kind, known.address, NodeState.DOWN, known.name, known.topology,
                             '', '')
-            if id in self._members.read_only:
+            if self._members.has_read_only_server(id):
                 return with_problems(info, [read_only_server()])
             return info
         data = peer.data
@@ -106,7 +107,7 @@ class Announcements:
         if id == node.id:
             info = NodeInfo(id, NodeKind.MASTER, node.address, NodeState.RUNNING, node.name, '',
                             '', '', protection=node.protection)
-            return with_problems(info, (*self._rival, *node.problems))
+            return with_problems(info, (*self._rival, *self._locked_out, *node.problems))
         fellow = self._members.masters()[id]
         state = NodeState.DOWN if fellow.peer is None else NodeState.RUNNING
         name = self._members.known[id].name if (
@@ -126,6 +127,10 @@ class Announcements:
             self._rival = (RIVAL.problem(),)
             self._node.log('%s', joined(self._rival), level=logging.ERROR)
             self.masters_changed()
+
+    def set_locked_out(self, problems: tuple[Problem, ...]) -> None:
+        self._locked_out = problems
+        self.masters_changed()
 
     def changed(self, id: str) -> None:
         """This node has come, gone or changed.  Who is gone for good is removed; a storage of the

@@ -102,7 +102,7 @@ class Members:
         self.known = {}         # id -> Member
         self.refused = {}       # id -> the condition of a node whose certificate its peers refuse
         self.last_heard = {}    # id of a storage that has gone -> when it was heard last
-        self.read_only = set()  # ids of storages that have gone while their servers were that
+        self._read_only = set()     # ids of storages that had a read-only server when they left
         # {identity: id}: what was given stays.
         self._owned = {kind: {} for kind in (MASTER, STORAGE)}
         self._numbers = dict.fromkeys(LETTERS, 0)       # the highest given
@@ -128,6 +128,12 @@ class Members:
         """{id: RequestTerm.Answer} of the storages among them."""
         return {id: peer.data.grant for id, peer in self.storages.items()
                 if peer.data.grant is not None}
+
+    def has_read_only_server(self, id):
+        """Return whether this storage has last reported that its database server is read-only."""
+        if id in self.storages:
+            return any(map(is_read_only_server, self.storages[id].data.problems))
+        return id in self._read_only
 
     def end_term(self):
         """Nobody obeys any more."""
@@ -171,7 +177,7 @@ class Members:
         peer.data = Joined(packet, packet.address or peer.address, self._sessions, now)
         self.joined[id] = self.of_kind[kind][id] = peer
         self.last_heard.pop(id, None)
-        self.read_only.discard(id)
+        self._read_only.discard(id)
         if id in self.known:
             self._remember(id, peer.data)
         return id
@@ -207,11 +213,11 @@ class Members:
         """Was it there?"""
         if not peer.identified or self.joined.get(peer.id) is not peer:
             return False
+        if self.has_read_only_server(peer.id):
+            self._read_only.add(peer.id)
         del self.joined[peer.id], self.of_kind[peer.kind][peer.id]
         if peer.kind == STORAGE:
             self.last_heard[peer.id] = peer.heard
-            if any(map(is_read_only_server, peer.data.problems)):
-                self.read_only.add(peer.id)
         return True
 
     # -- what stays ---------------------------------------------------------------------------

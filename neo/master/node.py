@@ -4,6 +4,7 @@
     admission, disconnections, suspicion  who comes, goes, or says nothing
     status, announcements                 what is told to whom
     application_certificates              whose certificate expires soon
+    locked_out                            which applications know a later state than this primary
     invalidations                         when clients learn of commits
     activity                              figures for the status page, and conflicts
     acknowledged                          which commits the databases must hold
@@ -53,6 +54,7 @@ from .leading.peer_masters import PeerMasters
 from .leading.redirection import RedirectedClients, Redirection
 from .leading.state import State
 from .leading.voter import Voter
+from .locked_out import LockedOut
 from .members import Members
 from .notes import Notes
 from .roster import Roster
@@ -136,6 +138,7 @@ class Master(MasterWithServing):
         self.announcements: Announcements = Announcements(
             self, status, members, tables, self.storages, self.roster, self._save_reports_soon)
         self.application_certificates = ApplicationCertificates(self, members, self.announcements)
+        self.locked_out = LockedOut(self, self.announcements)
         self.invalidations = Invalidations(self, members, amounts)
         self.activity = Activity(self, members)
         self.conflicts = ConflictHistory()
@@ -544,6 +547,6 @@ class Master(MasterWithServing):
     handlers = handler_table(
         master_handlers, site_watchers, vitals, leading_handlers, starting_handlers, commands,
         blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
-        retirement, resume, refused_nodes, locked_storages,
+        retirement, resume, refused_nodes, locked_storages, admission,
         reachability_handlers, reports, settings_handlers, facts, finalize, placeholders,
         sites_handlers, seeding, staging, in_place)

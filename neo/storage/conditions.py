@@ -74,6 +74,12 @@ class Conditions:
                 link.told = told
                 node.send(link.peer, ConditionChanged(*told))
 
+    def repeat(self) -> None:
+        """Notify the masters again: an earlier packet may be waiting for the database."""
+        for link in self._masters.joined():
+            link.told = None
+        self.tell()
+
     def broken(self, error):
         """Something in the database is broken (a BrokenData): returns what to answer."""
         message, damage = str(error), self._damage

@@ -1,5 +1,5 @@
-"""What a storage does while another program has locked its database against writes, or its server is
-read-only (docs/design/databases.md, "A locked database").
+"""What a storage does while another program has locked its database against writes, or its server
+is read-only (docs/design/databases.md, "A locked database").
 
 The engine is then in the middle of a call, and the storage in the middle of a turn.  So a stand-in
 receives the events.  It passes on those that need only the last commit and change no transaction,
@@ -104,6 +104,8 @@ class StandIn:
         self._transactions.conceal_only({it.ttid for it in committed.locked()})
         self._critical_at = now + CRITICAL_AFTER
         self._report_cause()
+        if node.engine.is_read_only:
+            self._conditions.repeat()
         self._report_at = now + limits.DATABASE_LOCK_REPORT
         self.serves = self._may_be_needed()
         self._has_taken_read = False

@@ -150,7 +150,8 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
                  *self.address)
         if self.engine.changed:
             self.lazily()
-        self.tidy()
+        if not self.engine.is_read_only:    # first join, so that the status can name the cause
+            self.tidy()
         self.bulk.finish()              # the load of an earlier process
         self._watch_space()
         self.masters.connect(self)

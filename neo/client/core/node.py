@@ -55,7 +55,7 @@ from .links import Links
 from .metrics_and_slow_log import Activity, ConflictReports, Slow
 from .operation import Operation
 from .sites import choice
-from .sites.state import OTHER_SITE, SiteState
+from .sites.state import OTHER_SITE, WENT_BACK, SiteState
 from .sites.watch import Watch
 from .wait_timeout import RETRY, Operations
 
@@ -97,6 +97,7 @@ class ClientNode(Node):
         self.reason = None              # why it does not accept this client yet
         self.awaits_start = False       # that reason is a missing `neoctl start`
         self.met_another_cluster = False        # at a listed address, since the last primary
+        self.met_earlier_state = False          # of this cluster, likewise
         self.table: PartitionTable = None       # None until the first one arrives
         self.table_of: bytes = None     # the id of its cluster
         self.routing: Routing = None    # of transactions that begin now
@@ -448,6 +449,8 @@ class ClientNode(Node):
 
     def advice(self):
         """What to do if no master is reached or it waits for the operator, or an empty string."""
+        if self.met_earlier_state and self.reason is None:
+            return '. ' + WENT_BACK
         if self.sites is not None:
             lacks_other_site = len(self.sites.watches) == 1 and not self.may_write and any(
                 watch.state and watch.state.follows for watch in self.sites.watches)

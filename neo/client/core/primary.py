@@ -8,11 +8,11 @@ from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, HoldFinish, MastersKnown, NodesChanged,
-                                 TableChanged)
+                                 RefusePrimary, TableChanged)
 from ...protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
 from ..commit import finish, retry
 from ..exception import ClusterRefused
-
+from .sites.state import OLD_TERM
 
 KEPT = 'kept waiting'           # timer
 
@@ -25,6 +25,11 @@ class Greeting(Context):
         if fault:
             client.close(peer)
             lost(client, fault)
+        elif lack := _lack(client, answer):
+            client.met_earlier_state = True
+            client.send(peer, RefusePrimary(client.name))
+            client.close(peer)
+            lost(client, lack)
         elif client.cluster_id not in (None, answer.cluster_id):
             client.close(peer)
             lost(client, 'it belongs to another cluster of the same name', final=True)
@@ -35,7 +40,7 @@ class Greeting(Context):
             client.activity.connections += 1
             client.cluster_id, client.term = answer.cluster_id, answer.term
             finish.welcomed(client, answer.history, answer.last_tid)
-            client.has_moved = client.met_another_cluster = False
+            client.has_moved = client.met_another_cluster = client.met_earlier_state = False
             client.holds.repeat(client)
 
     def refused(self, client, peer, error):
@@ -49,13 +54,17 @@ def _fault(client, answer):
     """Why this is not the primary to be used, or None."""
     if answer.id[0] != LETTERS[NodeKind.MASTER]:    # a storage that still knows this client
         return ANOTHER_NODE
-    if answer.term < client.term:
-        return 'its term has expired'
     if answer.cluster_id is None or answer.history is None or answer.last_tid >= MAX_ID:
         return 'its handshake is not valid'
     if client.sites is not None and answer.history not in (
             client.history, client.sites.current.state.history):
         return 'it has a new timeline, and its role there is not known yet'
+
+
+def _lack(client, answer):
+    """Return what this client knows and that primary does not, or None."""
+    if answer.term < client.term:
+        return OLD_TERM
     if client.has_moved and answer.last_tid < client.heard:
         client.lacked = True            # a standby that lags
         return None

@@ -56,6 +56,11 @@ RIVAL = _declare(Kind(
     'another cluster of the same name lists this master. If this machine has lost its disk, it has'
     ' created a second cluster: stop its nodes, move their files aside, and start them with all'
     ' masters in `masters`'))
+LOCKED_OUT = _declare(Kind(
+    'locked out',
+    'applications are locked out (%(names)s): they know a later state of the cluster, so a'
+    ' database was probably restored to an earlier point. Reinstate the newest database, or accept'
+    ' the loss: restart them, without their cache files', is_measured=True))
 FOUND_CORRUPT = _declare(Kind(
     'corrupt records',
     'clients have found %(count)d corrupt %(records)s here, the last of object %(oid)#x at'

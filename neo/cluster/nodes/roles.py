@@ -6,7 +6,8 @@ holder is expected or claims to be, and the packets that it sends.
 from collections.abc import Iterable
 from typing import Any
 
-from ...protocol.packets import DescribeCluster, DescribeHolds, DescribeRole, ReportTakeover
+from ...protocol.packets import (DescribeCluster, DescribeHolds, DescribeRole, RefusePrimary,
+                                 ReportTakeover)
 from ...protocol.types import ClientKind, NodeKind
 
 NODE, MASTER, STORAGE, ADMIN = NODES = 'node', 'master', 'storage', 'admin'
@@ -73,7 +74,7 @@ def may_send(role: str, packet: Any) -> bool:
     if role == MONITOR:
         return packet in (DescribeCluster, DescribeHolds)
     if role in WATCHERS:
-        return packet in (DescribeRole, ReportTakeover)
+        return packet in (DescribeRole, RefusePrimary, ReportTakeover)
     return role != READER or not packet.writes
 
 

@@ -48,6 +48,7 @@ def found_broken(master: MasterWithServing, peer: Peer, packet: FoundBroken,
 def condition_changed(master: MasterWithServing, peer: Peer, packet: ConditionChanged,
                       request_id: int) -> None:
     # Also if this master does not lead yet: the report is not repeated when it does.
+    was_read_only = master.members.has_read_only_server(peer.id)
     peer.data.problems = shortened(reported(packet.problems, packet.condition, packet.disk))
     peer.data.disk = packet.disk
     peer.data.lacks, peer.data.without = packet.broken, packet.without
@@ -58,6 +59,8 @@ def condition_changed(master: MasterWithServing, peer: Peer, packet: ConditionCh
         # Copies may have stayed for what is repaired now.
         master.serving.replication.settle()
         master.serving.retiring.advance()
+    elif master.members.has_read_only_server(peer.id) != was_read_only:
+        master.consider()               # a recovery names that as its obstacle
     master.announcements.condition_changed(peer)
 
 

@@ -16,7 +16,11 @@ def absent_text(members: Members, tables: Tables, ids: Set[str]) -> str:
     if others:
         some = ', '.join(map(members.describe, others))
         words.append(some if number == len(others) else '%d of %s' % (number, some))
-    return 'waiting for ' + ', '.join(words)
+    text = 'waiting for ' + ', '.join(words)
+    read_only = [id for id in (*needed, *others) if members.has_read_only_server(id)]
+    if read_only:
+        text += ', because the database server is read-only for ' + ', '.join(read_only)
+    return text
 
 
 def unsound(members: Members, states: dict[str, Any], partitions: int) -> str | None:

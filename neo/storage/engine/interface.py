@@ -115,14 +115,9 @@ class Engine(ABC):
     unmarked_pack = NO_PACK
     may_use_files = False   # for large values, which NEO 2.2 would not find; the storage sets it
     has_dropped = False     # `release` has work, at the latest after the next commit
+    is_read_only = False    # the server refused writes when last asked: they wait as for a lock
     trims_log = False       # set it to have the next commit release the space of a long log
     pack_lacks = 0          # bytes for which a pack has found no space; its caller resets this
-
-    @property
-    def is_read_only(self):
-        """Whether the database server refused all writes, when that was last seen.  A write then
-        waits as for a lock."""
-        return False
 
     def outlast_locks(self, wait):
         """Return whether another program can lock this database against writes.  If so, a call that

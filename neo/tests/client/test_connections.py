@@ -5,7 +5,7 @@ from ...cluster.balancing.balance import first
 from ...cluster.nodes import events
 from ...protocol import limits
 from ...protocol.packets import (ClusterStateChanged, Error, Identify, Invalidate, NodesChanged,
-                                 Sync, TableChanged, TakeOids, TakeTtids)
+                                 RefusePrimary, Sync, TableChanged, TakeOids, TakeTtids)
 from ...protocol.types import (MAX_ID, MAX_OID, ClusterState, ErrorCode, NodeInfo, NodeKind,
                                NodeState)
 from .conversation import CLUSTER_ID, HISTORY, MASTER, Conversation
@@ -260,6 +260,21 @@ def test_ids_that_are_not_for_this_client(cls, first):
     c.welcome()                         # the client as such is as good as before
     c.gives_ids()
     assert c.do('new_oid').done and c.do('begin').done
+
+
+@pytest.mark.parametrize('term, last_tid', [(0, 5), (1, 4)])
+def test_a_primary_with_an_earlier_state_is_told_so(term, last_tid):
+    c = Conversation(wait_timeout=5.0)
+    c.up(last_tid=5)
+    c.master.breaks()
+    c.wait(1)
+    sync = c.do('sync')
+    master = c.accepts(MASTER)
+    _, answer = master.hears(Identify)
+    answer(Identify.Answer('M1', 'C1', CLUSTER_ID, HISTORY, term, 0, last_tid, 2))
+    master.hears(RefusePrimary)
+    c.wait(6)
+    assert 'restored to an earlier point' in str(sync.error) and 'firewall' not in str(sync.error)
 
 
 @pytest.mark.parametrize('fields, message', [

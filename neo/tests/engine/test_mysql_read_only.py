@@ -17,7 +17,7 @@ from .samples import add, record
 
 @pytest.fixture(scope='module')
 def server() -> Iterator[MariaDB]:
-    with MariaDB() as server:
+    with MariaDB('--skip-log-bin') as server:
         yield server
 
 

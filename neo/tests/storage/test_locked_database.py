@@ -67,6 +67,20 @@ def test_only_a_lock_that_lasts_is_critical(script: Any) -> None:
         assert severity() == Severity.CRITICAL
 
 
+def test_writes_fail_once_a_read_only_server_is_critical(script: Any) -> None:
+    script.engine.is_read_only = True
+    with locked(script) as stand_in:
+        assert 'read-only' in script.m.take(ConditionChanged).condition
+        early = script.b.vote(TTID + 1, record(2, 100))
+        assert not script.b.answer_to(early)
+        script.now += CRITICAL_AFTER
+        stand_in.report(script.now)
+        late = script.b.vote(TTID + 2, record(2, 100))
+        assert script.b.answer_to(early).error == script.b.answer_to(late).error == ErrorCode.FULL
+        assert script.b.load(1, MAX_ID).tid == 100
+    assert list(script.node.transactions.by_ttid) == [TTID + 9]
+
+
 def test_reads_of_the_same_turn_are_answered(script: Any) -> None:
     reads = [events.Received(script.b.connection, Load(oid, MAX_ID), oid) for oid in (1, 2, 3)]
     with locked(script, *reads):

@@ -4,6 +4,9 @@ from typing import Any, NamedTuple, cast
 from ....cluster.table.sites import SiteRole, role_of
 from ....protocol.types import Site, TableKey, Upstream
 
+OLD_TERM = 'it has an older term than this application has seen'
+WENT_BACK = ('If this lasts, the database was restored to an earlier point. Reinstate the newest'
+             ' database, or accept the loss: restart this application, without its cache files')
 OTHER_SITE = ('An application follows a switchover only if master_nodes lists the masters of one'
               ' site, and other-masters and other-name list the other site, even if both have the'
               ' same name')

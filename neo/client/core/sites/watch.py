@@ -9,10 +9,10 @@ from ....cluster.nodes.discovery import FINAL, Seek
 from ....cluster.nodes.node import Peer
 from ....cluster.nodes.roles import WATCHER
 from ....protocol import limits
-from ....protocol.packets import DescribeRole, Error, Identify
+from ....protocol.packets import DescribeRole, Error, Identify, RefusePrimary
 from ....protocol.types import NodeKind
 from ..operation import Messenger
-from .state import SiteState
+from .state import OLD_TERM, WENT_BACK, SiteState
 
 Address = tuple[str, int]
 
@@ -97,7 +97,8 @@ class Watch(Context):
         known = self.state
         if known is not None and known.cluster_id == state.cluster_id and (
                 state.key.term < known.key.term):
-            self._close(client, peer, 'its term has expired')
+            client.send(peer, RefusePrimary(client.name))
+            self._close(client, peer, '%s. %s' % (OLD_TERM, WENT_BACK))
             return
         self.primary = peer
         for other in list(self._peers.values()):
