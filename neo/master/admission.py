@@ -149,8 +149,8 @@ def accept_client(master: Any, peer: Peer, packet: Identify, request_id: int) ->
     master.serving.holds.joined(peer, packet, master.serving.standby.last_shown)
     master.announcements.describe_to(peer)
     master.application_certificates.joined(peer)
-    if packet.term > master.term and not peer.knows(RefusePrimary):
-        master.locked_out.note(packet.name)     # it will leave without saying why
+    if packet.term > master.term:
+        master.locked_out.note(packet.name)     # NEO 2.7 leaves without saying why
 
 
 @handles(RefusePrimary, sender=CLIENT)
