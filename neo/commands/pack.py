@@ -160,7 +160,9 @@ class PrintPack(Print):
 
 def pack_text(pack: Data) -> str:
     state = STATES[pack['state']]
-    if pack['awaits_standby']:
+    if pack['awaits']:
+        state = 'waiting for ' + pack['awaits']
+    elif pack['awaits_standby']:        # a primary before NEO 2.8 says no more
         state = 'waiting for a standby to copy that history'
     return 'up to %s (%s): %s' % (pack['tid'], pack['time'], state)
 

@@ -47,6 +47,11 @@ class ClusterFacts:
     def is_packing(self) -> bool:
         return bool(self._cluster.ask(IsPacking()).packing)
 
+    def holds_full_backup(self) -> bool:
+        """Return whether a pack may remove deletions that already count as pruned."""
+        answer = self._cluster.ask(IsPacking())
+        return bool(answer.packing and not answer.only_waits)
+
     def _packed_elsewhere(self, after: int) -> int:
         """Return the last transaction above `after` that was imported as packed; 0 if none."""
         return next((metadata.tid for metadata in self._cluster.history.backwards(after)

@@ -3,8 +3,8 @@ const HEADLINES = {OK: 'The cluster is healthy', WARNING: 'The cluster is servin
                    CRITICAL: 'The cluster is not serving'}
 
 // A pack is finished when the last storage has finished.
-function pack({state, storages}) {
-  if (state === 'ordered') return 'waiting for open transactions and replication'
+function pack({state, awaits, storages}) {
+  if (state === 'ordered') return `waiting for ${awaits ?? 'open transactions and replication'}`
   const times = storages.filter(it => it.done < 1).map(it => it.seconds)
   return `${Math.floor(100 * Math.min(...storages.map(it => it.done)))} % done`
     + left(times.includes(null) ? null : Math.max(...times))

@@ -360,7 +360,7 @@ class Copying:
         self._hold(min(end.after for end in tips if end))
         if not tip.after:
             # A copy that is being packed may still serve objects whose deletion has been pruned.
-            if state.pruned and self.source.facts.is_packing():
+            if state.pruned and self.source.facts.holds_full_backup():
                 self._announce('the full backup starts once the running pack has finished')
                 time.sleep(WAIT)
                 return False

@@ -233,7 +233,8 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
     reports = sorted(description.packing, key=lambda report: node_order(report.storage))
     storages = [{'id': report.storage, 'done': report.done / 1000, 'removed': report.removed,
                  'seconds': report.seconds} for report in reports]
-    ordered = table.packed > packed_so_far(table.last_pack)
+    # A pack may be repeated up to the same tid, for garbage that was collected since.
+    ordered = table.packed > packed_so_far(table.last_pack) or bool(description.pack_awaits)
     if ordered:
         state = 'ordered'
     elif any(report.done < 1000 for report in reports):
@@ -244,6 +245,7 @@ def pack(description: DescribeCluster.Answer) -> Data | None:
         state = 'done'
     return {'tid': '0x%016x' % table.packed, 'time': moment(table.packed),
             'state': state,
+            'awaits': description.pack_awaits or None,
             'awaits_standby': ordered and description.pack_awaits_standby,
             'storages': [] if ordered else storages}
 

@@ -20,7 +20,7 @@ from ...protocol.limits import MAX_REPLICAS
 from ...protocol.packets import (AddStorages, Check, DescribeIds, DropStorage, KillNode, Leave,
                                  SetClusterState, SetReplicas, Shrink, Tweak)
 from ...protocol.types import (MAX_ID, CellState, CheckedRow, ClusterState, ErrorCode, Incomplete,
-                               JobProblem, NodeKind)
+                               JobProblem, NodeKind, as_reason)
 from ..announcements import ordered
 from ..import_progress import Imports
 from ..last_backup import Backups
@@ -99,6 +99,7 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         staging=serving.staging.read() if serving else None,
         bypass_slow=bypasses_slow(master.notes) if serving else None,
         set_aside=tuple(serving.bypass_times.set_aside()) if serving else (),
+        pack_awaits=as_reason(serving.packing.awaited) if serving else '',
         pack_awaits_standby=bool(serving and serving.packing.awaits_standby())))
 
 

@@ -120,8 +120,7 @@ class Serving:
         self.standby_waits = StandbyWaits(node, tables, self.holds, master.notes,
                                           in_drill=lambda: self.sites.drills.is_running)
         self.packing = Packing(node, members, tables, transactions, self.blocking,
-                               is_replicating=lambda: self.replication.is_advancing()
-                               or self.turns.holds_pack(),
+                               other_work=self._work_before_pack,
                                pruning=lambda: self.pruning, standbys=self.standby_waits,
                                lagging=lagging, notes=master.notes)
         self.pruning = Pruning(node, members, tables, transactions, self.holds, self.packing,
@@ -195,6 +194,15 @@ class Serving:
         self._master.handle_late(self._add_storages, self.commands.take_parked())
         self.retiring.advance()
         self.rebuilding.review_soon()
+
+    def _work_before_pack(self) -> str:
+        """Return what must end before an ordered pack begins, in words, or ''."""
+        for storage in self.replication.storages():
+            if self.replication.is_catching_up(storage.id):
+                return '%s to catch up' % storage.id
+        if self.turns.holds_pack():
+            return 'a step of a check'
+        return ''
 
     def _obstacle_to_packs(self) -> str:
         """Return what an automatic pack would disturb, in words, or ''."""

@@ -310,6 +310,15 @@ def test_how_far_a_pack_has_come(last, done, state, lines):
         state in ('ordered', 'running'))
 
 
+@pytest.mark.parametrize('last', [0, tid_at(1e9)], ids=['new', 'repeated'])
+def test_a_pack_names_what_it_waits_for(last):
+    table = table_of((2, 14, 1, ROWS, (), (), tid_at(1e9), (last, 5)))
+    found = description(table=table, pack_awaits='S1 to catch up')
+    line, = printed(found, 'pack')
+    assert line.endswith('UTC): waiting for S1 to catch up')
+    assert summary.pack(found)['state'] == 'ordered'
+
+
 def test_without_a_pack():
     assert printed(description(), 'pack') == ['the history was never packed']
     assert summary.summary(description())['pack'] is None

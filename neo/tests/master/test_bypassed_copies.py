@@ -7,11 +7,13 @@ from neo.cluster.table.collecting import WORKER
 from neo.master.serving.history.hold_limits import NOTICE
 from neo.master.serving.history.lagging_copies import MAY_FLAP
 from neo.master.serving.history.packing import CLAIM
+from neo.master.serving.reachability.planned_stops import RETURNS_WITHIN
 from neo.protocol import packets
 from neo.protocol.packets import OrderPack, SetPolicy
-from neo.protocol.types import CellState, DiskShortage, Pack
+from neo.protocol.types import NO_PACK, CellState, DiskShortage, Pack
 from neo.protocol.versions import NEO_2_6
 
+from .branching import PARIS
 from .interruptions import SHORT_WAITS
 from .machines import Machines
 from .timed import DAY
@@ -207,16 +209,19 @@ def test_the_hold_of_a_bypassed_storage_has_no_limit_while_it_is_connected() -> 
     assert 'the bypassed storage S1' in collection_waits_for(site, site.last)
 
 
-def test_a_bypassed_storage_that_is_away_holds_at_its_end_for_a_limited_time() -> None:
+def test_a_bypassed_storage_that_is_away_holds_its_end_no_longer_than_any_other() -> None:
     site = bypassed_after_first()
     site.order(SetPolicy('keep-history', DAY))
     site.hold_replication(0)
     site.jump(ABSENCE)          # the time while it is connected does not count
     site.storages[0].leave()
-    site.jump(DAY + ABSENCE - 1)
+    left = site.talk.now
+    site.jump(MAY_FLAP - 1)
     assert 'the absent storage S1' in collection_waits_for(site, site.last)
     site.jump(1)
     assert not collection_waits_for(site, site.last)
+    hold, = site.serving.limited_holds.without_snapshots(DAY)
+    assert hold.tid == site.first and hold.until == pytest.approx(left + DAY + ABSENCE, abs=1)
 
 
 def test_a_bypassed_storage_that_is_away_holds_nothing_that_it_has_confirmed() -> None:
@@ -406,10 +411,84 @@ def test_a_standby_counts_the_absence_of_a_bypassed_storage_from_when_it_left() 
     assert site.table.letters('S1') == 'OO'
     site.storages[0].leave()
     site.ask(site.client, site.upstream_pack(Pack(site.last, 0, 0)))
-    site.jump(ABSENCE - 1)
+    site.jump(RETURNS_WITHIN - 1)
     assert not site.table.last_pack.tid
     site.jump(2)
     assert site.table.last_pack.tid == site.last
+
+
+def test_a_dead_bypassed_storage_does_not_make_a_standby_wait_for_another_absent_one() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.bypass_s1()
+    site.follow()
+    site.storages[0].leave()
+    site.jump(RETURNS_WITHIN)
+    site.storages[1].leave()
+    site.answer_all()
+    site.ask(site.client, site.upstream_pack(Pack(site.last, 0, 0)))
+    assert site.table.last_pack.tid == site.last
+
+
+def test_the_next_primary_of_a_standby_waits_only_briefly_for_a_dead_bypassed_storage() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.ends['S1'] = site.first
+    site.bypass_s1()
+    site.follow()
+    site.run(CLAIM)
+    site.ask(site.client, site.upstream_pack(Pack(site.last, 0, 0)))
+    site.storages.pop(0).leave()
+    site.next_term()
+    site.run(2)
+    assert not site.table.last_pack.tid
+    site.jump(RETURNS_WITHIN)
+    assert site.table.last_pack.tid == site.last
+
+
+def test_a_pack_names_the_bypassed_storage_that_it_waits_for() -> None:
+    site = standby_bypassed_after_first()
+    site.ask(site.client, site.upstream_pack(Pack(site.last, 0, 0)))
+    assert site.order(packets.DescribeIds()).pack_awaits == (
+        'the bypassed storage S1 to copy that history')
+    site.ends.clear()
+    site.run(2)
+    assert not site.order(packets.DescribeIds()).pack_awaits
+
+
+def test_a_pack_names_a_storage_that_is_catching_up() -> None:
+    site = Machines()
+    site.restart_behind(0)
+    site.client.say(OrderPack(site.last, 0))
+    site.answer_all()
+    assert site.order(packets.DescribeIds()).pack_awaits == 'S1 to catch up'
+
+
+def holds_backup(site: Machines) -> bool:
+    answer = site.ask(site.client, packets.IsPacking())
+    assert answer.packing       # the pin of a standby must not be confirmed yet
+    return not answer.only_waits
+
+
+def test_a_waiting_pack_holds_a_full_backup_only_while_an_earlier_one_runs() -> None:
+    site = standby_bypassed_after_first()
+    site.ends['S1'] = site.first - 1
+    site.run(2)
+    for tid in site.first, site.last:
+        site.ask(site.client, site.upstream_pack(Pack(tid, 0, 0)))
+    assert not holds_backup(site)
+    site.delay(packets.TableInForce, site.storages[1])
+    site.ends['S1'] = site.first
+    site.run(3)
+    assert site.tables.newest.last_pack.tid == site.first and holds_backup(site)
+    site.resume()
+    assert site.table.last_pack.tid == site.first and not holds_backup(site)
+
+
+def test_a_waiting_pack_holds_a_full_backup_if_its_deletions_count_as_pruned_already() -> None:
+    site = standby_bypassed_after_first()
+    site.ask(site.client, site.upstream_pack(Pack(site.last, 0, 0)))
+    pruned = packets.SetUpstream(PARIS, site.last, None, NO_PACK, '', pruned=site.last)
+    site.ask(site.client, pruned)
+    assert holds_backup(site)
 
 
 def test_the_pack_of_a_standby_does_not_wait_for_a_storage_that_is_only_absent() -> None:

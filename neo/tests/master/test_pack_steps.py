@@ -15,7 +15,7 @@ from neo.protocol.packets import (FindRecorded, HoldHistory, ListEmptied, Measur
 from neo.protocol.types import MAX_TID, NO_PACK, Cut, HoldKind, Pack
 
 from .branching import PARIS, Branching
-from .conversation import Conversation
+from .conversation import Conversation, begin, finish
 from .interruptions import SHORT_WAITS
 from .machines import Machines
 from .timed import DAY, Timed, figure
@@ -119,6 +119,27 @@ def test_a_pack_begins_without_any_client() -> None:
     assert site.table.last_pack.tid == site.last
 
 
+def test_a_pack_names_each_thing_that_it_waits_for_and_holds_no_backup_meanwhile() -> None:
+    site = Timed()
+    packing = site.serving.packing
+    assert not packing.only_waits()
+    late = site.talk.client()
+    site.delay(packets.TableChanged, late)
+    site.delay(packets.Lock)
+    finish(site.client, begin(site.client), site.storages, oids=(0, 1))
+    site.client.say(OrderPack(site.last, 0))
+    assert packing.awaited == 'a new partition table'
+    site.answer_all()
+    assert packing.awaited.startswith('an open transaction of ' + late.id)
+    assert packing.only_waits()
+    late.leave()
+    site.answer_all()
+    assert packing.awaited == 'commits to finish'
+    site.withheld.clear()
+    site.answer_all()
+    assert site.table.last_pack.tid == site.last and not packing.awaited
+
+
 def test_a_client_learns_that_its_pack_waits_for_a_standby_and_the_note_ends_with_that() -> None:
     site = Timed()
     site.ask(site.talk.client(), HoldHistory(HoldKind.STANDBY, site.first, 7))
@@ -126,6 +147,7 @@ def test_a_client_learns_that_its_pack_waits_for_a_standby_and_the_note_ends_wit
     site.client.say(OrderPack(site.last, 0))
     site.answer_all()
     assert site.client.last(packets.PackAdvanced)[0].awaits_standby
+    assert site.serving.packing.awaited == 'a standby to copy that history'
     assert site.talk.node.notes.get(WAITING)
     site.jump(STALLED + 1)
     assert site.table.last_pack.tid == site.last and not site.talk.node.notes.get(WAITING)
@@ -148,6 +170,7 @@ def test_a_standby_starts_a_pack_only_after_the_previous_one() -> None:
     for tid in site.first, site.last:
         site.ask(site.client, site.upstream_pack(Pack(tid, 0, 0)))
     assert (site.table.last_pack.tid, site.table.packed) == (site.first, site.last)
+    assert site.serving.packing.awaited == 'the previous pack'
     site.storages[0].say(packets.PackProgress(site.table.last_pack, 1000, 0))
     assert site.tables.newest.last_pack.tid == site.last
 

@@ -12,6 +12,7 @@ from ....protocol.limits import HoldLimits
 from ...members import Members
 from ...tables import Tables
 from ..copies.positions import Positions
+from ..reachability.planned_stops import RETURNS_WITHIN
 from .holds import Hold, Holds
 
 MAY_FLAP = 300.0                # seconds in which an absent storage may yet return to be bypassed
@@ -21,6 +22,12 @@ class Progress(NamedTuple):
     """A storage has everything up to `tid`, and could last replicate at `time`."""
     tid: int
     time: float
+
+
+class Copy(NamedTuple):
+    storage: str
+    hold: Hold
+    absent: float               # seconds for which the storage has been unable to replicate
 
 
 class LaggingCopies:
@@ -54,10 +61,10 @@ class LaggingCopies:
         top of the `kept` seconds of keep-history."""
         if self._tables.in_force.follows:
             return []
-        return [hold for hold, _ in self._holds_and_absences(kept)]
+        return [copy.hold for copy in self._needed_copies(kept)]
 
-    def _holds_and_absences(self, kept: int) -> list[tuple[Hold, float]]:
-        """Return each hold, and the seconds for which its storage has been unable to replicate."""
+    def _needed_copies(self, kept: int) -> list[Copy]:
+        """Return the out-of-date copies that hold history back."""
         now, limit = self._holds.now(), self._limits.storage
         set_aside = self._set_aside()
         found = []
@@ -76,29 +83,34 @@ class LaggingCopies:
             tid = self._positions.of(id)
             if is_present and id in set_aside:
                 # No limit: the cluster itself has decided to do without this copy.
-                found.append((Hold('the bypassed storage ' + id, tid or 0), 0.0))
+                found.append(Copy(id, Hold('the bypassed storage ' + id, tid or 0), 0.0))
             elif not is_present:
                 holder = 'the %s storage %s' % ('absent' if peer is None else 'unreachable', id)
                 hold = Hold(holder, estimate if tid is None else tid, since + kept + limit, limit)
-                found.append((hold, 0.0 if id in set_aside else now - since))
+                found.append(Copy(id, hold, now - since))
         return found
 
-    def lacking(self, tid: int) -> str:
-        """Describe a copy that a bypass has set aside, or may soon, and that lacks transactions up
-        to this tid.  Otherwise return ''."""
+    def _lacking(self, tid: int) -> list[Copy]:
+        """Return the copies that lack transactions up to this tid, and are within their limit."""
         kept = POLICIES[KEEP_HISTORY].of(self._tables.in_force.policies) or 0
-        for hold, absent in self._holds_and_absences(kept):
-            if hold.tid < tid and hold.until > self._holds.now() and absent < MAY_FLAP:
-                return hold.holder
+        return [copy for copy in self._needed_copies(kept)
+                if copy.hold.tid < tid and copy.hold.until > self._holds.now()]
+
+    def set_aside_below(self, tid: int) -> str:
+        """Describe a copy that a bypass has set aside below this tid, or return ''.  A sick storage
+        often reconnects, but one that stays away is like any other absent storage."""
+        for copy in self._lacking(tid):
+            if copy.storage in self._set_aside() and copy.absent < RETURNS_WITHIN:
+                return copy.hold.holder
         return ''
 
-    def is_set_aside_below(self, tid: int) -> bool:
-        """Like `lacking`, but only during a bypass and the catch-up after it."""
-        return bool(self._set_aside() and self.lacking(tid))
-
     def unconfirmed(self, tid: int) -> str:
-        """Like `lacking`, but the readable copies must have confirmed this tid too."""
+        """Describe a copy that a bypass has set aside, or may soon, and that has not confirmed this
+        tid.  Otherwise return ''."""
         self._positions.request(tid)
         if self.confirmed() < tid:
             return 'the storages'
-        return self.lacking(tid)
+        for copy in self._lacking(tid):
+            if copy.absent < MAY_FLAP:
+                return copy.hold.holder
+        return ''

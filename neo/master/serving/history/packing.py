@@ -50,20 +50,21 @@ class Pruner(Protocol):
 
 
 class Packing:
-    """Runs the packs of one term.  `is_replicating()` returns whether replication advances."""
+    """Runs the packs of one term.  `other_work()` names what must end before a pack, or returns ''.
+    """
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 blocking: BlockingClients, is_replicating: Callable[[], bool],
+                 blocking: BlockingClients, other_work: Callable[[], str],
                  pruning: Callable[[], Pruner], standbys: StandbyWaits, lagging: LaggingCopies,
                  notes: Notes) -> None:
         self._standbys, self._lagging, self._notes = standbys, lagging, notes
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._blocking = transactions, blocking
-        self._is_replicating, self._pruning = is_replicating, pruning
+        self._other_work, self._pruning = other_work, pruning
         table = tables.in_force
         # Whether a table with a pack is to follow.  A standby also runs one that it has adopted.
-        self._due = table.packed > (
-            table.last_pack.tid if table.follows else packed_so_far(table.last_pack))
+        self._due = table.packed > _begun_up_to(table)
+        self.awaited = ''               # what keeps that table back, for the operator
         self._packed = table.packed     # according to the committed table
         self._since = table.key         # the first table of this term with that value
         self._upto: int | None = None   # the last tid given when all clients knew of the pack
@@ -196,32 +197,45 @@ class Packing:
         if not self._due:
             self._answer()
         elif self._tables.pending or not self._is_known():
+            self.awaited = self._awaited_transactions()
             self._blocking.watch()      # it is called again then
         elif self._tables.in_force.upstream is not None and not self.has_run():
-            return                      # it was scheduled while the previous one was running
-        elif self._is_replicating():
+            self.awaited = 'the previous pack'      # it was scheduled while that one was running
+        elif work := self._other_work():
+            self.awaited = work
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
-        elif self._awaits_bypassed():
+        elif storage := self._awaited_bypassed():
+            self.awaited = storage + ' to copy that history'
             self._node.set_timer(PACK, self._node.now + limits.WATCH_INTERVAL)
             self._run_overtaken()
         elif self.awaits_standby():
+            self.awaited = 'a standby to copy that history'
             self._node.set_timer(PACK, self._node.now + STANDBY_POLL)
             self._tell(PackAdvanced(0, 0, awaits_standby=True))
         else:
             self._due, self._upto, self._overtaken = False, None, None
+            self.awaited = ''
             self._standbys.pack_started()
             self._prunes = False
             self._tables.write(self._pruning().raised(self._tables.newest.with_pack(
                 self._transactions.last_told, self._collected)))
 
-    def _awaits_bypassed(self) -> bool:
-        """Return whether the pack would pass a bypassed copy, as one of an upstream cluster may.
-        It proceeds if a command is waiting for it."""
+    def _awaited_transactions(self) -> str:
+        if self._tables.pending:
+            return 'a new partition table'
+        for peer in self._members.clients.values():
+            if self.taken_by(peer) < self._since:
+                return 'an open transaction of ' + self._members.describe(peer.id)
+        return 'commits to finish'
+
+    def _awaited_bypassed(self) -> str:
+        """Describe a bypassed copy that the pack would pass, as one of an upstream cluster may, or
+        return ''.  The pack proceeds if a command is waiting for it."""
         if self._node.now < self._claimed_until:
-            return False
+            return ''
         if any(peer.data.name != WORKER for peer, _ in self._orders):
-            return False
-        return self._lagging.is_set_aside_below(max(self._packed, self._collected))
+            return ''
+        return self._lagging.set_aside_below(max(self._packed, self._collected))
 
     def _run_overtaken(self) -> None:
         """Run an earlier pack of the upstream once the bypassed copy has reached it.  If packs are
@@ -230,7 +244,7 @@ class Packing:
         if self._overtaken is None:
             self._overtaken = Pack(self._packed, 0, max(self._collected, table.last_pack.collected))
         pack = self._overtaken
-        if not self._lagging.is_set_aside_below(max(pack.tid, pack.collected)):
+        if not self._lagging.set_aside_below(max(pack.tid, pack.collected)):
             self._overtaken = None
             self._tables.write(table.next(
                 last_pack=pack._replace(last=self._transactions.last_told)))
@@ -261,8 +275,18 @@ class Packing:
 
     # -- its end --------------------------------------------------------------------------------
     def is_over(self) -> bool:
+        return not self._due and self._are_storages_idle()
+
+    def only_waits(self) -> bool:
+        """Return whether a full backup may begin although a pack is due.  The backup notices a pack
+        that erases deletions only by the rise of `pruned`, which a standby may have raised before.
+        """
         table = self._tables.in_force
-        if self._due or self._tables.newest.last_pack != table.last_pack:
+        return self._due and self._are_storages_idle() and table.pruned <= _begun_up_to(table)
+
+    def _are_storages_idle(self) -> bool:
+        table = self._tables.in_force
+        if self._tables.newest.last_pack != table.last_pack:
             return False
         return self._tables.newest.pruned == table.pruned and self.has_run()
 
@@ -330,6 +354,13 @@ class Packing:
     def _tell(self, packet: PackAdvanced) -> None:
         for client in {client: None for client, _ in self._orders}:
             self._node.send(client, packet)
+
+
+def _begun_up_to(table: PartitionTable) -> int:
+    """Return the tid up to which no further pack has to be started."""
+    if table.follows:
+        return table.last_pack.tid
+    return packed_so_far(table.last_pack)
 
 
 def _removed(progress: tuple[Progress, ...]) -> int:

@@ -26,7 +26,7 @@ def is_packing(master: MasterWithServing, peer: Peer, packet: IsPacking, request
     packing = master.serving.packing
     master.answer(peer, request_id, IsPacking.Answer(
         not packing.is_over(), packing.collected_upstream, master.serving.truncation.clean_cuts(),
-        master.serving.restore_record.read()))
+        master.serving.restore_record.read(), packing.only_waits()))
 
 
 @handles(CountWriters, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
