@@ -1,7 +1,8 @@
 """Planned work comes before a bypass.
 
-Invariants: no bypass begins or lasts while another machine is in maintenance or is being drained.
-An orderly stop ends in time, and leaves a running site if the bypassed copy was able to catch up.
+Invariants: no bypass begins or lasts while all other copies of one of its partitions are in
+maintenance, or one of them is being drained.  An orderly stop ends in time, and leaves a running
+site if the bypassed copy was able to catch up.
 """
 from typing import Any
 
@@ -29,19 +30,20 @@ class PlannedWork:
         bypassed = primary.announcements.bypassed
         announced = _announced(table)
         if table.term == self._term:
-            self._check(bypassed, announced, seconds)
+            self._check(table, bypassed, announced, seconds)
         else:
             self._overlap = 0.0         # a new primary inherits the bypass, and then reviews it
         self._term = table.term
         self._bypassed = bypassed
         self._announced = announced
 
-    def _check(self, bypassed: frozenset[str], announced: set[str], seconds: float) -> None:
+    def _check(self, table: PartitionTable, bypassed: frozenset[str], announced: set[str],
+               seconds: float) -> None:
         world = self._world
         if self._bypassed and announced - self._announced - self._bypassed:
             world.counts['work announced during a bypass'] += 1
         # In these runs, each daemon has a machine of its own.
-        others = sorted((announced & self._announced) - bypassed)
+        others = sorted(_needing(table, bypassed, (announced & self._announced) - bypassed))
         if not (bypassed and others):
             self._overlap = 0.0
             return
@@ -58,6 +60,19 @@ def _announced(table: PartitionTable) -> set[str]:
     """Return the nodes that are in maintenance, or are being drained and still have cells."""
     draining = set(table.drained).intersection(table.storages())
     return draining.union(window.node for window in table.maintenance)
+
+
+def _needing(table: PartitionTable, bypassed: frozenset[str], announced: set[str]) -> set[str]:
+    """Return the announced storages that cannot do without a bypassed copy."""
+    found = set()
+    for cells, readable in zip(table.rows, table.readable):
+        if bypassed.isdisjoint(cells):
+            continue
+        others = set(readable) - bypassed
+        if others <= announced:
+            found |= others
+        found |= announced.intersection(table.drained, cells)
+    return found
 
 
 def stop_other_storage(sim: Any, machine: Any, can_catch_up: bool) -> None:

@@ -1,9 +1,11 @@
 """Whether a node can safely be stopped: `neoctl may-stop`, /may-stop and rolling restarts."""
+from collections.abc import Collection, Mapping, Sequence
+
 from ...protocol.packets import DescribeCluster
-from ...protocol.types import NodeState
+from ...protocol.types import NodeInfo, NodeState
 from ..formatting import rows_text
 from ..ids import node_order
-from ..nodes.quorum import agree, half, majority
+from ..nodes.quorum import Quorum, agree, half, majority
 from ..table.partition_table import PartitionTable
 from .health import MASTER, STORAGE, bypassed, is_serving, slow_storages, why_not_serving
 from .summary import is_damaged
@@ -33,8 +35,7 @@ def _why_needed(description: DescribeCluster.Answer, id: str, running: set[str])
     nodes = {info.id: info for info in description.nodes}
     table = PartitionTable.unpack(description.table)
     left = running - {id}
-    alone = [partition for partition, cells in enumerate(table.readable) if id in cells
-             and all(is_damaged(nodes[other], partition) for other in left & {*cells})]
+    alone = _last_intact_copies(nodes, table.readable, id, left)
     if only := [partition for partition in alone if left.isdisjoint(table.readable[partition])]:
         return '%s has the only readable copy of %s%s' % (
             id, rows_text(only), _about_bypass(description, table, id, only))
@@ -47,13 +48,52 @@ def _why_needed(description: DescribeCluster.Answer, id: str, running: set[str])
     if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
         return '%s is the only running master' % id
     voters = table.voters()
-    # Another primary has to be elected; the same one goes on with half of them.
-    quorum = majority(voters) if id == description.primary else half(voters)
+    quorum = _quorum(voters, id == description.primary)
     if id in voters and not agree(left, quorum):
         missing = sorted({*voters} - running, key=node_order)
         return 'without %s, fewer than %d of %d voters would be running%s' % (
             id, quorum[1], len(voters), ': %s is down' % ', '.join(missing) if missing else '')
     return None
+
+
+def _last_intact_copies(nodes: Mapping[str, NodeInfo], readable: Sequence[Collection[str]], id: str,
+                        left: set[str]) -> list[int]:
+    """Return the partitions of this storage that have no intact copy on the nodes `left`."""
+    return [partition for partition, cells in enumerate(readable) if id in cells
+            and all(is_damaged(nodes[other], partition) for other in left & {*cells})]
+
+
+def _quorum(voters: Collection[str], primary_stops: bool) -> Quorum:
+    """Another primary has to be elected; the same one continues with half of the voters."""
+    if primary_stops:
+        return majority(voters)
+    return half(voters)
+
+
+def stops_needing(daemons: Collection[NodeInfo], table: PartitionTable, primary: str,
+                  bypassed: Collection[str], stopping: Collection[str]) -> list[str]:
+    """Return the nodes among `stopping` that cannot stop without the copies or the votes of the
+    `bypassed` storages, whether they stop alone or after the others.  Those storages count as out
+    of date, even if their bypass has yet to begin."""
+    nodes = {info.id: info for info in daemons}
+    running = {info.id for info in daemons if info.state == NodeState.RUNNING and not info.refused}
+    readable = [[id for id in cells if id not in bypassed] for cells in table.readable]
+    voters = [id for id in table.voters() if id not in bypassed]
+
+    def needs_copy(id: str, left: set[str]) -> bool:
+        partitions = _last_intact_copies(nodes, readable, id, left)
+        return any(other in table.rows[partition] for partition in partitions for other in bypassed)
+
+    def needs_vote(id: str, left: set[str]) -> bool:
+        if id not in voters or agree(left, _quorum(voters, id == primary)):
+            return False
+        # Only a storage with a readable cell votes.
+        return agree({*left, *bypassed}, _quorum([*voters, *bypassed], id == primary))
+
+    after_all = running.difference(stopping)
+    return [id for id in stopping
+            if needs_copy(id, after_all) or needs_vote(id, after_all)
+            or needs_vote(id, running - {id})]
 
 
 def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id: str,

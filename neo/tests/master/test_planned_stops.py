@@ -1,4 +1,4 @@
-"""Planned work on one machine comes before the bypass of another
+"""Planned work that needs a bypassed storage comes before its bypass
 (docs/design/slow-machines.md, "Planned stops")."""
 import pytest
 
@@ -14,6 +14,15 @@ from .machines import Machines
 
 def work_beside_s1(site: Machines) -> str:
     return site.serving.planned_stops.work_beside(['S1'])
+
+
+def place(site: Machines, *partitions: str) -> None:
+    """Keep two copies of each partition, on the storages that its argument names."""
+    site.order(packets.SetReplicas(1))
+    rows = [dict.fromkeys(ids.split(), CellState.UP_TO_DATE) for ids in partitions]
+    site.tables.write(site.table.next(rows=rows))
+    site.talk.act()
+    site.answer_all()
 
 
 def obstacle(site: Machines, *ids: str) -> str:
@@ -37,19 +46,99 @@ def test_maintenance_of_the_sick_machine_ends_nothing() -> None:
     assert site.bypassed == {'S1'}
 
 
-def test_work_on_a_neighbor_counts_only_if_it_shares_a_partition() -> None:
-    site = Machines('db1', 'db2', 'db1')
+@pytest.mark.parametrize('machine', ['db1', 'db3'])
+def test_work_counts_only_if_it_takes_the_other_copy_of_a_partition(machine: str) -> None:
+    site = Machines('db1', 'db2', machine)
+    place(site, 'S1 S3', 'S2 S3')
     site.order(SetMaintenance('S3', 60))
     assert work_beside_s1(site) == 'S3 is in maintenance'
-    apart = [dict.fromkeys(ids, CellState.UP_TO_DATE) for ids in (('S1', 'S2'), ('S2', 'S3'))]
-    site.tables.write(site.table.next(rows=apart))
+    place(site, 'S1 S2', 'S2 S3')
     assert not work_beside_s1(site)
 
 
 def test_maintenance_of_a_zone_includes_other_machines_than_the_sick_one() -> None:
-    site = Machines('east/db1', 'east/db2', 'west/db3')
+    site = Machines('east/db1', 'east/db2')
     site.bypass_s1()
     assert 'The bypass of S1' in site.order(SetMaintenance('east', 60)).message
+
+
+def test_a_bypass_lasts_through_maintenance_that_leaves_a_readable_copy() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.bypass_s1()
+    assert 'bypass' not in site.order(SetMaintenance('db2', 60)).message
+    site.run(2)
+    assert site.bypassed == {'S1'}
+    site.restart_behind(1)
+    site.run(2)
+    assert site.bypassed == {'S1'} and site.table.letters('S2') == 'OO'
+    site.order(SetMaintenance('db2', 0))        # its copies are not expected to be missing any more
+    site.run(2)
+    assert not site.bypassed
+
+
+def test_a_bypass_begins_during_maintenance_that_leaves_a_readable_copy() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.order(SetMaintenance('db2', 60))
+    site.bypass_s1()
+
+
+@pytest.mark.parametrize('has_stopped', [False, True])
+def test_further_maintenance_ends_the_bypass_if_no_copy_would_remain(has_stopped: bool) -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.bypass_s1()
+    site.order(SetMaintenance('db2', 60))
+    if has_stopped:
+        site.storages[1].leave()
+        site.answer_all()
+    assert 'The bypass of S1 ends' in site.order(SetMaintenance('db3', 60)).message
+    site.run(2)
+    assert not site.bypassed
+
+
+@pytest.mark.parametrize('other', ['S2', 'S3'])
+def test_a_damaged_copy_ends_the_bypass_unless_it_is_in_maintenance(other: str) -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.bypass_s1()
+    site.order(SetMaintenance(other, 60))
+    site.storages[2].say(packets.ConditionChanged('files are missing', lacks_files=True))
+    site.run(1)
+    assert bool(site.bypassed) == (other == 'S3')
+
+
+def test_the_last_readable_copy_must_be_intact_even_in_maintenance() -> None:
+    site = Machines('db1', 'db1')
+    site.bypass_s1()
+    site.order(SetMaintenance('db1', 60))
+    site.storages[1].say(packets.ConditionChanged('files are missing', lacks_files=True))
+    site.run(2)
+    assert not site.bypassed
+
+
+def test_an_announced_stop_that_leaves_a_readable_copy_is_no_work() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    obstacle(site, 'S2')
+    assert not work_beside_s1(site)
+    obstacle(site, 'S3')
+    assert work_beside_s1(site) == 'S2 is about to stop'
+
+
+def test_a_drain_is_work_only_if_it_shares_a_partition() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.tables.write(site.table.next(leaving=['S3']))
+    assert work_beside_s1(site) == 'S3 is being drained'
+    site = Machines('db1', 'db2', 'db3')
+    place(site, 'S1 S2', 'S2 S3')
+    site.tables.write(site.table.next(leaving=['S3']))
+    assert not work_beside_s1(site)
+
+
+@pytest.mark.parametrize('voters, is_needed', [([], False), (['M1'], True)])
+def test_work_on_a_master_counts_only_if_the_election_needs_the_vote(voters: list[str],
+                                                                     is_needed: bool) -> None:
+    site = Machines()
+    site.tables.write(site.table.with_masters(voters))
+    site.tables.write(site.tables.newest.with_maintenance([Maintenance('M1', 1, 60)]))
+    assert bool(work_beside_s1(site)) == is_needed
 
 
 def test_maintenance_of_a_node_that_has_left_the_cluster_is_no_work() -> None:
@@ -192,6 +281,14 @@ def test_the_other_storages_are_warned_of_a_suspect_and_only_once() -> None:
     site.stall('S1')
     site.run(2)
     assert list(map(warnings, site.storages)) == [[], [True], [True]]
+
+
+def test_a_storage_that_shares_no_partition_with_a_suspect_is_not_warned() -> None:
+    site = listening('db1', 'db2', 'db3')
+    place(site, 'S1 S2', 'S2 S3')
+    site.stall('S1')
+    site.run(2)
+    assert list(map(warnings, site.storages)) == [[], [True], []]
 
 
 def test_the_warning_ends_with_the_suspicion() -> None:

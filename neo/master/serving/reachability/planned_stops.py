@@ -1,9 +1,10 @@
-"""Work on one machine comes before the bypass of another (docs/design/slow-machines.md,
+"""Work that needs a bypassed storage comes before its bypass (docs/design/slow-machines.md,
 "Planned stops")."""
 from collections.abc import Collection
 
 from ....cluster.formatting import rows_text
 from ....cluster.monitoring.machines import machine_names
+from ....cluster.monitoring.may_stop import stops_needing
 from ....cluster.nodes.node import Node, Peer
 from ....protocol.packets import AskBeforeStop
 from ...announcements import Announcements
@@ -31,35 +32,53 @@ class PlannedStops:
         self._warned: dict[Peer, bool] = {}         # the last AskBeforeStop of each storage
 
     def work_beside(self, ids: Collection[str]) -> str:
-        """Describe planned work that needs the copies of these storages, or return ''."""
+        """Describe planned work that needs these storages, or return ''."""
         table = self._tables.newest
-        work = {window.node: '%s is in maintenance' for window in table.maintenance}
-        work |= {id: '%s is being drained' for id in table.leaving if table.rows_of(id)}
-        work |= {id: '%s is about to stop' for id in self._stopping()}
-        # A node that has stopped already counts among the missing copies and voters.
-        running = {*self._members.reached(), self._node.id}
-        work = {id: text for id, text in work.items() if id in running or id in ids}
-        for sick in ids:
-            for id in self._needing(sick, work):
-                return work[id] % id
-        return ''
+        work = self._planned()
+        needing = self._needing(ids, work)
+        work |= {id: '%s is being drained' for id in table.leaving}
+        # A drain ends only when the other cells of its partitions are readable.
+        drains = self._apart(ids, [id for id in table.leaving if self._is_there(id, ids)])
+        needing += [id for id in drains if any(id in self._partners(sick) for sick in ids)]
+        if not needing:
+            return ''
+        return work[needing[0]] % needing[0]
 
     def bypassed_beside(self, ids: Collection[str]) -> list[str]:
-        """Return the storages that have to catch up because of work on these nodes."""
-        return [id for id in self._times.set_aside()
-                if self._may_catch_up(id) and self._needing(id, ids)]
+        """Return the storages that have to catch up because of further work on these nodes."""
+        work = [*self._planned(), *ids]
+        return [sick for sick in self._times.set_aside()
+                if self._may_catch_up(sick) and not set(ids).isdisjoint(self._needing([sick], work))]
 
-    def _needing(self, sick: str, ids: Collection[str]) -> list[str]:
-        """Return the nodes among `ids` that cannot stop while this storage is bypassed: those on
-        other machines, and one beside it that has the same partitions, unless both stop."""
-        if not ids:
+    def _planned(self) -> dict[str, str]:
+        """Return the nodes that may stop at any moment, each with a template that says why."""
+        work = {window.node: '%s is in maintenance' for window in self._tables.newest.maintenance}
+        work |= {id: '%s is about to stop' for id in self._stopping()}
+        return work
+
+    def _needing(self, sick: Collection[str], work: Collection[str]) -> list[str]:
+        """Return the nodes of this work that `may-stop` refuses for lack of these storages."""
+        stopping = self._apart(sick, [id for id in work if self._is_there(id, sick)])
+        if not stopping:
             return []
+        return stops_needing(self._announcements.describe_daemons(), self._tables.newest,
+                             self._node.id, sick, stopping)
+
+    def _is_there(self, id: str, sick: Collection[str]) -> bool:
+        """A node that has stopped already counts among the missing copies and voters."""
+        return id in sick or id == self._node.id or id in self._members.reached()
+
+    def _apart(self, sick: Collection[str], work: Collection[str]) -> list[str]:
+        """Leave out the work that takes a sick storage away too, since it gains nothing by it."""
+        if set(sick).isdisjoint(work):
+            return list(work)
         machines = machine_names(self._announcements.describe_daemons())
-        elsewhere = {id for id, machine in machines.items() if machine != machines.get(sick)}
-        partners = set()
-        if sick not in ids:
-            partners = {id for cells in self._tables.newest.rows if sick in cells for id in cells}
-        return [id for id in ids if id in elsewhere or id in partners]
+        own = {machines.get(id) for id in sick if id in work}
+        return [id for id in work if machines.get(id) not in own]
+
+    def _partners(self, sick: str) -> set[str]:
+        """Return the other storages that have a partition of this one."""
+        return {id for cells in self._tables.newest.rows if sick in cells for id in cells} - {sick}
 
     def _stopping(self) -> list[str]:
         expected = [id for id, until in self._expected.items() if self._node.now < until]
@@ -103,11 +122,11 @@ class PlannedStops:
         """Notify each storage whether to ask before it stops.  `suspects` may soon be bypassed:
         a warning that came only with the bypass could cross a stop on its way."""
         storages = self._members.storages
-        needing = set()
+        needing: set[str] = set()
         for sick in filter(self._may_catch_up, self._times.set_aside()):
-            needing.update(self._needing(sick, storages.keys() - {sick}))
+            needing.update(self._partners(sick))
         for sick in suspects:
-            needing.update(self._needing(sick, storages.keys() - suspects))
+            needing.update(self._partners(sick).difference(suspects))
         warned = {peer: id in needing for id, peer in storages.items()
                   if peer.data.settled and peer.knows(AskBeforeStop)}
         for peer, is_needed in warned.items():

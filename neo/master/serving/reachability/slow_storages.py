@@ -131,16 +131,18 @@ def _is_intact(storage: Peer) -> bool:
 
 
 def _why_needed(table: PartitionTable, ids: Collection[str], intact: Collection[str]) -> str:
-    """Return '' if the copies on these storages are the only ones that would be missing."""
+    """Return '' if the copies on these storages are the only ones that would be missing, apart
+    from those in maintenance: PlannedStops decides whether the cluster can do without them."""
     others = [[id for id in readable if id not in ids] for readable in table.readable]
     if not table.replicas or not all(others):
         return NO_REPLICA
     if table.disputes:
         return DISPUTED
+    spared = {*ids, *[window.node for window in table.maintenance]}
     for cells, readable in zip(table.rows, others):
-        bypassed = sum(id in ids for id in cells)
-        if len(readable) + bypassed < min(table.replicas + 1, len(cells)):
+        staying = [id for id in readable if id not in spared]
+        if len(staying) + len(spared.intersection(cells)) < min(table.replicas + 1, len(cells)):
             return UNHEALTHY_COPIES
-        if not all(id in intact for id in readable):
+        if not all(id in intact for id in staying or readable):
             return UNHEALTHY_COPIES
     return ''
