@@ -1,14 +1,15 @@
 """When the primary begins and ends a bypass, and for which storages clients wait afterwards."""
 import pytest
 
-from neo.master.serving.reachability.delays import Delays
+from neo.master.serving.reachability.delays import Delays, Excuses
 from neo.master.serving.reachability.slow_storages import IN_DOUBT, TURNED_OFF, UNHEALTHY_COPIES
 from neo.protocol import packets
+from neo.protocol.limits import DELAY_INTERVAL_SHORT
 from neo.protocol.packets import ConditionChanged, SetBypassSlow
 from neo.protocol.types import ClusterState
 
 from .conversation import begin, finish
-from .machines import Machines
+from .machines import PROMPT, Machines
 
 LACKS_FILES = ConditionChanged('files are missing', lacks_files=True)
 STOP = packets.SetClusterState(ClusterState.STOPPING)
@@ -16,6 +17,38 @@ STOP = packets.SetClusterState(ClusterState.STOPPING)
 
 def has_logged(site: Machines, text: str) -> bool:
     return any(text in line for line in site.talk.logged)
+
+
+def test_probes_follow_each_other_while_an_upload_excuses_their_delays() -> None:
+    """Otherwise most of the delay would go unmeasured, and use up none of the credit."""
+    site = Machines()
+    delays = site.talk.node.delays.of('S1')
+    delays.answered(site.talk.now, .3, Excuses(worked=3))
+    site.run(1)
+    site.delay(packets.MeasureDelay)
+    for _ in range(5):
+        site.run(2 * DELAY_INTERVAL_SHORT)
+        _, request_id = site.storages[0].take(packets.MeasureDelay)
+        site.storages[0].say(PROMPT, request_id)
+    assert not delays.charge(site.talk.now)
+
+
+def bypass_problem(site: Machines) -> str:
+    node, = [node for node in site.talk.node.announcements.describe_daemons() if node.id == 'S1']
+    problem, = [problem for problem in node.problems if problem.kind == 'bypassed']
+    return problem.text
+
+
+def test_the_position_of_a_bypassed_storage_is_shown_as_soon_as_it_is_reported() -> None:
+    site = Machines()
+    site.make_slow('S1')
+    site.run(1)
+    site.delay(packets.ConfirmComplete, site.reconnect(0))
+    site.run(1)
+    assert 'has not reported yet how far it is behind' in bypass_problem(site)
+    site.resume()
+    site.run(1)
+    assert 'It is 0 s behind' in bypass_problem(site)
 
 
 def test_a_bypassed_storage_is_disconnected_only_once() -> None:

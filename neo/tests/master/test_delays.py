@@ -1,7 +1,7 @@
 """The rules by which a node becomes slow, flapping, and healthy again."""
 import pytest
 
-from neo.master.serving.reachability.delays import Cause, Delays, Excuses
+from neo.master.serving.reachability.delays import HEALTHY, SAME_STALL, Cause, Delays, Excuses
 
 NONE = Excuses()
 
@@ -183,6 +183,28 @@ def test_one_timely_commit_ends_any_number_of_hangs() -> None:
     assert node.delays.keeps_hanging(node.now)
     node.delays.committed(node.now, 1)
     assert not node.delays.keeps_hanging(node.now)
+
+
+@pytest.mark.parametrize('away, is_slow', [(SAME_STALL - 1, True), (SAME_STALL, False)])
+def test_nothing_is_forgiven_while_a_silent_node_is_away(away: float, is_slow: bool) -> None:
+    node = Probed()
+    node.answers(.4, 5)
+    node.now += 5
+    node.delays.lost(node.now, 5, is_planned=False)
+    node.now += away
+    node.delays.connected(node.now)
+    assert not node.is_slow
+    node.answers(.4, 4)
+    assert node.is_slow == is_slow
+
+
+def test_one_silence_is_no_sickness_and_is_charged_only_once() -> None:
+    node = Probed()
+    node.delays.lost(node.now, 5, is_planned=False)
+    node.delays.connected(node.now + 10)
+    assert not node.delays.stalls(node.now + 10)
+    node.delays.connected(node.now + 20)
+    assert node.delays.charge(node.now + 20) < HEALTHY
 
 
 def test_silence_after_a_huge_write_is_no_stall() -> None:

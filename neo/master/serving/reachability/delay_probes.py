@@ -135,7 +135,9 @@ class DelayProbes:
         self._set_timer(limits.DELAY_INTERVAL_SHORT if is_hurried else limits.DELAY_INTERVAL)
 
     def _is_hurried(self, delays: Delays) -> bool:
-        return self._node.now - delays.last_late < HURRIED_FOR
+        """Excused answers count too.  If only some of the delays were measured, the credit for one
+        upload would excuse a sick disk for several times as long as it is worth."""
+        return self._node.now - max(delays.last_late, delays.last_excused) < HURRIED_FOR
 
     # -- the others -----------------------------------------------------------------------------
     def _follow_members(self) -> None:

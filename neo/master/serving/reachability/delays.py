@@ -34,6 +34,7 @@ STALL = 1.0                     # seconds of such a wait
 RECURRING = 3                   # separate stalls that make a node slow, if they take …
 RECURRING_SHARE = 0.2           # … this share of the time
 APART = 1.0                     # seconds of prompt answers that separate two stalls
+SAME_STALL = 30.0               # seconds of absence that count as part of the stall before them
 STABLE = 20.0                   # connected seconds without a loss that end the flapping
 
 
@@ -77,6 +78,12 @@ class Stall(NamedTuple):
     seconds: float
 
 
+class Silence(NamedTuple):
+    """A connection that has ended during a stall, and the charge at that time."""
+    time: float
+    charge: float
+
+
 class Delays:
     """The record of one node, across its connections."""
 
@@ -84,7 +91,8 @@ class Delays:
         self.round_trip: float | None = None    # the quickest answer
         self.usual: float | None = None         # seconds that a commit takes on a good day
         self.recent = 0.0                       # seconds that late requests have taken lately
-        self.last_late = -inf
+        self.last_late = -inf                   # when it was last charged
+        self.last_excused = -inf                # when its credit last paid for a late answer
         self._first: list[float] = []           # commits, until there is a `usual`
         self._charge = Fading(MOST)
         self._credit = Fading(MOST_CREDIT)
@@ -98,6 +106,7 @@ class Delays:
         self._connected: float | None = None    # since when
         self._hangs = 0                         # stalling losses since the last timely commit
         self._steady = inf                      # `_steady_for` when the last connection ended
+        self._silenced: Silence | None = None   # how that ended, if it was during a stall
 
     # -- what happens ---------------------------------------------------------------------------
     def answered(self, now: float, seconds: float, excuses: Excuses) -> None:
@@ -118,6 +127,8 @@ class Delays:
         if late > 0:
             excused = min(late, self._credit.read(now))
             self._credit.add(now, -excused)
+            if excused:
+                self.last_excused = now
             if late > excused:
                 if self.is_suspect(now):        # before that, it has not measured its pauses
                     self._waited.add(now, late - excused)
@@ -163,6 +174,12 @@ class Delays:
         """Note a connection.  Unless the last one was `lost`, it counts as the same."""
         if self._connected is None:
             self._connected = now
+        silenced = self._silenced
+        self._silenced = None
+        # The stall has lasted until now, and nothing is forgiven during a stall.  After a longer
+        # absence, the machine may have been repaired.
+        if silenced is not None and now - silenced.time < SAME_STALL:
+            self._charge.add(now, max(0.0, silenced.charge - self.charge(now)))
 
     def interrupted(self, now: float) -> None:
         """Note that a bypass closes the connection, which must not be a reason for the next one."""
@@ -181,6 +198,7 @@ class Delays:
             self._hangs += 1
             self._unreported += late
             self._add(now, waited, late)
+            self._silenced = Silence(now, self.charge(now))
 
     def presume_slow(self, now: float) -> None:
         """Take it for slow until its answers have been prompt for a while."""
