@@ -1,4 +1,5 @@
 """Slow and flapping machines: what is reported, when one is bypassed, and when it returns."""
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -58,6 +59,7 @@ def test_a_bypassed_storage_stays_close_behind_and_counts_as_absent() -> None:
     site.sim.run_for(10)
     assert min(site.sim.world.node('S2').cells.positions().values()) >= tid
     assert 'U' not in site.sim.primary().tables.in_force.letters('S2')
+    assert re.search(r'It is \d s behind', site.check())
     description = site.describe()
     assert summary.may_lose(description) == {'storages': 0, 'machines': 0}
     assert 'only readable copy' in why_not_stop(description, 'S3')

@@ -47,8 +47,8 @@ class PlannedStops:
     def bypassed_beside(self, ids: Collection[str]) -> list[str]:
         """Return the storages that have to catch up because of further work on these nodes."""
         work = [*self._planned(), *ids]
-        return [sick for sick in self._times.set_aside()
-                if self._may_catch_up(sick) and not set(ids).isdisjoint(self._needing([sick], work))]
+        return [sick for sick in filter(self._may_catch_up, self._times.set_aside())
+                if not set(ids).isdisjoint(self._needing([sick], work))]
 
     def _planned(self) -> dict[str, str]:
         """Return the nodes that may stop at any moment, each with a template that says why."""
