@@ -1,10 +1,12 @@
 """Backups, restores and migrations of a history whose transaction metadata packs remove."""
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import count
 from pathlib import Path
 
 import pytest
+from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import UndoError
 from ZODB.utils import u64, z64
@@ -21,7 +23,7 @@ from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Trunca
 from neo.protocol.types import CHUNKS, MAX_TID
 
 from ..advice import advised
-from ..daemons import Cluster
+from ..daemons import Cluster, wait_for
 from ..migrate.copies import silence
 from ..migrate.endpoints import client_source, file_target
 from ..migrate.test_neomigrate import neomigrate
@@ -161,6 +163,30 @@ def test_a_pack_empties_a_transaction_while_a_full_backup_reads(site: Site, prun
             pass
     assert site.restored() == site.contents()
     assert 'does not have the state' in site.refused('--at', hex(last), '--branch', 2)
+
+
+def test_a_pack_that_only_waits_holds_no_full_backup(site: Site) -> None:
+    site.commit({0: b'root 1', 1: b'old'})
+    site.pack()
+    site.commit({1: b'newer'})
+    last = site.commit({1: b'newest'})
+    undoing, transaction = site.cluster.client(), TransactionMetaData()
+    with ThreadPoolExecutor() as pool, closing(undoing):
+        undoing.tpc_begin(transaction)
+        try:
+            undoing.undo(id_of(last), transaction)
+            pack = pool.submit(site.pack)
+            wait_for(lambda: 'waiting for an open transaction of C'
+                     in site.cluster.ctl('print', 'pack')[0], 'the pack waits for the undo')
+            with site.open().writing() as folder, closing(site.cluster.client()) as storage:
+                source = BackupClient('test', storage)
+                assert source.read_state().pruned
+                assert Copying(folder, source, site.said.append, lambda: False).copy_all(30)
+        finally:
+            undoing.tpc_abort(transaction)
+        pack.result()
+    site.back_up()
+    assert site.restored() == site.contents()
 
 
 def test_a_record_whose_metadata_was_pruned_is_copied(single: Site) -> None:

@@ -306,6 +306,7 @@ def test_a_pack_waits_for_one_step_and_the_check_continues_after_it():
     desk.client.say(TableTaken(desk.table.key))
     write_all(*desk.storages)
     assert not desk.table.last_pack.tid
+    assert desk.talk.node.serving.packing.awaited == 'a step of a check'
     desk.answer(GOOD, GOOD, upto=RecordPosition(5, 1))
     write_all(*desk.storages)
     assert desk.table.last_pack.tid

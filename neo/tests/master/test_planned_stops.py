@@ -39,7 +39,7 @@ def test_maintenance_of_another_machine_ends_a_bypass_and_says_so() -> None:
 
 
 def test_maintenance_of_the_sick_machine_ends_nothing() -> None:
-    site = Machines('db1', 'db2', 'db1')
+    site = Machines('db1', 'db1')
     site.bypass_s1()
     assert 'bypass' not in site.order(SetMaintenance('db1', 60)).message
     site.run(1)
@@ -147,15 +147,17 @@ def test_maintenance_of_a_node_that_has_left_the_cluster_is_no_work() -> None:
     assert not work_beside_s1(site)
 
 
-def test_maintenance_of_a_node_that_is_already_down_is_no_work() -> None:
+def test_work_on_a_node_that_is_already_down_does_not_count() -> None:
     site = Machines('db1', 'db2', 'db3')
     site.order(SetMaintenance('S3', 60))
     site.storages[2].leave()
     assert not work_beside_s1(site)
+    site.tables.write(site.tables.newest.next(leaving=['S3']))
+    assert not work_beside_s1(site)
 
 
 def test_maintenance_of_the_sick_machine_is_no_work_while_the_sick_storage_is_away() -> None:
-    site = Machines('db1', 'db2', 'db1')
+    site = Machines('db1', 'db1')
     site.order(SetMaintenance('db1', 60))
     site.storages[0].leave()
     assert not work_beside_s1(site)

@@ -228,6 +228,21 @@ def test_maintenance_of_another_machine_ends_a_bypass_and_may_stop_only_answers(
 
 
 @pytest.mark.release
+def test_the_site_keeps_its_speed_through_maintenance_that_leaves_a_readable_copy() -> None:
+    site = bypass(Site(replicas=2).start(), .5)
+    neoctl = Simulated(site.sim)
+    assert 'bypass' not in neoctl('maintenance', 'm3')
+    assert neoctl('may-stop', 'S3') and stop(site, 'S3') < 1
+    assert neoctl('may-stop', 'M3') and stop(site, 'M3') < 1
+    assert site.rate() > .9
+    site.sim.restart('M3', 'S3')
+    assert site.rate() > .9 and may_stop(site, 'S1')
+    neoctl('maintenance', 'm3', '--end')
+    assert site.rate(3) > .9 and not site.logged('no longer bypassed')
+    site.recovers()
+
+
+@pytest.mark.release
 def test_a_drain_ends_a_bypass_and_may_use_that_storage() -> None:
     site = bypass(Site().start(), .5)
     site.sim.run_for(3)

@@ -33,16 +33,14 @@ class PlannedStops:
 
     def work_beside(self, ids: Collection[str]) -> str:
         """Describe planned work that needs these storages, or return ''."""
-        table = self._tables.newest
         work = self._planned()
-        needing = self._needing(ids, work)
-        work |= {id: '%s is being drained' for id in table.leaving}
+        for id in self._needing(ids, work):
+            return work[id] % id
         # A drain ends only when the other cells of its partitions are readable.
-        drains = self._apart(ids, [id for id in table.leaving if self._is_there(id, ids)])
-        needing += [id for id in drains if any(id in self._partners(sick) for sick in ids)]
-        if not needing:
-            return ''
-        return work[needing[0]] % needing[0]
+        for id in self._apart(ids, self._tables.newest.leaving):
+            if id in self._partners(ids):
+                return '%s is being drained' % id
+        return ''
 
     def bypassed_beside(self, ids: Collection[str]) -> list[str]:
         """Return the storages that have to catch up because of further work on these nodes."""
@@ -58,27 +56,29 @@ class PlannedStops:
 
     def _needing(self, sick: Collection[str], work: Collection[str]) -> list[str]:
         """Return the nodes of this work that `may-stop` refuses for lack of these storages."""
-        stopping = self._apart(sick, [id for id in work if self._is_there(id, sick)])
+        stopping = self._apart(sick, work)
         if not stopping:
             return []
         return stops_needing(self._announcements.describe_daemons(), self._tables.newest,
                              self._node.id, sick, stopping)
 
-    def _is_there(self, id: str, sick: Collection[str]) -> bool:
-        """A node that has stopped already counts among the missing copies and voters."""
-        return id in sick or id == self._node.id or id in self._members.reached()
-
     def _apart(self, sick: Collection[str], work: Collection[str]) -> list[str]:
-        """Leave out the work that takes a sick storage away too, since it gains nothing by it."""
+        """Return the nodes of this work that can gain by the end of a bypass.  One that has stopped
+        already cannot, nor one that stops together with a sick storage on its machine."""
+        running = {*self._members.reached(), self._node.id}
+        found = [id for id in work if id in running]
         if set(sick).isdisjoint(work):
-            return list(work)
+            return found
         machines = machine_names(self._announcements.describe_daemons())
-        own = {machines.get(id) for id in sick if id in work}
-        return [id for id in work if machines.get(id) not in own]
+        own = {machines.get(id) for id in sick}
+        return [id for id in found if machines.get(id) not in own]
 
-    def _partners(self, sick: str) -> set[str]:
-        """Return the other storages that have a partition of this one."""
-        return {id for cells in self._tables.newest.rows if sick in cells for id in cells} - {sick}
+    def _partners(self, sick: Collection[str]) -> set[str]:
+        """Return the other storages that have a partition of one of these."""
+        if not sick:                    # as nearly always
+            return set()
+        rows = [cells for cells in self._tables.newest.rows if not cells.keys().isdisjoint(sick)]
+        return {id for cells in rows for id in cells}.difference(sick)
 
     def _stopping(self) -> list[str]:
         expected = [id for id, until in self._expected.items() if self._node.now < until]
@@ -122,11 +122,9 @@ class PlannedStops:
         """Notify each storage whether to ask before it stops.  `suspects` may soon be bypassed:
         a warning that came only with the bypass could cross a stop on its way."""
         storages = self._members.storages
-        needing: set[str] = set()
+        needing = self._partners(suspects)
         for sick in filter(self._may_catch_up, self._times.set_aside()):
-            needing.update(self._partners(sick))
-        for sick in suspects:
-            needing.update(self._partners(sick).difference(suspects))
+            needing.update(self._partners([sick]))
         warned = {peer: id in needing for id, peer in storages.items()
                   if peer.data.settled and peer.knows(AskBeforeStop)}
         for peer, is_needed in warned.items():
