@@ -75,6 +75,8 @@ def test_who_can_be_stopped(id: str, why: str | None, options: dict[str, Any]) -
     ('M1 M2', 'M1', {'rows': 'S1 S2'}),
     ('M1 M2', 'M1', {'rows': 'S1 S2', 'down': 'M3'}),   # together they cannot stop in any case
     ('M1', '', {'rows': 'S1 S2', 'down': 'M2 M3'}),     # nor can this one
+    ('M1', '', {'rows': 'S1 S2', 'masters': 'M1 M2', 'down': 'M2'}),
+    ('A1 M2 S2', 'M2 S2', {'rows': 'S1 S2', 'masters': 'M1 M2', 'admins': 'A1'}),
 ])
 def test_which_stops_need_a_bypassed_storage(stopping: str, needing: str, options: dict[str, Any],
                                              behind: str) -> None:
