@@ -32,13 +32,13 @@ class OldDatabase(NamedTuple):
         if size == self.size or os.path.exists(self.path + RETURNED):
             return False
         # A pack changes the size too, so the tid decides.  Without it: a pack only shrinks a file.
-        last_tid = _last_tid(self.path, size)
+        last_tid = final_tid(self.path, size)
         if last_tid is None:
             return size > self.size
         return last_tid > self.last_tid
 
 
-def _last_tid(path: str, size: int) -> int | None:
+def final_tid(path: str, size: int) -> int | None:
     """Return None if the file cannot be read, or does not end with a complete transaction."""
     try:
         with open(path, 'rb') as file:

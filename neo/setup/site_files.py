@@ -6,29 +6,21 @@ taken from the files of its service.
 """
 import os
 import re
-import shlex
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-SERVICE_FILES = ('systemd/system/*.service', 'supervisor/supervisord.conf', 'supervisor/conf.d/*',
-                 'supervisord.conf', 'supervisord.d/*')
+from .site_services import Service
+
 # The directory may be an instance, have instances, or be a project with backend/instance.
 PLACES = '', '*/', '*/*/'
-COMMAND = re.compile(r'^(?:command|ExecStart)[ \t]*=[ \t]*(.*(?:\n[ \t]+\S.*)*)', re.M)
-DIRECTORY = re.compile(r'^(?:directory|WorkingDirectory)[ \t]*=[ \t]*(/.*\S)', re.M)
+ZEO_PROGRAM = re.compile(r'\b(runzeo(\.py)?|zeoctl)$')
+ZEO_SCRIPT = re.compile(r'\b(runzeo|zeoctl|zeoserver\.ctl)\b')
 ZEO_OPTIONS = {'-C': 'conf', '--configure': 'conf', '-a': 'address', '--address': 'address',
                '-f': 'file', '--filename': 'file'}
-
-
-class Service(NamedTuple):
-    source: Path
-    words: list[str]
-    directory: str | None       # the working directory
-
-    def path(self, word: str) -> str:
-        return os.path.normpath(os.path.join(self.directory or '/', word))
+STARTS_ZOPE = 'console', 'fg', 'foreground', 'start'     # commands of buildout's bin/instance
+SHELL_SCRIPT = re.compile(r'#!.*sh\b')
+CONF_PATH = re.compile(r'(?<![\w$})/.])/[^\s"\']+\.conf\b')
 
 
 class ServerSettings(NamedTuple):
@@ -38,31 +30,7 @@ class ServerSettings(NamedTuple):
     address: str | None = None
     files: Sequence[str] = ()
     directory: str | None = None
-
-
-def services(etc: Path) -> list[Service]:
-    """Return the commands that systemd and supervisor are configured to run."""
-    found = []
-    for path in _files(etc, SERVICE_FILES):
-        text = path.read_text(errors='surrogateescape').replace('\\\n', ' ')
-        for section in re.split(r'(?m)^\[', text):
-            command = COMMAND.search(section)
-            directory = DIRECTORY.search(section)
-            if command:
-                # The second round splits the argument of `sh -c`.
-                words = [word for part in _split(command[1]) for word in _split_script(part)]
-                found.append(Service(path, words, directory[1] if directory else None))
-    return found
-
-
-def _split(text: str) -> list[str]:
-    with suppress(ValueError):
-        return shlex.split(text)
-    return text.split()
-
-
-def _split_script(word: str) -> list[str]:
-    return _split(word) if re.search(r'\b(runzeo|runwsgi) ', word) else [word]
+    is_started: bool = False    # a service runs ZEO with it
 
 
 def _files(directory: Path, patterns: Iterable[str]) -> list[Path]:
@@ -75,23 +43,40 @@ def zope_confs(directory: Path) -> list[Path]:
     return _files(directory, [place + 'etc/zope.conf' for place in PLACES])
 
 
-def servers(directory: Path, known: list[Service]) -> Iterator[ServerSettings]:
-    """Yield the ZEO servers of this machine that can be found.  They may belong to other sites."""
-    started = list(filter(None, map(_server_of, known)))
-    yield from started
-    confs = _files(directory, [place + name for place in PLACES
-                               for name in ('zeo*.conf', 'etc/zeo*.conf')])
+def servers(directory: Path, known: list[Service], parts: list[Path]) -> Iterator[ServerSettings]:
+    """Yield the ZEO servers of this machine that can be found.  They may belong to other sites.
+    `parts` are the zeo.conf files of a buildout."""
+    of_services = list(filter(None, map(_server_of, known)))
+    yield from of_services
+    if parts:
+        # Other files in a buildout are templates, but a message may have asked for a link.
+        confs = parts + [path for path in _files(directory, ['zeo*.conf']) if path.is_symlink()]
+    else:
+        confs = _files(directory, [place + name for place in PLACES
+                                   for name in ('zeo*.conf', 'etc/zeo*.conf')])
     if not confs and (directory / 'etc/zope.conf').exists():
         confs = _files(directory.parent, ['zeo.conf', '*/zeo.conf', '*/etc/zeo.conf'])
-    taken = {server.conf.resolve() for server in started if server.conf}
+    taken = {server.conf.resolve() for server in of_services if server.conf}
     for conf in confs:
-        if conf.resolve() not in taken:
+        if conf in parts or conf.resolve() not in taken:
             yield ServerSettings(conf, conf)
 
 
+def unread_servers(known: list[Service]) -> list[Path]:
+    """Return the files of the services that run ZEO with unknown settings, such as `-C $CONF`."""
+    return [service.source for service in known
+            if not service.is_replaced and _runs_zeo(service) and not _server_of(service)]
+
+
+def _runs_zeo(service: Service) -> bool:
+    return (any(map(ZEO_PROGRAM.search, service.words))
+            or any(map(ZEO_SCRIPT.search, service.scripts())))
+
+
 def _server_of(service: Service) -> ServerSettings | None:
-    is_zeo = any(re.search(r'\b(runzeo|zeoctl)$', word) for word in service.words)
-    words = iter(service.words if is_zeo else ())
+    if not _runs_zeo(service):
+        return None
+    words = iter(service.words)
     given: dict[str, list[str]] = {'conf': [], 'address': [], 'file': []}
     for word in words:
         if word.startswith('--'):
@@ -102,22 +87,49 @@ def _server_of(service: Service) -> ServerSettings | None:
         if option in ZEO_OPTIONS:
             given[ZEO_OPTIONS[option]].append(value or next(words, ''))
     files = [service.path(file) for file in given['file']]
+    if not files and not given['conf']:
+        given['conf'] = _built_in_confs(service)
     conf = Path(service.path(given['conf'][-1])) if given['conf'] else None
     if not files and not (conf and conf.is_file()):
         return None
     address = given['address'][-1] if given['address'] else None
-    return ServerSettings(conf or service.source, conf, address, files, service.directory)
+    return ServerSettings(conf or service.source, conf, address, files, service.directory,
+                          not service.is_replaced)
+
+
+def _built_in_confs(service: Service) -> list[str]:
+    """Return the file that a script such as buildout's bin/zeo names, unless it names several."""
+    named = {path for script in service.scripts() for path in CONF_PATH.findall(script)}
+    return [*named] if len(named) == 1 else []
+
+
+def zope_services(conf: Path, known: list[Service], script: Path | None = None) -> list[Service]:
+    """Return the services that run this zope.conf: with an .ini file beside it, or with the
+    `script` of its buildout.  They may do so in a shell script."""
+    def runs_it(service: Service) -> bool:
+        words = list(service.words)
+        for text in filter(SHELL_SCRIPT.match, service.scripts()):
+            words += re.findall(r'[^\s"\'\0]+', text)
+        for word, following in zip(words, [*words[1:], '']):
+            path = Path(service.path(word))
+            if path.suffix == '.ini' and _is_same(path.parent, conf.parent):
+                return True
+            if script and following in STARTS_ZOPE and _is_same(path, script):
+                return True
+        return False
+    found = list(filter(runs_it, known))
+    return [service for service in found if not service.is_replaced] or found
+
+
+def _is_same(one: Path, other: Path) -> bool:
+    return os.path.realpath(one) == os.path.realpath(other)
 
 
 def interpreters(conf: Path, directory: Path, known: list[Service]) -> set[str]:
     """Return the interpreters that may run this zope.conf: those of its services, or else those of
     the nearest environments that have Zope."""
-    programs = []
-    for service in known:
-        paths = [Path(service.path(word)) for word in service.words]
-        if any(path.suffix == '.ini' and os.path.realpath(path.parent)
-               == os.path.realpath(conf.parent) for path in paths):
-            programs += [path.parent for path in paths if os.path.exists(path.parent / 'runwsgi')]
+    programs = [path.parent for service in zope_services(conf, known) for path in service.paths()
+                if os.path.exists(path.parent / 'runwsgi')]
     for parent in conf.parents[1:]:
         if programs:
             break
@@ -130,3 +142,17 @@ def interpreters(conf: Path, directory: Path, known: list[Service]) -> set[str]:
         programs = [script.parent for script in _files(parent, patterns)]
     # Only the directory is resolved: the interpreter itself is a link out of the environment.
     return {str(path.resolve() / 'python') for path in programs if (path / 'python').exists()}
+
+
+def through_links(path: Path, directory: Path, known: list[Service]) -> Path:
+    """Name a file as the services or the site's `directory` reach it.  A link such as `current`
+    leads to another release after the next deployment, and the file's real path does not."""
+    used = [named for service in known for named in service.paths()]
+    used += [parent / 'current' for parent in (directory, *directory.parents)]
+    spellings = [path]
+    for ancestor in [parent for named in used for parent in (named, *named.parents)]:
+        target = os.path.realpath(ancestor)
+        for parent in path.parent, path.parent.resolve():
+            if parent.is_relative_to(target):
+                spellings.append(ancestor / parent.relative_to(target) / path.name)
+    return max(spellings, key=lambda it: sum(map(os.path.islink, it.parents)))

@@ -4,6 +4,7 @@ import os
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from ..configuration.conf_syntax import UsageError
 from . import old_database
@@ -13,6 +14,7 @@ from .changes import read_json, write_file
 from .grammar import OUT
 
 NAME = 'replace-zeo.json'
+SITE = 'replace-zeo-site.json'          # NEO 2.7 would refuse more fields in the other file
 LOCATION = 'cluster-directory'          # in /etc/neo: the path of the directory with the keys
 
 
@@ -48,10 +50,30 @@ def read(directory: Path) -> Record:
                          % path)
 
 
-def remember_directory(directory: Path, etc: Path) -> None:
+class HeldSite(NamedTuple):
+    """The site that the cluster was created for."""
+    directory: str | None               # NEO 2.7 has not recorded it
+    data_fs: str
+
+    def save(self, out: Path) -> None:
+        write_file(str(out / SITE), json.dumps(self._asdict()).encode(), 0o600)
+
+
+def held_site(out: Path) -> HeldSite | None:
+    if fields := read_json(str(out / SITE)):
+        return HeldSite(fields['directory'], fields['data_fs'])
+    copied = read(out).copied
+    return HeldSite(None, str(copied[1])) if copied else None
+
+
+def make_etc(etc: Path) -> None:
     if not etc.exists():
         etc.mkdir()
         etc.chmod(0o755)                # whatever the umask: nodes and applications read in it
+
+
+def remember_directory(directory: Path, etc: Path) -> None:
+    make_etc(etc)
     write_file(str(etc / LOCATION), os.fsencode(directory.absolute()) + b'\n', 0o644)
 
 

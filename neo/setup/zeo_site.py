@@ -1,21 +1,24 @@
 """Reads the ZEO server and the Zope instances of a site that `neoctl replace-zeo` is to move."""
-import fcntl
 import os
+import pwd
 import re
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from ZConfig.datatypes import asBoolean
 
 from ..configuration.conf_syntax import UsageError
-from . import site_files
+from . import served_file, site_files
 from .bundles.layout import addresses_of
 from .install.checks import is_local
 from ..copying.zodb.sections import Section, parse
 from .install.zope import INCLUDE, ZopeConf, path_in, value_in
-from .site_files import ServerSettings, Service
+from .served_file import Candidate, Choice, ZeoServer, keeping_stopped
+from .site_files import ServerSettings
+from .site_services import Service
+from .zope_trial import Account
 
 BY_HAND = 'Follow docs/migration.md instead'
 SWITCHED = ("already uses the cluster, so ZEO's data is not copied again. If the move was not"
@@ -31,37 +34,46 @@ KEEP_HISTORY, COLLECT_EVERY = '7d', '1d'
 # With <serverzlibstorage>, the clients compress the records, and keep doing so.
 TRANSPARENT = 'blobstorage', 'serverzlibstorage'
 ZEO_SECTION = re.compile(r'^[ \t]*<zeo\b.*?^[ \t]*</zeo\b', re.I | re.M | re.S)
+READ_ONLY = re.compile(r'^[ \t]*read-only[ \t]+(true|on|yes)\b', re.I | re.M)
+# A service of root's may change to Zope's user by itself.
+CHANGE_OF_USER = re.compile(r'\b(?:(?:runuser|sudo|chpst) (?:-\w )*-u|setuidgid|gosu|su-exec'
+                            r'|(?:su|runuser)(?: -l?| -s \S+)*) (\w[\w.-]*)')
 
 
 class AlreadySwitched(UsageError):
     """An instance uses the cluster."""
 
 
-class ZeoServer(NamedTuple):
-    data_fs: str
-    blob_dir: str | None
-    collects: bool              # False: `pack-gc false`
-    address: str
-    name: str                   # of the storage
+class Instance(NamedTuple):
+    name: str                   # of its part, or without buildout the path of its zope.conf
+    starter: Account            # runs the service's command, and so the switch
+    runner: Account             # runs Zope
+    with_eggs: Path | None      # buildout's interpreter for the part
 
 
 class Instances(NamedTuple):
-    names: list[str]            # of their parts, or without buildout the paths of their zope.conf
-    user: str
+    each: list[Instance]
+    user: str                   # gets the key
     python: str
     may_mount: bool             # other databases
     has_buildout: bool
+    notes: list[str]
+
+    @property
+    def names(self) -> list[str]:
+        return [instance.name for instance in self.each]
 
 
 def find(directory: Path, included: str, services: list[Service], user: str | None,
-         python: str | None) -> tuple[ZeoServer, Instances]:
+         python: str | None, etc: Path) -> tuple[Choice, Instances]:
     """Return the site's database, and the instances that use it.
 
     `included` is NEO's storage section.  Raise UsageError unless there is one FileStorage, and each
-    instance could use that section in its place.
+    instance could use that section in its place.  `etc` keeps what a running ZEO answers.
     """
     if not directory.is_dir():
         raise UsageError('there is no directory %s' % directory)
+    given = directory.absolute()
     directory = directory.resolve()
     parts = sorted(directory.glob('parts/*/etc/zope.conf'))
     # Some sites without buildout have a directory `parts` too.
@@ -70,7 +82,8 @@ def find(directory: Path, included: str, services: list[Service], user: str | No
     if has_buildout:
         paths = {path.parents[1].name: path for path in parts}
     else:
-        paths = {str(path): path for path in site_files.zope_confs(directory)}
+        paths = {str(_lasting(path, path, given, services)): path
+                 for path in site_files.zope_confs(directory)}
     if not paths:
         raise UsageError('%s has no Zope instance: give the directory of buildout.cfg, or the one'
                          ' that has instance/etc/zope.conf' % directory)
@@ -79,43 +92,128 @@ def find(directory: Path, included: str, services: list[Service], user: str | No
         if conf.is_switched:
             raise AlreadySwitched(SWITCHED_PART % name if has_buildout else SWITCHED_FILE % name)
 
-    server = _server(directory, list(confs.values()), services)
-    clients = _clients(confs, server)
+    choice = _server(directory, list(confs.values()), services, etc)
+    clients = _clients(confs, choice.server)
     if not clients:
         raise UsageError('%s has no Zope instance that is a client of ZEO. %s'
                          % (directory, BY_HAND))
-    users = {user or conf.user() for conf in clients.values()}
-    if len(users) > 1:
+    instances = []
+    keys = set()
+    notes = []
+    for name, conf in clients.items():
+        script = directory / 'bin' / name if has_buildout else None
+        own = site_files.zope_services(paths[name], services, script)
+        starter, runner, note = _accounts(conf, own, user)
+        with_eggs = paths[name].parents[1] / 'bin/interpreter' if has_buildout else None
+        instances.append(Instance(name, starter, runner, with_eggs))
+        # Root can read any key, and the site's owner may want to run scripts.
+        keys.add(user or (conf.user() if runner.user == 'root' else runner.user))
+        if note and note not in notes:
+            notes.append(note)
+    if len(keys) > 1:
         raise UsageError('the instances belong to the users %s, and must share one key: give the'
-                         ' user that runs them with --user' % ' and '.join(sorted(users)))
+                         ' user that runs them with --user' % ' and '.join(sorted(keys)))
     if python is None and has_buildout:
         python = _interpreter(directory / 'bin' / min(clients))
     elif python is None:
-        python = _environment([paths[name] for name in clients], directory, services)
+        found = _environment([paths[name] for name in clients], directory, services)
+        python = str(_lasting(Path(found), paths[min(clients)], given, services))
     may_mount = any(conf.other_databases() or conf.includes_files() for conf in clients.values())
-    return server, Instances([*clients], users.pop(), os.path.abspath(python), may_mount,
-                             has_buildout)
+    return choice, Instances(instances, keys.pop(), os.path.abspath(python), may_mount,
+                             has_buildout, notes)
 
 
-def _server(directory: Path, confs: list[ZopeConf], services: list[Service]) -> ZeoServer:
-    """Return the server of a buildout, the one that the instances connect to, or their own file."""
+def _lasting(path: Path, conf: Path, given: Path, services: list[Service]) -> Path:
+    """Name a file of the instance with this zope.conf so that a deployment keeps the name valid."""
+    return site_files.through_links(path, given, site_files.zope_services(conf, services))
+
+
+def _accounts(conf: ZopeConf, own: list[Service],
+              given: str | None) -> tuple[Account, Account, str | None]:
+    """Return who starts the instance, who runs it, and a note if that is uncertain."""
+    found = {}
+    for service in own:
+        starter = _user_name(service.user)
+        changed = CHANGE_OF_USER.search(' '.join(service.words))
+        runner = starter
+        if changed and starter in ('root', None):
+            runner = _user_name(changed[1]) or starter
+        if runner:
+            groups = tuple(service.groups) if runner == starter else ()
+            found[runner] = Account(starter or runner, groups), Account(runner, groups)
+    user = given
+    if user is None and len(found) == 1:
+        user, = found
+    note = None
+    if user is None:
+        user = conf.user()
+        if user not in found:
+            note = ('no service shows which user runs Zope, so the key goes to %s, who owns its'
+                    ' files. If another user runs it, give that with --user' % user)
+    elif found and user not in found and 'root' not in found:
+        note = ("Zope's service runs as %s, who cannot read the key of %s"
+                % (' and '.join(sorted(found)), user))
+    accounts = found.get(user) or found.get('root') or (Account(user), Account(user))
+    return *accounts, note
+
+
+def _user_name(written: str | None) -> str | None:
+    """Return None for what is no user of this machine, such as a variable."""
+    with suppress(KeyError):
+        if written and written.isdecimal():
+            return pwd.getpwuid(int(written)).pw_name
+        if written:
+            return pwd.getpwnam(written).pw_name
+    return None
+
+
+def _server(directory: Path, confs: list[ZopeConf], services: list[Service], etc: Path) -> Choice:
+    """Return the server that the instances connect to, or their own file."""
     clients = [conf for conf in confs if conf.uses_zeo()]
-    if parts := sorted(directory.glob('parts/*/etc/zeo.conf')):
-        found = [_read_conf(ServerSettings(path, path)) for path in parts]
-    elif clients:
-        found = [_read_server(settings) for settings in site_files.servers(directory, services)
-                 if any(_connects_to(conf, _address(settings)) for conf in clients)]
-    else:
-        found = [_own_file(conf) for conf in confs]
-    if not found:
-        raise UsageError(NO_SERVER % (dict(clients[0].storage_keys()).get('server'), directory))
-    if len({(server.data_fs, server.blob_dir) for server in found}) > 1:
-        raise UsageError(SEVERAL % (directory, ' and '.join([server.data_fs for server in found])))
-    return found[0]
+    parts = sorted(directory.glob('parts/*/etc/zeo.conf'))
+    built = [_read_conf(ServerSettings(path, path)) for path in parts]
+    if not built and not clients:
+        built = [_own_file(conf) for conf in confs]
+    if len({(server.data_fs, server.blob_dir) for server in built}) > 1:
+        raise UsageError(SEVERAL % (directory, ' and '.join([server.data_fs for server in built])))
+    if not clients:
+        return Choice(built[0])
+
+    candidates = []
+    address = ''
+    unread = site_files.unread_servers(services)
+    errors = []
+    for settings in site_files.servers(directory, services, parts):
+        is_own = settings.source.resolve().is_relative_to(directory)
+        is_own = is_own or not settings.is_started      # it may lie beside an instance
+        bound = _address(settings)
+        reached = [it for conf in clients for it in _addresses_of(conf, bound)
+                   if is_own or not _is_other_host(it, bound)]
+        if settings.is_started and not bound:
+            unread.append(settings.source)
+        if not reached:
+            continue
+        try:
+            server = _read_server(settings)
+        except UsageError as error:
+            errors.append(error)
+            unread.append(settings.source)
+            continue
+        address = address or reached[0]
+        is_read_only = bool(READ_ONLY.search(settings.source.read_text(errors='replace')))
+        candidates.append(Candidate(server, settings.is_started, is_own, is_read_only))
+    # A buildout has its own server, so what else is configured may be a leftover.
+    if errors and not (parts and candidates):
+        raise errors[0]
+    if candidates:
+        return served_file.choose(candidates, unread, address, etc)
+    if built:
+        return Choice(built[0])         # no instance is its client, which the caller refuses
+    raise UsageError(NO_SERVER % (dict(clients[0].storage_keys()).get('server'), directory))
 
 
 def _address(settings: ServerSettings) -> str:
-    if settings.address or settings.conf is None:
+    if settings.address or settings.conf is None or not settings.conf.is_file():
         return settings.address or ''
     text = settings.conf.read_text(errors='surrogateescape')
     found = ZEO_SECTION.search(text)    # a <syslog> has an address too
@@ -199,7 +297,7 @@ def _clients(confs: dict[str, ZopeConf], server: ZeoServer) -> dict[str, ZopeCon
     clients = {}
     for name, conf in confs.items():
         storage = dict(conf.storage_keys()).get('storage', '1').lower()
-        if conf.uses_zeo() and not (storage == server.name and _connects_to(conf, server.address)):
+        if conf.uses_zeo() and not (storage == server.name and _addresses_of(conf, server.address)):
             raise UsageError('[%s] is not a client of the storage %s at %s, which this site has. %s'
                              % (name, server.name, server.address, BY_HAND))
         if conf.uses_zeo() or conf.database_file() == server.data_fs:
@@ -214,13 +312,28 @@ def _zope_conf(path: Path, included: str) -> ZopeConf:
         raise UsageError('%s. %s' % (str(error).partition(': omit --zope')[0], BY_HAND))
 
 
-def _connects_to(conf: ZopeConf, server: str) -> bool:
-    """An address is a socket's path, a port, or HOST:PORT."""
+def _addresses_of(conf: ZopeConf, server: str) -> list[str]:
+    """Return the addresses by which an instance may reach this server.  An address is a socket's
+    path, a port, or HOST:PORT."""
     def reaches(address: str) -> bool:
-        host, _, port = conf.expanded(address).rpartition(':')
+        host, _, port = address.rpartition(':')
+        if '/' in address and '/' in server:
+            return os.path.realpath(address) == os.path.realpath(server)
         return port == server.rpartition(':')[2] and (
             not host or any(map(is_local, addresses_of(host.strip('[]')))))
-    return any(reaches(value) for key, value in conf.storage_keys() if key == 'server')
+    written = [conf.expanded(value) for key, value in conf.storage_keys() if key == 'server']
+    return list(filter(reaches, written))
+
+
+def _is_other_host(address: str, bound: str) -> bool:
+    """Two sites may have the same port on different addresses of the machine."""
+    try:
+        wanted, listening = [addresses_of(it.rpartition(':')[0].strip('[]') or 'localhost')
+                             for it in (address, bound)]
+    except UsageError:
+        return False
+    is_everywhere = not bound.rpartition(':')[0] or listening & {'0.0.0.0', '::'}
+    return not is_everywhere and not wanted & listening
 
 
 def policies(server: ZeoServer, zopes: Instances) -> dict[str, str]:
@@ -253,26 +366,9 @@ def is_stopped_during(server: ZeoServer, copy: Callable[[], object]) -> bool:
     def state() -> tuple[int, int]:
         found = os.stat(server.data_fs)
         return found.st_size, found.st_mtime_ns
-    with _keeping_stopped(server) as was_stopped:
+    with keeping_stopped(server.data_fs) as was_stopped:
         before = state()
         copy()
         # If there was no lock file, nothing has kept ZEO from starting.
-        with _keeping_stopped(server) as is_stopped:
+        with keeping_stopped(server.data_fs) as is_stopped:
             return was_stopped and is_stopped and state() == before
-
-
-@contextmanager
-def _keeping_stopped(server: ZeoServer) -> Iterator[bool]:
-    """Yield whether ZEO is stopped.  If so, it cannot open its database until the block ends."""
-    try:
-        file = open(server.data_fs + '.lock', 'rb')
-    except FileNotFoundError:
-        yield True
-        return
-    with file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-            is_stopped = True
-        except BlockingIOError:
-            is_stopped = False
-        yield is_stopped

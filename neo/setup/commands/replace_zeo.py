@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from ...cli.confirmation import UNCHANGED, Declined, confirmed, is_terminal
 from ...cluster.durations import ambiguity
 from ...cluster.monitoring.summary import Data
 from ...cluster.table.policies import CHOSEN, KEEP_HISTORY, POLICIES
@@ -21,7 +22,7 @@ from ..grammar import CLUSTER, OUT
 from .base import SetupCommand
 
 if TYPE_CHECKING:
-    from ..zeo_record import Record
+    from ..zeo_record import HeldSite, Record
     from ..zeo_site import Instances
 
 HOST = 'localhost'
@@ -56,6 +57,13 @@ With systemd, add this under [Service]:
 
 ExecStartPre={switch}
 """
+BY_HAND = """\
+The user %s cannot switch zope.conf: %s.
+So first run this, now and after each new zope.conf, or Zope will not start:
+
+%s
+
+"""
 NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
                 ' Zope and ZEO, and repeat this command, which then copies only the rest. Do not'
                 ' pack ZEO before that')
@@ -64,6 +72,12 @@ COPIED = ('note: an earlier run has copied and verified the data. History that a
 IN_USE = ('the move was finished earlier, and the cluster has later commits, which %s lacks. Do not'
           ' empty the cluster if Zope has run on it: follow "Zope is back on ZEO" in'
           ' docs/emergencies.md')
+OTHER_SITE = ('the cluster %s holds %s, so it cannot take %s. Nothing was copied. For a second site'
+              ' on this machine, run `neoserver --dir DIR -c second --bind 127.0.0.1:10100 --backup'
+              ' BACKUP` as a service in the place of its ZEO, and follow docs/migration.md')
+UNPROVEN = "Not checked: whether Zope's ZEO serves %s. %s"
+NOT_TRIED = ('note: %s has no script bin/interpreter with its eggs, so it was not checked whether'
+             ' Zope can connect')
 UNWATCHED = ('note: monitoring cannot see %s, so it would not notice if Zope went back to that'
              ' file. To change that, %s')
 MOUNTED = ('note: Zope may mount other databases. They stay outside the cluster and its backups,'
@@ -93,6 +107,9 @@ class ReplaceZeo(SetupCommand):
         ZEO in a `zeo.conf` there or in a service that runs `runzeo`, and for the virtual
         environment in Zope's service or beside the instance. A site without ZEO is moved too.
 
+        If neither a running ZEO nor its service shows which file it serves, it names the likely
+        one with its last commit, and asks on a terminal.
+
         For another name, port or data directory, or a backup in a bucket, first run `init` for
         `localhost` yourself."""
 
@@ -105,7 +122,8 @@ class ReplaceZeo(SetupCommand):
         help='keep at least this much history (default: what was given or set earlier, or 7d)')
     user: str | None = argument(
         '--user', metavar='NAME',
-        help="the user that runs Zope (default: the owner of the instances' var directories)")
+        help='the user that runs Zope (default: that of its service, or the owner of its var'
+        ' directory)')
     python: str | None = argument(
         '--python', metavar='FILE',
         help="Zope's interpreter (default: that of the instances' scripts or environment)")
@@ -113,6 +131,7 @@ class ReplaceZeo(SetupCommand):
                             help='copy objects whose blob file is missing (default: copy nothing)')
     future: bool = flag('--future', help='copy transactions that are more than a year ahead of the'
                         ' clock, or have oids above 2^40 (default: copy nothing)')
+    is_sure: bool = flag('-y', '--yes', help='do not ask whether the file is the right one')
     directory: Path = argument(
         '--dir', metavar='DIR', type=Path, default=OUT,
         help='directory for the bundles and the certificate authority (default: that of an earlier'
@@ -124,7 +143,7 @@ class ReplaceZeo(SetupCommand):
             raise UsageError('this command changes services, and writes to /etc: run it as root')
 
     def act(self) -> None:
-        from .. import old_database, site_files, zeo_record, zeo_site
+        from .. import old_database, served_file, site_services, zeo_record, zeo_site
         from ..bundles import sites
         from ..bundles.config_files import ETC
         from ..bundles.writing import bundle_path
@@ -137,15 +156,19 @@ class ReplaceZeo(SetupCommand):
         is_new = not (out / sites.LAYOUT).exists()
         name, host = (CLUSTER, HOST) if is_new else _existing(out)
         included = STORAGE_CONF % name
-        services = site_files.services(Path('/etc'))
+        services = site_services.read(Path('/'), self.site)
         try:
-            server, zopes = zeo_site.find(self.site, included, services, self.user, self.python)
+            choice, zopes = zeo_site.find(self.site, included, services, self.user, self.python,
+                                          Path(ETC))
         except zeo_site.AlreadySwitched:
             is_watched = Path(ETC, old_database.NAME).exists()  # not after a move by NEO 2.6
             if own_record() and not is_watched:
                 _watch(zeo_record.read(out))
             raise
+        server = choice.server
+        site = zeo_record.HeldSite(str(self.site.absolute()), server.data_fs)
         manager = service_manager()
+        _refuse_other_site(out, name, site)
         backup = None if is_new else sites.read_site(out).layout.backup
         if backup not in (None, self.backup.rstrip('/')):
             raise UsageError('%s has a cluster that backs up into %s: give that with --backup, or'
@@ -154,6 +177,16 @@ class ReplaceZeo(SetupCommand):
         if backup is None and '://' in self.backup:
             raise UsageError('--backup: give a directory. A bucket needs a key and credentials'
                              ' first: see "Back up off-site" in docs/advanced-backups.md')
+        for note in zopes.notes:
+            print('note: ' + note, flush=True)
+        doubt = None
+        if choice.doubt:
+            doubt = UNPROVEN % (served_file.described(server.data_fs), choice.doubt)
+            print(doubt, flush=True)
+            # A script continues, as it did before there was a question.
+            if not self.is_sure and is_terminal() and not confirmed("Is that the site's database?"):
+                raise Declined(UNCHANGED + '. Repeat this command while ZEO runs, so that it can'
+                               ' ask ZEO')
 
         if backup is None:
             hosts = [host] if is_new else []
@@ -164,6 +197,7 @@ class ReplaceZeo(SetupCommand):
             record.keep_history = self.keep_history
             record.save(out)
         _step('neoctl', 'install', bundle_path(out, host), is_quiet=True)
+        _refuse_other_site(out, name, site)     # the cluster may have been stopped until now
         _step('neoctl', 'install', bundle_path(out, None), '--user', zopes.user,
               '--python', zopes.python, is_quiet=True)
         source = ['-s', server.data_fs]
@@ -174,11 +208,17 @@ class ReplaceZeo(SetupCommand):
         if self.future:
             source.append('--future')
         copy = partial(_copy, out, record, server.data_fs, source)
-        if not zeo_site.is_stopped_during(server, copy):
+        is_final = zeo_site.is_stopped_during(server, copy)
+        site.save(out)
+        if is_final:
+            record.save(out)
+            _watch(record)
+            Path(server.data_fs + old_database.RETURNED).unlink(missing_ok=True)    # a second move
+        # Not earlier: a cluster with an interrupted copy refuses applications.  The early run tries
+        # too, so that a problem shows while the site is still up.
+        by_hand = try_zope(zopes, name, included)
+        if not is_final:
             raise UsageError(NOT_FINISHED)
-        record.save(out)
-        _watch(record)
-        Path(server.data_fs + old_database.RETURNED).unlink(missing_ok=True)    # a second move
 
         print('Starting the first backup', flush=True)
         manager.back_up()
@@ -186,8 +226,45 @@ class ReplaceZeo(SetupCommand):
             print(MOUNTED, flush=True)
         _set_policies(out, record, zeo_site.policies(server, zopes), self.keep_history is not None)
         keep_history = _ask(out, 'summary')['policies'][KEEP_HISTORY]['value']
+        if doubt:
+            print(doubt)                # the copy's output has pushed it off the screen
         print(FINISHED.format(source=server.data_fs, out=out, keep_history=keep_history)
-              + next_step(zopes, name, included))
+              + by_hand + next_step(zopes, name, included))
+
+
+def try_zope(zopes: 'Instances', cluster: str, included: str) -> str:
+    """Raise UsageError if Zope could not start on NEO.  Return the steps that its service cannot
+    take by itself."""
+    from .. import zope_trial
+    steps = ''
+    for zope in zopes.each:
+        if not zope_trial.connect(zope.runner, zopes.python, zope.with_eggs, included):
+            print(NOT_TRIED % zope.name, flush=True)
+        if zopes.has_buildout:
+            continue
+        obstacle = zope_trial.why_not_switched(zope.starter, zopes.python, zope.name, cluster)
+        if obstacle is None:
+            continue
+        owner = zope_trial.Account(Path(zope.name).owner())
+        if not zope_trial.why_not_switched(owner, zopes.python, zope.name, cluster):
+            words = ['runuser', '-u', owner.user, '--', *_switch(zopes.python, zope.name, cluster)]
+        # Root must not run Zope's interpreter, which another user can change.
+        elif not zope_trial.why_not_switched(zope_trial.Account('root'), sys.executable, zope.name,
+                                             cluster):
+            words = _switch(sys.executable, zope.name, cluster)
+        else:
+            raise UsageError('%s cannot be switched, so Zope would not start: %s. Correct that, and'
+                             ' repeat this command' % (zope.name, obstacle))
+        steps += BY_HAND % (zope.starter.user, obstacle, shlex.join(words))
+    return steps
+
+
+def _switch(python: str, conf: str, cluster: str) -> list[str]:
+    from ..zope_trial import SWITCH
+    words = [python, '-m', SWITCH, conf]
+    if cluster != CLUSTER:
+        words.append(cluster)
+    return words
 
 
 def next_step(zopes: 'Instances', cluster: str, included: str) -> str:
@@ -196,11 +273,34 @@ def next_step(zopes: 'Instances', cluster: str, included: str) -> str:
         return FOR_BUILDOUT.format(parts=parts, included=included)
     text = FOR_PIP
     for conf in zopes.names:
-        words = [zopes.python, '-m', 'neo.scripts.setup.switch_zope', conf]
-        if cluster != CLUSTER:
-            words.append(cluster)
-        text += FOR_SERVICE.format(switch=shlex.join(words))
+        text += FOR_SERVICE.format(switch=shlex.join(_switch(zopes.python, conf, cluster)))
     return text.rstrip()
+
+
+def _refuse_other_site(out: Path, cluster: str, site: 'HeldSite') -> None:
+    """Raise UsageError if the cluster has another site's data.  A site may have moved its file."""
+    from .. import served_file, zeo_record
+    from ..old_database import RETURNED
+    held = zeo_record.held_site(out)
+    if held is None or os.path.realpath(held.data_fs) == os.path.realpath(site.data_fs):
+        return
+    if held.directory == site.directory or os.path.exists(site.data_fs + RETURNED):
+        return                          # the copy compares the two
+    answer = subprocess.run(_command('neoctl', _question(out, 'ids')), capture_output=True)
+    if answer.returncode:
+        return
+    last_tid = int(json.loads(answer.stdout)['last_tid'] or '0', 16)
+    if not last_tid:
+        return
+    # A site that began as a copy of the other one has its commits too.
+    is_finished = zeo_record.read(out).copied is not None
+    has_twin = is_finished and held.directory is not None and os.path.exists(held.data_fs)
+    if served_file.has_tid(site.data_fs, last_tid) and not has_twin:
+        return
+    holds = 'the data of ' + held.data_fs
+    if held.directory:
+        holds = 'the site %s, with %s' % (held.directory, holds)
+    raise UsageError(OTHER_SITE % (cluster, holds, site.data_fs))
 
 
 def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
@@ -296,8 +396,11 @@ def settings_to_make(policies: dict[str, Data], defaults: dict[str, str], keep_h
 
 
 def _ask(out: Path, what: str) -> Any:
-    words = ['-f', str(out / 'neoctl.conf'), '--json', 'print', what]
-    return json.loads(_run('neoctl', words, is_quiet=True))
+    return json.loads(_run('neoctl', _question(out, what), is_quiet=True))
+
+
+def _question(out: Path, what: str) -> list[str]:
+    return ['-f', str(out / 'neoctl.conf'), '--json', 'print', what]
 
 
 def _existing(out: Path) -> tuple[str, str]:
@@ -316,10 +419,14 @@ def _step(program: str, *arguments: object, is_quiet: bool = False) -> None:
     _run(program, words, is_quiet)
 
 
+def _command(program: str, words: list[str]) -> list[str]:
+    return [sys.executable, '-I', '-m', 'neo.scripts.' + program, *words]
+
+
 def _run(program: str, words: list[str], is_quiet: bool) -> str:
     """Run one of NEO's programs.  The output of a quiet one is returned, and only its notes are
     shown: its next steps are ours."""
-    done = subprocess.run([sys.executable, '-I', '-m', 'neo.scripts.' + program, *words], text=True,
+    done = subprocess.run(_command(program, words), text=True,
                           stdout=subprocess.PIPE if is_quiet else None)
     output = done.stdout or ''
     for line in output.splitlines():

@@ -223,10 +223,15 @@ class ZopeConf:
 
     def switch(self) -> None:
         found = os.stat(self.path)
+        mode = S_IMODE(found.st_mode)
+        group = found.st_gid
+        # `chown -R plone` leaves root's group, which that user cannot give to a new file.
+        is_allowed = not os.geteuid() or group in (os.getegid(), *os.getgroups())
+        if not is_allowed and mode >> 3 & 0o7 == mode & 0o7:
+            group = -1                  # it has only the rights that everybody has
         new = '\n'.join(self._new_lines())
         for path, text in (self.previous(), self._text), (self.path, new):
-            write_file(path, text.encode(errors='surrogateescape'), S_IMODE(found.st_mode),
-                       (found.st_uid, found.st_gid))
+            write_file(path, text.encode(errors='surrogateescape'), mode, (found.st_uid, group))
 
     def previous(self) -> str:
         """Return a name for the present version that overwrites no other version."""

@@ -11,27 +11,24 @@ from ZODB.FileStorage import FileStorage
 
 from ...configuration.conf_syntax import UsageError
 from ...scripts.setup import switch_zope
-from ...setup import site_files, zeo_site
+from ...setup import zeo_site
 from ...setup.commands.replace_zeo import next_step
 from ...setup.install.environments import BESIDE_ZODB
 from ..pages import DOCS
+from .zeo_sites import (
+    CLIENT, FILE, INCLUDED, MAIN, PROGRAM, UNIT, ZEO, ZEO_CONF, choose, pip_site, port, write)
 
-INCLUDED = '/etc/neo/clients/main/storage.conf'
-FILE = '<filestorage 1>\npath $VAR/Data.fs\n%s</filestorage>\n'
-CLIENT = '<zeoclient>\nserver 127.0.0.1:8100\nshared-blob-dir on\n</zeoclient>\n'
-ZEO = '%%define VAR %s\n<zeo>\naddress 8100\n</zeo>\n%s<runner>\n</runner>\n'
-MAIN = '<zodb_db main>\n%smount-point /\n</zodb_db>\n'
 SCRIPT = '#!/opt/zope/bin/python3 -s\n'
 MOUNT = '<zodb_db %s>\n<mappingstorage>\n</mappingstorage>\nmount-point /other\n</zodb_db>\n'
 
 
-def write(path: Path, text: str) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(text)
-
-
 def find(root: Path, site: str = '') -> tuple[zeo_site.ZeoServer, zeo_site.Instances]:
-    return zeo_site.find(root / site, INCLUDED, site_files.services(root / 'etc'), 'plone', None)
+    choice, zopes = choose(root, site, 'plone')
+    return choice.server, zopes
+
+
+def facts(zopes: zeo_site.Instances) -> tuple[object, ...]:
+    return zopes.names, zopes.user, zopes.python, zopes.may_mount, zopes.has_buildout
 
 
 def buildout(root: Path, served: str = FILE % '', storage: str = CLIENT, more: str = '',
@@ -59,7 +56,7 @@ def instances(root: Path, storage: str, more: str = '', script: str = SCRIPT) ->
     ('<serverzlibstorage 1>\n%s</serverzlibstorage>\n' % (FILE % 'pack-gc off\n'), False, False)])
 def test_the_server(tmp_path: Path, storage: str, has_blobs: bool, collects: bool) -> None:
     blobs = str(tmp_path / 'blobs') if has_blobs else None
-    assert server(tmp_path, storage) == (str(tmp_path / 'Data.fs'), blobs, collects, '8100', '1')
+    assert server(tmp_path, storage) == (str(tmp_path / 'Data.fs'), blobs, collects, port(), '1')
 
 
 @pytest.mark.parametrize('storage, why', [
@@ -79,21 +76,21 @@ def test_the_address_of_a_log_is_not_that_of_the_server(tmp_path: Path) -> None:
     write(conf, '<eventlog>\n<syslog>\naddress /dev/log\n</syslog>\n</eventlog>\n'
           + conf.read_text())
     found, _ = find(tmp_path)
-    assert found.address == '8100'
+    assert found.address == port()
 
 
 def test_a_buildout_with_its_own_file_names(tmp_path: Path) -> None:
     server(tmp_path, FILE % '')
     (tmp_path / 'bin/client1').rename(tmp_path / 'bin/plone')
     (tmp_path / '.installed.cfg').touch()
-    _, zopes = zeo_site.find(tmp_path, INCLUDED, [], 'plone', '/opt/zope/bin/python3')
+    _, zopes = zeo_site.find(tmp_path, INCLUDED, [], 'plone', '/opt/zope/bin/python3', tmp_path)
     assert zopes.has_buildout
 
 
 def test_the_instances(tmp_path: Path) -> None:
     own_file = '<filestorage>\npath %s/Data.fs\n</filestorage>\n' % tmp_path
     for storage in CLIENT, CLIENT.replace('127.0.0.1:', ''), own_file:
-        assert instances(tmp_path, storage) == (
+        assert facts(instances(tmp_path, storage)) == (
             ['client1'], 'plone', '/opt/zope/bin/python3', False, True)
     with pytest.raises(UsageError, match='give that with --python'):
         instances(tmp_path, CLIENT, script='#!/bin/sh\n')
@@ -161,19 +158,6 @@ def test_a_buildout_with_eggs_gets_every_dependency_that_zope_lacks() -> None:
 
 
 # -- without buildout -----------------------------------------------------------------------------
-def pip_site(root: Path, files: dict[str, str], instance: str = 'site/instance',
-             environment: str = 'site/.venv', storage: str = CLIENT) -> None:
-    """`root` also stands for /, and for ROOT in the files."""
-    files = {instance + '/etc/zope.conf': MAIN % storage, 'Data.fs': '', 'Old.fs': '',
-             environment + '/bin/runwsgi': '', environment + '/bin/python': '', **files}
-    for name, text in files.items():
-        write(root / name, text.replace('ROOT', str(root)))
-
-
-ZEO_CONF = ZEO % ('ROOT', FILE % 'blob-dir $VAR/blobs\n')
-UNIT, PROGRAM = 'etc/systemd/system/zeo.service', 'etc/supervisor/conf.d/site.conf'
-
-
 @pytest.mark.parametrize('given, instance, environment, conf', [
     ('site', 'site/instance', 'site/.venv', 'site/zeo.conf'),
     ('site', 'site/instance', 'site', 'site/zeo/etc/zeo.conf'),
@@ -185,8 +169,8 @@ def test_layouts(tmp_path: Path, given: str, instance: str, environment: str, co
     pip_site(tmp_path, {conf: ZEO_CONF}, instance, environment)
     found, zopes = find(tmp_path, given)
     assert (found.data_fs, found.blob_dir) == (str(tmp_path / 'Data.fs'), str(tmp_path / 'blobs'))
-    assert zopes == ([str(tmp_path / instance / 'etc/zope.conf')], 'plone',
-                     str(tmp_path / environment / 'bin/python'), False, False)
+    assert facts(zopes) == ([str(tmp_path / instance / 'etc/zope.conf')], 'plone',
+                            str(tmp_path / environment / 'bin/python'), False, False)
 
 
 @pytest.mark.parametrize('files, has_blobs', [
@@ -222,7 +206,8 @@ def test_a_site_without_zeo(tmp_path: Path) -> None:
     ({}, 'put a link to its zeo.conf'),
     ({'site/zeo.conf': ZEO_CONF.replace('8100', '8200')}, 'put a link to its zeo.conf'),
     ({'site/zeo.conf': ZEO_CONF.replace('$VAR/', '')}, 'write absolute paths'),
-    ({'site/zeo.conf': ZEO_CONF, UNIT: 'ExecStart=runzeo -a 8100 -f ROOT/Old.fs'}, 'Rename any'),
+    ({'site/zeo.conf': ZEO_CONF, 'site/zeo-old.conf': ZEO_CONF.replace('Data', 'Old')},
+     'Rename any'),
     ({UNIT: 'ExecStart=runzeo -a 8100 -f ROOT/Data.fs -f ROOT/Old.fs'}, '2 storages'),
     ({'site/zeo.conf': ZEO_CONF, 'site/old/bin/runwsgi': '', 'site/old/bin/python': ''},
      'with --python')])
@@ -241,6 +226,6 @@ def test_the_advised_line_switches_each_new_zope_conf(tmp_path: Path) -> None:
     for _ in range(2):
         write(Path(conf), MAIN % CLIENT)        # as cookiecutter does
         assert switch_zope.main([conf]) == switch_zope.main([conf]) == 0
-        assert Path(conf + '.before-neo').read_text() == MAIN % CLIENT
+        assert Path(conf + '.before-neo').read_text() == (MAIN % CLIENT).replace('8100', port())
         with pytest.raises(zeo_site.AlreadySwitched):
             find(tmp_path, 'site')

@@ -1,0 +1,206 @@
+"""Decides which file ZEO serves at Zope's address: a zeo.conf may have been abandoned."""
+import fcntl
+import json
+import os
+import socket
+import struct
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from ..cluster.ids import tid_text
+from ..configuration.conf_syntax import UsageError
+from ..copying.filestorage.data_file import DataFile
+from ..history.errors import MigrationError
+from . import old_database
+from .changes import read_json, write_file
+from .zeo_record import make_etc
+
+ANSWERS = 'zeo-answers.json'            # in /etc/neo: what a running ZEO has shown, by address
+TIMEOUT = 10.0                          # seconds for ZEO's answer
+LENGTH = struct.Struct('>I')            # precedes each of ZEO's messages
+MAX_MESSAGE = 1 << 20
+NOT_SERVED = ('ZEO at %s does not serve %s. Put a link to the zeo.conf that it runs with into the'
+              " site's directory, as zeo-in-use.conf, and repeat this command. If ZEO has been"
+              ' changed to serve that file, repeat this command while ZEO runs')
+SEVERAL = ('several databases may be served at %s, and a cluster holds one: %s. Rename any zeo.conf'
+           ' that is not in use, or repeat this command while ZEO runs')
+
+
+class ZeoServer(NamedTuple):
+    data_fs: str
+    blob_dir: str | None
+    collects: bool              # False: `pack-gc false`
+    address: str
+    name: str                   # of the storage
+
+
+class Candidate(NamedTuple):
+    """A description of the server at Zope's address."""
+    server: ZeoServer
+    is_started: bool            # a service runs ZEO with it
+    is_own: bool                # it lies in the site's directory
+    is_read_only: bool          # then ZEO does not lock the file
+
+    @property
+    def file(self) -> str:
+        return os.path.realpath(self.server.data_fs)
+
+
+class Choice(NamedTuple):
+    server: ZeoServer
+    doubt: str | None = None    # why it is not proven
+
+
+def choose(candidates: list[Candidate], unread: list[Path], address: str, etc: Path) -> Choice:
+    """Return the server that Zope reaches at `address`, or raise UsageError.
+
+    `unread` are the files of services that run ZEO in a way that was not understood.
+    """
+    answer = _answer(candidates, address, etc / ANSWERS)
+    left = [it for it in candidates if not answer.rules_out(it.file)]
+    if not left:
+        raise UsageError(NOT_SERVED % (address, _listed(candidates)))
+    # ZEO was stopped for the move a moment ago, and an abandoned file long before.
+    best = max(left, key=lambda it: (_last_use(it.server.data_fs), it.is_started, it.is_own))
+    rivals = [it for it in left if _location(it) != _location(best)]
+    if not best.is_started and any(it.is_own or not best.is_own for it in rivals):
+        raise UsageError(SEVERAL % (address, _listed(left)))
+    if answer.served == best.file:
+        return Choice(best.server)
+    return Choice(best.server, _doubt(best, rivals, unread))
+
+
+def _doubt(best: Candidate, rivals: list[Candidate], unread: list[Path]) -> str | None:
+    strong = [it for it in rivals if it.is_started or last_tid(it.file) > last_tid(best.file)]
+    if strong:
+        return 'It may also serve ' + ' or '.join([described(it.server.data_fs) for it in strong])
+    if unread:
+        return 'The ZEO server of %s may serve another file' % unread[0]
+    if not best.is_started:
+        return 'ZEO does not answer, and no service of this machine runs it with that file'
+    return None
+
+
+def _location(candidate: Candidate) -> tuple[str, str | None]:
+    blob_dir = candidate.server.blob_dir
+    return candidate.file, blob_dir and os.path.realpath(blob_dir)
+
+
+def _listed(candidates: list[Candidate]) -> str:
+    return ' and '.join(sorted({described(it.server.data_fs) for it in candidates}))
+
+
+def described(path: str) -> str:
+    tid = last_tid(path)
+    return '%s (last commit: %s)' % (path, tid_text(tid) if tid else 'none')
+
+
+def _last_use(path: str) -> int:
+    """ZEO writes the lock file when it starts, and the index when it stops."""
+    files = filter(os.path.exists, [path, path + '.lock', path + '.index'])
+    return max(os.stat(file).st_mtime_ns for file in files)
+
+
+# -- what a running ZEO shows ---------------------------------------------------------------------
+class Answer(NamedTuple):
+    served: str | None
+    others: dict[str, int]      # the files that it did not serve, with their last tids
+
+    def rules_out(self, file: str) -> bool:
+        """A file that has changed since may have come into use."""
+        return file in self.others and self.others[file] == last_tid(file)
+
+
+def _answer(candidates: list[Candidate], address: str, memory: Path) -> Answer:
+    """Ask ZEO.  The last run of a move finds it stopped, so its answer is kept for that."""
+    answers = read_json(str(memory))
+    tids = _ask(address)
+    if tids is None:
+        return Answer(**answers.get(address, {'served': None, 'others': {}}))
+    # A copy has the same commits as the file in use, and another ZEO may lock an unrelated file.
+    opened = [it for it in candidates if it.is_read_only or _is_locked(it.server.data_fs)]
+    served = {it.file for it in opened
+              if it.server.name in tids and has_tid(it.file, tids[it.server.name])}
+    # A pack can remove the last commit from the file, while ZEO still reports it.
+    possible = served or {it.file for it in opened}
+    others = {it.file: last_tid(it.file) for it in candidates if it.file not in possible}
+    answer = Answer(served.pop() if len(served) == 1 else None, others)
+    answers[address] = answer._asdict()
+    make_etc(memory.parent)
+    write_file(str(memory), json.dumps(answers).encode(), 0o600)
+    return answer
+
+
+def _ask(address: str) -> dict[str, int] | None:
+    """Return the last tids of ZEO's storages by name, or None if it is stopped or demands TLS.
+
+    This is the request of ZEO's monitoring.  It needs no pickles, and no ZEO in NEO's environment.
+    """
+    try:
+        with _connect(address) as connection, connection.makefile('rb') as stream:
+            connection.sendall(LENGTH.pack(4) + b'ruok')
+            for _ in 'its protocol', 'its status':
+                length, = LENGTH.unpack(stream.read(LENGTH.size))
+                message = stream.read(min(length, MAX_MESSAGE))
+        return {name.lower(): int(status['last-transaction'], 16)
+                for name, status in json.loads(message).items()}
+    except (OSError, struct.error, ValueError, LookupError, TypeError, AttributeError):
+        return None
+
+
+def _connect(address: str) -> socket.socket:
+    if '/' not in address:
+        host, _, port = address.rpartition(':')
+        return socket.create_connection((host.strip('[]') or '127.0.0.1', int(port)), TIMEOUT)
+    connection = socket.socket(socket.AF_UNIX)
+    try:
+        connection.settimeout(TIMEOUT)
+        connection.connect(address)
+    except OSError:
+        connection.close()
+        raise
+    return connection
+
+
+# -- what a file shows ----------------------------------------------------------------------------
+def last_tid(path: str) -> int:
+    """Return 0 if the file has no commit.  Damage is left for the copy to report."""
+    tid = old_database.final_tid(path, os.path.getsize(path))
+    if tid is None:
+        tid = max(_intact_tids(path), default=0)
+    return tid
+
+
+def has_tid(path: str, tid: int) -> bool:
+    last = last_tid(path)
+    return tid == last or tid < last and tid in _intact_tids(path)
+
+
+def _intact_tids(path: str) -> Iterator[int]:
+    if os.path.getsize(path):
+        with suppress(MigrationError):
+            yield from DataFile(path).tids()
+
+
+def _is_locked(path: str) -> bool:
+    with keeping_stopped(path) as is_stopped:
+        return not is_stopped
+
+
+@contextmanager
+def keeping_stopped(data_fs: str) -> Iterator[bool]:
+    """Yield whether ZEO is stopped.  If so, it cannot open its database until the block ends."""
+    try:
+        file = open(data_fs + '.lock', 'rb')
+    except FileNotFoundError:
+        yield True
+        return
+    with file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            is_stopped = True
+        except BlockingIOError:
+            is_stopped = False
+        yield is_stopped

@@ -1,0 +1,185 @@
+"""`neoctl replace-zeo` checks which file ZEO serves, who runs Zope, and by which path."""
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+import ZODB
+
+from ...configuration.conf_syntax import UsageError
+from ...setup.commands.replace_zeo import next_step
+from ..needs import CLUSTER, need, need_package
+from .zeo_sites import (
+    CLIENT, INCLUDED, MAIN, PROGRAM, UNIT, ZEO_CONF, choose, pip_site, port, write_all)
+
+REAL_CONF = ZEO_CONF.replace('8100', '127.0.0.1:8100').replace('<runner>\n</runner>\n', '')
+OLD_CONF = REAL_CONF.replace('Data.fs', 'Old.fs')
+RUN_REAL = 'runzeo -C ROOT/real.conf\n'
+DROP_IN = UNIT + '.d/override.conf'
+OWN_CONF = {'pip': 'site/zeo.conf', 'buildout': 'site/parts/zeo/etc/zeo.conf'}
+layouts = pytest.mark.parametrize('layout', OWN_CONF)
+
+
+def commit(path: Path) -> None:
+    with closing(ZODB.DB(str(path))) as db, db.transaction() as connection:
+        connection.root.text = path.name
+
+
+def site(root: Path, layout: str, own_conf: str, files: dict[str, str]) -> None:
+    """Data.fs is in use, and began as a copy of Old.fs."""
+    files = {OWN_CONF[layout]: own_conf, 'real.conf': REAL_CONF, 'old.conf': OLD_CONF, **files}
+    if layout == 'pip':
+        pip_site(root, files)
+    else:
+        write_all(root, {'site/parts/instance/etc/zope.conf': MAIN % CLIENT,
+                         'site/bin/instance': '#!/opt/zope/bin/python\n', **files})
+    commit(root / 'Old.fs')
+    for path in root.glob('Old.fs*'):
+        os.utime(path, (1e9, 1e9))
+    (root / 'Data.fs').write_bytes((root / 'Old.fs').read_bytes())
+    commit(root / 'Data.fs')
+
+
+def chosen(root: Path) -> tuple[str, str | None]:
+    choice, _ = choose(root)
+    return Path(choice.server.data_fs).name, choice.doubt
+
+
+@layouts
+@pytest.mark.parametrize('files', [
+    {PROGRAM: '[program:zeo]\ncommand = ' + RUN_REAL},
+    {UNIT: '[Service]\nExecStart=runzeo -C ROOT/old.conf\n',
+     DROP_IN: '[Service]\nExecStart=\nExecStart=' + RUN_REAL},
+    {'usr/lib/systemd/system/zeo.service': 'ExecStart=runzeo -C ROOT/old.conf\n',
+     UNIT: 'ExecStart=' + RUN_REAL},
+    {'usr/lib/systemd/system/zeo.service': 'ExecStart=runzeo -C real.conf\n',
+     DROP_IN: '[Service]\nWorkingDirectory=ROOT\n'},
+    {'etc/supervisord.conf': '[include]\nfiles = ../opt/*.ini\n',
+     'opt/zeo.ini': '[program:zeo]\ncommand = runzeo -C %(here)s/../real.conf ; moved\n'},
+    {'site/parts/supervisor/supervisord.conf': '[program:zeo]\ncommand = ROOT/start fg\n',
+     'start': '#!/bin/sh\n# ROOT/old.conf\nFILE="ROOT/real.conf"\nexec runzeo -C "$FILE"\n'}])
+def test_the_service_of_a_stopped_server_decides(tmp_path: Path, layout: str,
+                                                 files: dict[str, str]) -> None:
+    site(tmp_path, layout, OLD_CONF, files)
+    assert chosen(tmp_path) == ('Data.fs', None)
+
+
+@layouts
+@pytest.mark.parametrize('files, doubt', [
+    ({}, 'no service'),
+    ({UNIT: 'ExecStart=runzeo -C ROOT/old.conf'}, 'may also serve'),
+    ({UNIT: 'ExecStart=' + RUN_REAL, DROP_IN: 'ExecStart=\nExecStart=runzeo -C $CONF'},
+     'zeo.service may serve another'),
+    ({UNIT: 'ExecStart=' + RUN_REAL, PROGRAM: 'command = runzeo -C ROOT/old.conf'},
+     'Old.fs (last commit: 0x')])
+def test_doubt_is_no_refusal(tmp_path: Path, layout: str, files: dict[str, str],
+                             doubt: str) -> None:
+    site(tmp_path, layout, REAL_CONF, files)
+    name, found = chosen(tmp_path)
+    assert name == 'Data.fs' and doubt in str(found)
+
+
+def test_another_site_may_have_the_same_port(tmp_path: Path) -> None:
+    site(tmp_path, 'buildout', OLD_CONF, {
+        UNIT: 'ExecStart=runzeo -a 127.0.0.2:8100 -f ROOT/Data.fs',
+        PROGRAM: 'command = runzeo -C ROOT/old.conf'})
+    assert chosen(tmp_path) == ('Old.fs', None)
+
+
+@contextmanager
+def running(conf: Path, address: str | tuple[str, int] | None = None) -> Iterator[None]:
+    need(CLUSTER)
+    need_package('ZEO')
+    import ZEO
+    with subprocess.Popen([sys.executable, '-m', 'ZEO.runzeo', '-C', conf]) as server:
+        try:
+            ZEO.client(address or ('127.0.0.1', int(port())), wait_timeout=60).close()
+            yield
+        finally:
+            server.kill()
+
+
+@layouts
+def test_a_running_server_rules_a_file_out(tmp_path: Path, layout: str) -> None:
+    """ZEO was started by hand, and its file is still an exact copy of the abandoned one."""
+    site(tmp_path, layout, OLD_CONF, {})
+    (tmp_path / 'Data.fs.index').unlink()
+    (tmp_path / 'Data.fs').write_bytes((tmp_path / 'Old.fs').read_bytes())
+    with running(tmp_path / 'real.conf'), pytest.raises(UsageError, match='does not serve .*Old'):
+        chosen(tmp_path)
+    with pytest.raises(UsageError, match='does not serve .*Old.* Put a link'):
+        chosen(tmp_path)
+    (tmp_path / 'site/zeo-in-use.conf').symlink_to(tmp_path / 'real.conf')
+    assert chosen(tmp_path)[0] == 'Data.fs'
+
+
+def test_a_lock_alone_proves_nothing(tmp_path: Path) -> None:
+    site(tmp_path, 'pip', OLD_CONF, {'site/zeo2.conf': REAL_CONF})
+    with running(tmp_path / 'real.conf'), closing(ZODB.DB(str(tmp_path / 'Old.fs'))):
+        assert chosen(tmp_path) == ('Data.fs', None)
+
+
+@pytest.mark.parametrize('change', [
+    ('', ''), ('blob-dir $VAR/blobs', 'read-only true'), ('127.0.0.1:8100', 'ROOT/zeo.sock')])
+def test_the_answer_of_a_running_server_lasts(tmp_path: Path, change: tuple[str, str]) -> None:
+    site(tmp_path, 'pip', REAL_CONF.replace(*change), {
+        UNIT: 'ExecStart=runzeo -C ROOT/old.conf',
+        'site/instance/etc/zope.conf': (MAIN % CLIENT).replace(*change)})
+    socket = str(tmp_path / 'zeo.sock') if 'sock' in change[1] else None
+    with running(tmp_path / 'site/zeo.conf', socket):
+        assert chosen(tmp_path) == ('Data.fs', None)
+    assert chosen(tmp_path) == ('Data.fs', None)
+
+
+# -- who runs Zope --------------------------------------------------------------------------------
+RUNWSGI = 'ROOT/site/.venv/bin/runwsgi ROOT/site/instance/etc/zope.ini\n'
+ZOPE_UNIT = 'etc/systemd/system/zope.service'
+
+
+@pytest.mark.parametrize('layout, files, starter', [
+    ('pip', {PROGRAM: '[program:zope]\nuser = daemon\ncommand = ' + RUNWSGI}, 'daemon'),
+    ('pip', {ZOPE_UNIT: 'User=nobody\nExecStart=' + RUNWSGI,
+             ZOPE_UNIT + '.d/user.conf': 'User=daemon'}, 'daemon'),
+    ('pip', {ZOPE_UNIT: 'ExecStart=runuser -u daemon -- ' + RUNWSGI}, 'root'),
+    ('pip', {ZOPE_UNIT: 'User=1\nExecStart=ROOT/start', 'start': '#!/bin/sh\nexec ' + RUNWSGI},
+     'daemon'),
+    ('buildout', {PROGRAM: '[program:zope]\nuser=daemon\ncommand=ROOT/site/bin/instance console\n'
+                  '[program:job]\nuser=nobody\ncommand=ROOT/site/bin/instance run job.py'},
+     'daemon')])
+def test_the_key_goes_to_the_user_of_the_service(tmp_path: Path, layout: str,
+                                                 files: dict[str, str], starter: str) -> None:
+    site(tmp_path, layout, REAL_CONF, files)
+    _, zopes = choose(tmp_path)
+    zope, = zopes.each
+    assert (zopes.user, zope.runner.user, zope.starter.user) == ('daemon', 'daemon', starter)
+    assert not zopes.notes
+    _, zopes = choose(tmp_path, user='nobody')
+    assert zopes.notes == ["Zope's service runs as daemon, who cannot read the key of nobody"]
+
+
+def test_a_guessed_user_is_named(tmp_path: Path) -> None:
+    site(tmp_path, 'pip', REAL_CONF, {})
+    _, zopes = choose(tmp_path)
+    assert 'the key goes to %s,' % tmp_path.owner() in zopes.notes[0]
+
+
+# -- deployments ----------------------------------------------------------------------------------
+@pytest.mark.parametrize('given, link, has_service', [
+    ('site/live', 'live', False), ('site', 'current', False),
+    ('site/releases/1', 'current', False), ('site/releases/1', 'live', True),
+    ('site/live/instance', 'live', False)])
+def test_the_line_keeps_the_link_to_the_release(tmp_path: Path, given: str, link: str,
+                                                has_service: bool) -> None:
+    files = {'site/releases/1/zeo.conf': ZEO_CONF}
+    if has_service:
+        files[ZOPE_UNIT] = 'ExecStart=' + RUNWSGI.replace('site', 'site/' + link)
+    pip_site(tmp_path, files, 'site/releases/1/instance', 'site/releases/1/.venv')
+    release = tmp_path / 'site' / link
+    release.symlink_to('releases/1')
+    _, zopes = choose(tmp_path, given)
+    assert next_step(zopes, 'main', INCLUDED).endswith(
+        '=%s/.venv/bin/python -m neo.scripts.setup.switch_zope %s/instance/etc/zope.conf'
+        % (release, release))

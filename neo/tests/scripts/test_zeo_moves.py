@@ -1,0 +1,142 @@
+"""`neoctl replace-zeo` on a machine with supervisor and ZEO, for sites that mislead it."""
+import os
+import pty
+import re
+import shlex
+import subprocess
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import ZODB
+
+from ..daemons import wait_for
+from .private_machine import BIN, HOME, play, shell
+
+PYTHON = BIN + '/python'
+MOVE = 'neoctl replace-zeo %%s --backup %s/backup --python %s' % (HOME, PYTHON)
+ZOPE_CONF = ('<zodb_db main>\n<zeoclient>\nserver 127.0.0.1:%d\n</zeoclient>\nmount-point /\n'
+             '</zodb_db>\n')
+ZEO_CONF = '<zeo>\naddress 127.0.0.1:%d\n</zeo>\n<filestorage 1>\npath %s\n</filestorage>\n'
+PROGRAMS = '''\
+[program:zeo]
+command = {bin}/runzeo -C {home}/real.conf
+[program:instance]
+command = {bin}/runwsgi {home}/site/current/instance/etc/zope.ini
+user = runner
+autostart = false
+'''
+# Opens the storage of a zope.conf.
+READ = '''
+import re, sys, ZODB.config
+section = re.search("main>(.*)mount-point", open(sys.argv[1]).read(), re.S)[1]
+db = ZODB.DB(ZODB.config.storageFromString(section))
+with db.transaction() as connection:
+    print(connection.root.text)
+    connection.root.edit = True
+db.close()
+'''
+
+
+def write(path: str, text: str) -> None:
+    Path(path).parent.mkdir(parents=True, exist_ok=True)
+    Path(path).write_text(text)
+
+
+def database(path: str, text: str) -> None:
+    with closing(ZODB.DB(path)) as db, db.transaction() as connection:
+        connection.root.text = text
+
+
+def simple_site(name: str, port: int) -> None:
+    write(name + '/instance/etc/zope.conf', ZOPE_CONF % port)
+    write(name + '/zeo.conf', ZEO_CONF % (port, HOME / name / 'Data.fs'))
+    database(name + '/Data.fs', name)
+
+
+def start_zope(output: str, conf: str, user: str) -> str:
+    """Run the line for Zope's service, and return the text that its zope.conf then leads to."""
+    line, = re.findall(r'(?m)^command = (.*)', output)
+    line = line.replace('COMMAND', '%s %s/read.py %s' % (PYTHON, HOME, conf))
+    write('read.py', READ)
+    return shell('runuser -u %s -- %s' % (user, line)).splitlines()[-1]
+
+
+def a_deployed_site() -> None:
+    """One user builds each release, and another runs it.  The release's zeo.conf is abandoned."""
+    shell('useradd builder && useradd runner')
+    for release in '1', '2':
+        simple_site('site/releases/' + release, 8100)
+    shell('ln -s releases/1 site/current && chown -R builder: site')
+    database('Data.fs', 'in use')
+    write('real.conf', ZEO_CONF % (8100, HOME / 'Data.fs'))
+    write('/etc/supervisor/conf.d/site.conf', PROGRAMS.format(bin=BIN, home=HOME))
+    shell('supervisorctl update')
+    wait_for(lambda: b'RUNNING' in subprocess.run(['supervisorctl', 'status', 'zeo'],
+                                                  capture_output=True).stdout, 'ZEO')
+    move = MOVE % 'site/current'
+    assert 'Do not switch yet' in shell(move, 1)
+    shell('supervisorctl stop zeo')
+
+    shell('chmod o-x /etc/neo/clients')
+    output = shell(move, 1)
+    assert 'the user runner cannot connect' in output and 'has all data' not in output
+    shell('chmod o+x /etc/neo/clients')
+
+    conf = 'site/current/instance/etc/zope.conf'
+    output = shell(move)
+    assert 'Not checked' not in output
+    assert os.listdir(Path(conf).parent) == ['zope.conf']
+    assert Path(conf).read_text() == ZOPE_CONF % 8100
+    by_hand, = re.findall(r'(?m)^runuser -u builder .*', output)
+    shell(by_hand)
+    assert start_zope(output, conf, 'runner') == 'in use'
+
+    # The next release belongs to Zope's user, but not to a group of that user.
+    shell('ln -sfn releases/2 site/current && chown -R runner site/releases/2')
+    assert start_zope(output, conf, 'runner') == 'in use'
+
+
+def on_a_terminal(command: str, answer: str) -> tuple[int, str]:
+    own, terminal = pty.openpty()
+    with open(own, 'r+b', buffering=0) as keyboard, open(terminal) as _:
+        keyboard.write(answer.encode() + b'\n')
+        done = subprocess.run(command, shell=True, stdin=terminal, stdout=terminal, stderr=terminal)
+        return done.returncode, keyboard.read(1 << 16).decode()
+
+
+def two_sites() -> None:
+    """No service runs them, and root owns their files."""
+    simple_site('first', 8100)
+    simple_site('second', 8200)
+    move = MOVE % 'first' + ' --user nobody'
+    status, output = on_a_terminal(move, 'no')
+    assert status == 1 and 'first/Data.fs (last commit: 0x' in output, output
+    assert not os.path.exists('/etc/neo') and not os.path.exists('neo-cluster')
+
+    output = shell(move)
+    assert "Not checked: whether Zope's ZEO serves" in output.partition('first backup')[2]
+    assert on_a_terminal(move + ' -y', 'no')[0] == 0
+    by_hand, = re.findall(r'(?m)^runuser -u root .*', output)
+    shell(by_hand)
+    assert start_zope(output, 'first/instance/etc/zope.conf', 'nobody') == 'first'
+
+    second = MOVE % 'second' + ' --user daemon'
+    assert 'holds the site %s/first,' % HOME in shell(second, 1)
+    os.remove('neo-cluster/replace-zeo-site.json')      # as after a move by NEO 2.7
+    output = shell(second.replace('/backup', '/other'), 1)
+    assert 'holds the data of %s/first/Data.fs' % HOME in output and '+ neo' not in output
+    advice, = re.findall('`(neoserver .*?)`', output)
+    advice = advice.replace('DIR', 'second/neo').replace('BACKUP', 'second/backup')
+    with subprocess.Popen(shlex.split(advice)) as server:
+        try:
+            shell('neomigrate -s second/Data.fs -d 127.0.0.1:10100 -c second')
+        finally:
+            server.terminate()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('scenario', [a_deployed_site, two_sites])
+def test_moves(scenario: Callable[[], None], tmp_path: Path) -> None:
+    play(scenario, tmp_path)
