@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from ..cluster.ids import tid_text
+from ..cluster.ids import time_of, utc
 from ..configuration.conf_syntax import UsageError
 from ..copying.filestorage.data_file import DataFile
 from ..history.errors import MigrationError
@@ -40,7 +40,7 @@ class Candidate(NamedTuple):
     """A description of the server at Zope's address."""
     server: ZeoServer
     is_started: bool            # a service runs ZEO with it
-    is_own: bool                # it lies in the site's directory
+    is_own: bool                # it was found with the site, and not only through a service
     is_read_only: bool          # then ZEO does not lock the file
 
     @property
@@ -94,7 +94,7 @@ def _listed(candidates: list[Candidate]) -> str:
 
 def described(path: str) -> str:
     tid = last_tid(path)
-    return '%s (last commit: %s)' % (path, tid_text(tid) if tid else 'none')
+    return '%s (last commit: %s)' % (path, utc(time_of(tid)) if tid else 'none')
 
 
 def _last_use(path: str) -> int:

@@ -25,6 +25,7 @@ class Service(NamedTuple):
     user: str | None            # None: it is unknown
     groups: list[str]           # the main one, which may be empty, and then additional ones
     is_replaced: bool = False   # a drop-in has another command
+    is_sandboxed: bool = False  # it can write only where its unit says
 
     def path(self, word: str) -> str:
         return os.path.normpath(os.path.join(self.directory or '/', word))
@@ -65,7 +66,8 @@ def _units(root: Path) -> Iterator[Service]:
         for index, command in enumerate(commands):
             if command:
                 yield Service(unit, _words(command.lstrip('-@:+!')), _absolute(directory),
-                              _last('User', text) or 'root', groups, '' in commands[index:])
+                              _last('User', text) or 'root', groups, '' in commands[index:],
+                              _last('ProtectSystem', text) == 'strict')
 
 
 def _visible(root: Path, pattern: str) -> list[Path]:

@@ -30,6 +30,8 @@ NO_SERVER = ('Zope connects to %s, but no zeo.conf in %s and no service of this 
              ' Otherwise, see docs/migration.md')
 SEVERAL = ('%s has several databases, and a cluster holds one: %s. Rename any zeo.conf that is not'
            ' in use, or give the directory of one instance. Otherwise, see docs/migration.md')
+SANDBOXED = ('the sandbox of %s was not tried. Zope will not start unless its ReadWritePaths has'
+             ' /var/cache/neo, and without buildout also the directory of zope.conf')
 KEEP_HISTORY, COLLECT_EVERY = '7d', '1d'
 # With <serverzlibstorage>, the clients compress the records, and keep doing so.
 TRANSPARENT = 'blobstorage', 'serverzlibstorage'
@@ -110,6 +112,7 @@ def find(directory: Path, included: str, services: list[Service], user: str | No
         keys.add(user or (conf.user() if runner.user == 'root' else runner.user))
         if note and note not in notes:
             notes.append(note)
+        notes += [SANDBOXED % service.source for service in own if service.is_sandboxed]
     if len(keys) > 1:
         raise UsageError('the instances belong to the users %s, and must share one key: give the'
                          ' user that runs them with --user' % ' and '.join(sorted(keys)))
@@ -174,18 +177,30 @@ def _server(directory: Path, confs: list[ZopeConf], services: list[Service], etc
     built = [_read_conf(ServerSettings(path, path)) for path in parts]
     if not built and not clients:
         built = [_own_file(conf) for conf in confs]
-    if len({(server.data_fs, server.blob_dir) for server in built}) > 1:
-        raise UsageError(SEVERAL % (directory, ' and '.join([server.data_fs for server in built])))
+    _refuse_several(directory, built)
     if not clients:
         return Choice(built[0])
+    if choice := _served(directory, clients, services, parts, etc):
+        return choice
+    if built:
+        return Choice(built[0])         # an instance is not its client, which the caller refuses
+    raise UsageError(NO_SERVER % (dict(clients[0].storage_keys()).get('server'), directory))
 
+
+def _refuse_several(directory: Path, found: list[ZeoServer]) -> None:
+    if len({(server.data_fs, server.blob_dir) for server in found}) > 1:
+        raise UsageError(SEVERAL % (directory, ' and '.join([server.data_fs for server in found])))
+
+
+def _served(directory: Path, clients: list[ZopeConf], services: list[Service], parts: list[Path],
+            etc: Path) -> Choice | None:
+    """Choose among all descriptions of a server at the clients' address, if there are any."""
     candidates = []
     address = ''
     unread = site_files.unread_servers(services)
     errors = []
     for settings in site_files.servers(directory, services, parts):
-        is_own = settings.source.resolve().is_relative_to(directory)
-        is_own = is_own or not settings.is_started      # it may lie beside an instance
+        is_own = not settings.is_started or settings.source.resolve().is_relative_to(directory)
         bound = _address(settings)
         reached = [it for conf in clients for it in _addresses_of(conf, bound)
                    if is_own or not _is_other_host(it, bound)]
@@ -205,11 +220,11 @@ def _server(directory: Path, confs: list[ZopeConf], services: list[Service], etc
     # A buildout has its own server, so what else is configured may be a leftover.
     if errors and not (parts and candidates):
         raise errors[0]
-    if candidates:
-        return served_file.choose(candidates, unread, address, etc)
-    if built:
-        return Choice(built[0])         # no instance is its client, which the caller refuses
-    raise UsageError(NO_SERVER % (dict(clients[0].storage_keys()).get('server'), directory))
+    if len({it.server.address.rpartition(':')[2] for it in candidates}) > 1 and not parts:
+        _refuse_several(directory, [it.server for it in candidates])    # each has its instances
+    if not candidates:
+        return None
+    return served_file.choose(candidates, unread, address, etc)
 
 
 def _address(settings: ServerSettings) -> str:

@@ -5,11 +5,14 @@ Zope's environment may have an earlier release of NEO, so the trials use nothing
 import grp
 import os
 import pwd
+from contextlib import suppress
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import NamedTuple
 
 from ..configuration.conf_syntax import UsageError, one_line
+from .grammar import CLUSTER
+from .install.checks import programs_directory
 from .install.services import call
 
 SWITCH = 'neo.scripts.setup.switch_zope'
@@ -37,8 +40,9 @@ class Account(NamedTuple):
             main, *more = self.groups or ['']
             group = _group_id(main) if main else entry.pw_gid
             groups = os.getgrouplist(self.user, group) + list(map(_group_id, more))
+            variables = {'HOME': entry.pw_dir, 'PATH': os.defpath, 'PYTHONDONTWRITEBYTECODE': '1'}
             return call(*command, timeout=TIMEOUT, user=entry.pw_uid, group=group,
-                        extra_groups=groups, env={'HOME': entry.pw_dir, 'PATH': os.defpath})
+                        extra_groups=groups, env=variables)
         except (OSError, KeyError) as error:
             return CompletedProcess(command, 1, str(error))
 
@@ -52,7 +56,7 @@ def connect(account: Account, python: str, with_eggs: Path | None, included: str
 
     `with_eggs` is the script of a buildout that gives its eggs to the interpreter.
     """
-    command = [python, '-B']
+    command = [python]
     if with_eggs and 'No module named' in account.run(*command, '-c', 'import ZODB').stdout:
         if not with_eggs.is_file():
             return False
@@ -63,21 +67,45 @@ def connect(account: Account, python: str, with_eggs: Path | None, included: str
     return True
 
 
-def why_not_switched(account: Account, python: str, conf: str, cluster: str) -> str | None:
-    """Return why this user could not switch the zope.conf, or None.  That stays as it is."""
+def switch_command(python: str, conf: str, cluster: str) -> list[str]:
+    words = [python, '-m', SWITCH, conf]
+    if cluster != CLUSTER:
+        words.append(cluster)
+    return words
+
+
+def why_not_switched(conf: str, cluster: str, *turns: tuple[Account, str]) -> str | None:
+    """Let each of these users run the switch with an interpreter, and return why one has failed, or
+    None.  The zope.conf stays as it is."""
     original = Path(conf).resolve()
     trial = original.with_name(TRIAL)
     _remove_trial(original.parent)      # that of an interrupted run
     try:
         # Unlike a copy, a link has the same owner, group and ACL.  The switch replaces the link.
         os.link(original, trial)
-        done = account.run(python, '-B', '-m', SWITCH, str(trial), cluster)
+        for account, python in turns:
+            done = account.run(*switch_command(python, str(trial), cluster))
+            if done.returncode:
+                return _reason(done).replace(TRIAL, original.name).removeprefix('switch_zope: ')
     except OSError as error:
         return 'cannot write in %s: %s' % (original.parent, error.strerror)
     finally:
         _remove_trial(original.parent)
-    if done.returncode:
-        return _reason(done).replace(TRIAL, original.name).removeprefix('switch_zope: ')
+    return None
+
+
+def switch_by_hand(conf: str, cluster: str, service: tuple[Account, str]) -> list[str] | None:
+    """Return a command of another user after which the service's own switch succeeds, if any."""
+    _, python = service
+    with suppress(KeyError):            # the owner has no name
+        owner = Path(conf).owner()
+        turn = Account(owner), python
+        if owner != 'root' and not why_not_switched(conf, cluster, turn, service):
+            return ['runuser', '-u', owner, '--', *switch_command(python, conf, cluster)]
+    # Root must not run Zope's interpreter, which another user may be able to change.
+    python = programs_directory() + '/python'
+    if not why_not_switched(conf, cluster, (Account('root'), python), service):
+        return switch_command(python, conf, cluster)
     return None
 
 

@@ -64,6 +64,8 @@ So first run this, now and after each new zope.conf, or Zope will not start:
 %s
 
 """
+CANNOT_SWITCH = ('the user %s cannot switch %s, so Zope would not start: %s. Correct that, and'
+                 ' repeat this command')
 NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
                 ' Zope and ZEO, and repeat this command, which then copies only the rest. Do not'
                 ' pack ZEO before that')
@@ -156,7 +158,7 @@ class ReplaceZeo(SetupCommand):
         is_new = not (out / sites.LAYOUT).exists()
         name, host = (CLUSTER, HOST) if is_new else _existing(out)
         included = STORAGE_CONF % name
-        services = site_services.read(Path('/'), self.site)
+        services = site_services.read(Path('/'), self.site.absolute())
         try:
             choice, zopes = zeo_site.find(self.site, included, services, self.user, self.python,
                                           Path(ETC))
@@ -242,38 +244,25 @@ def try_zope(zopes: 'Instances', cluster: str, included: str) -> str:
             print(NOT_TRIED % zope.name, flush=True)
         if zopes.has_buildout:
             continue
-        obstacle = zope_trial.why_not_switched(zope.starter, zopes.python, zope.name, cluster)
+        service = zope.starter, zopes.python
+        obstacle = zope_trial.why_not_switched(zope.name, cluster, service)
         if obstacle is None:
             continue
-        owner = zope_trial.Account(Path(zope.name).owner())
-        if not zope_trial.why_not_switched(owner, zopes.python, zope.name, cluster):
-            words = ['runuser', '-u', owner.user, '--', *_switch(zopes.python, zope.name, cluster)]
-        # Root must not run Zope's interpreter, which another user can change.
-        elif not zope_trial.why_not_switched(zope_trial.Account('root'), sys.executable, zope.name,
-                                             cluster):
-            words = _switch(sys.executable, zope.name, cluster)
-        else:
-            raise UsageError('%s cannot be switched, so Zope would not start: %s. Correct that, and'
-                             ' repeat this command' % (zope.name, obstacle))
+        words = zope_trial.switch_by_hand(zope.name, cluster, service)
+        if words is None:
+            raise UsageError(CANNOT_SWITCH % (zope.starter.user, zope.name, obstacle))
         steps += BY_HAND % (zope.starter.user, obstacle, shlex.join(words))
     return steps
 
 
-def _switch(python: str, conf: str, cluster: str) -> list[str]:
-    from ..zope_trial import SWITCH
-    words = [python, '-m', SWITCH, conf]
-    if cluster != CLUSTER:
-        words.append(cluster)
-    return words
-
-
 def next_step(zopes: 'Instances', cluster: str, included: str) -> str:
+    from ..zope_trial import switch_command
     if zopes.has_buildout:
         parts = ' and '.join(['[%s]' % part for part in zopes.names])
         return FOR_BUILDOUT.format(parts=parts, included=included)
     text = FOR_PIP
     for conf in zopes.names:
-        text += FOR_SERVICE.format(switch=shlex.join(_switch(zopes.python, conf, cluster)))
+        text += FOR_SERVICE.format(switch=shlex.join(switch_command(zopes.python, conf, cluster)))
     return text.rstrip()
 
 

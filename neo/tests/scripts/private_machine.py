@@ -16,7 +16,7 @@ from ..needs import CLUSTER, need, need_package, need_program, need_root
 
 PACKAGE = Path(__file__).resolve().parents[2]
 PRIVATE = '/etc', '/var/lib', '/var/log', '/var/cache', '/opt', '/usr/local'
-HOME = Path('/run/home')                # an empty directory for the scenario's files
+HOME = Path('/opt/scenario')            # an empty directory for the scenario's files
 BIN = '/opt/tested/bin'
 PROGRAMS = 'supervisord', 'supervisorctl', 'runzeo'
 SUPERVISOR = '''\

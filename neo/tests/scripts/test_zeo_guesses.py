@@ -74,7 +74,7 @@ def test_the_service_of_a_stopped_server_decides(tmp_path: Path, layout: str,
     ({UNIT: 'ExecStart=' + RUN_REAL, DROP_IN: 'ExecStart=\nExecStart=runzeo -C $CONF'},
      'zeo.service may serve another'),
     ({UNIT: 'ExecStart=' + RUN_REAL, PROGRAM: 'command = runzeo -C ROOT/old.conf'},
-     'Old.fs (last commit: 0x')])
+     'Old.fs (last commit: 20')])
 def test_doubt_is_no_refusal(tmp_path: Path, layout: str, files: dict[str, str],
                              doubt: str) -> None:
     site(tmp_path, layout, REAL_CONF, files)
@@ -164,6 +164,12 @@ def test_a_guessed_user_is_named(tmp_path: Path) -> None:
     site(tmp_path, 'pip', REAL_CONF, {})
     _, zopes = choose(tmp_path)
     assert 'the key goes to %s,' % tmp_path.owner() in zopes.notes[0]
+
+
+def test_a_sandbox_is_named(tmp_path: Path) -> None:
+    site(tmp_path, 'pip', REAL_CONF, {ZOPE_UNIT: 'ProtectSystem=strict\nExecStart=' + RUNWSGI})
+    _, zopes = choose(tmp_path)
+    assert 'zope.service was not tried' in zopes.notes[0]
 
 
 # -- deployments ----------------------------------------------------------------------------------

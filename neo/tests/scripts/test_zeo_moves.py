@@ -85,6 +85,10 @@ def a_deployed_site() -> None:
     shell('chmod o+x /etc/neo/clients')
 
     conf = 'site/current/instance/etc/zope.conf'
+    shell('chmod o-r ' + conf)
+    assert 'the user runner cannot switch' in shell(move, 1)
+    shell('chmod o+r ' + conf)
+
     output = shell(move)
     assert 'Not checked' not in output
     assert os.listdir(Path(conf).parent) == ['zope.conf']
@@ -112,13 +116,13 @@ def two_sites() -> None:
     simple_site('second', 8200)
     move = MOVE % 'first' + ' --user nobody'
     status, output = on_a_terminal(move, 'no')
-    assert status == 1 and 'first/Data.fs (last commit: 0x' in output, output
+    assert status == 1 and 'first/Data.fs (last commit: 20' in output, output
     assert not os.path.exists('/etc/neo') and not os.path.exists('neo-cluster')
 
     output = shell(move)
     assert "Not checked: whether Zope's ZEO serves" in output.partition('first backup')[2]
     assert on_a_terminal(move + ' -y', 'no')[0] == 0
-    by_hand, = re.findall(r'(?m)^runuser -u root .*', output)
+    by_hand, = re.findall(r'(?m)^%s -m .*' % PYTHON, output)
     shell(by_hand)
     assert start_zope(output, 'first/instance/etc/zope.conf', 'nobody') == 'first'
 
