@@ -75,8 +75,8 @@ IN_USE = ('the move was finished earlier, and the cluster has later commits, whi
           ' empty the cluster if Zope has run on it: follow "Zope is back on ZEO" in'
           ' docs/emergencies.md')
 OTHER_SITE = ('the cluster %s holds %s, so it cannot take %s. Nothing was copied. For a second site'
-              ' on this machine, run `neoserver --dir DIR -c second --bind 127.0.0.1:10100 --backup'
-              ' BACKUP` as a service in the place of its ZEO, and follow docs/migration.md')
+              ' on this machine, create a directory BACKUP, run `neoserver --dir DIR -c second'
+              ' --bind 127.0.0.1:10100 --backup BACKUP` as a service, and follow docs/migration.md')
 UNPROVEN = "Not checked: whether Zope's ZEO serves %s. %s"
 NOT_TRIED = ('note: %s has no script bin/interpreter with its eggs, so it was not checked whether'
              ' Zope can connect')

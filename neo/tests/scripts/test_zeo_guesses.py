@@ -96,7 +96,7 @@ def running(conf: Path, address: str | tuple[str, int] | None = None) -> Iterato
     import ZEO
     with subprocess.Popen([sys.executable, '-m', 'ZEO.runzeo', '-C', conf]) as server:
         try:
-            ZEO.client(address or ('127.0.0.1', int(port())), wait_timeout=60).close()
+            ZEO.client(address or ('127.0.0.1', int(port())), read_only=True).close()
             yield
         finally:
             server.kill()

@@ -133,6 +133,7 @@ def two_sites() -> None:
     assert 'holds the data of %s/first/Data.fs' % HOME in output and '+ neo' not in output
     advice, = re.findall('`(neoserver .*?)`', output)
     advice = advice.replace('DIR', 'second/neo').replace('BACKUP', 'second/backup')
+    os.mkdir('second/backup')
     with subprocess.Popen(shlex.split(advice)) as server:
         try:
             shell('neomigrate -s second/Data.fs -d 127.0.0.1:10100 -c second')
