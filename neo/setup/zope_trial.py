@@ -19,8 +19,8 @@ SWITCH = 'neo.scripts.setup.switch_zope'
 TRIAL = '.neo-trial'                    # the name of the zope.conf that is switched for a test
 TIMEOUT = 120.0                         # seconds
 CONNECT = '''
-import sys, ZODB.config
-storage = ZODB.config.storageFromString('%include ' + sys.argv[1])
+import ZODB.config
+storage = ZODB.config.storageFromString(%r)
 storage.lastTransaction()
 storage.close()
 '''
@@ -61,7 +61,7 @@ def connect(account: Account, python: str, with_eggs: Path | None, included: str
         if not with_eggs.is_file():
             return False
         command.append(str(with_eggs))
-    done = account.run(*command, '-c', CONNECT, included)
+    done = account.run(*command, '-c', CONNECT % ('%include ' + included))
     if done.returncode:
         raise UsageError(CANNOT_CONNECT % (account.user, python, _reason(done)))
     return True

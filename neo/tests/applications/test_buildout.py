@@ -2,8 +2,10 @@
 import re
 import subprocess
 import sys
+import venv
 from collections.abc import Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -14,11 +16,14 @@ from ZConfig import ConfigurationError
 from ZODB.blob import Blob
 from ZODB.POSException import ReadOnlyError
 
+from ...configuration.conf_syntax import UsageError
 from ...local.ports import Port
 from ...local.process import Process
+from ...setup import zope_trial
 from ...setup.install.zope import ZopeConf
 from ..daemons import Cluster
 from ..forkserver import Fork
+from ..needs import need_root
 from ..pages import DOCS, files, text
 from .zope import TIMEOUT, Zope
 
@@ -144,6 +149,28 @@ def test_the_options_keep_their_meaning(cluster: Cluster, tmp_path: Path, method
             assert where_it_commits(db, cluster, part) == destination, part
     assert not list(tmp_path.glob('**/Data.fs*'))
     assert (tmp_path / 'var/changes/Changes.fs').stat().st_size > 100
+
+
+@pytest.mark.release
+def test_the_connection_is_tried_with_the_eggs(cluster: Cluster, tmp_path: Path) -> None:
+    """The interpreter itself has NEO, but no ZODB."""
+    need_root()
+    venv.create(tmp_path / 'bare', symlinks=True)
+    packages, = tmp_path.glob('bare/lib/*/site-packages')
+    (packages / 'neo.pth').write_text(str(DOCS.parent))
+    (tmp_path / 'zope.cfg').write_text('[buildout]\nparts = instance\n[instance]\n'
+                                       'recipe = plone.recipe.zope2instance\neggs =\nuser = a:b\n')
+    included = tmp_path / 'storage.conf'
+    connect = partial(zope_trial.connect, zope_trial.Account('root'),
+                      str(tmp_path / 'bare/bin/python'),
+                      tmp_path / 'parts/instance/bin/interpreter', str(included))
+    assert not connect()
+    build(tmp_path)
+    with pytest.raises(UsageError, match='cannot connect.*storage.conf'):
+        connect()
+    included.write_text('%%import neo.client\n<NEOStorage>\nmaster_nodes %s\nname %s\n</NEOStorage>'
+                        % (cluster.masters, cluster.name))
+    assert connect()
 
 
 def where_it_commits(db: ZODB.DB, cluster: Cluster, part: str) -> str | None:
