@@ -33,7 +33,11 @@ UNREADABLE = ('%s cannot be read, such as %s. They are corrupt or encrypted, and
               ' is not known.')
 PART_OF_TREE = ('Do not replace a missing part of a BTree: an empty one hides other entries. See'
                 ' "Rebuild a BTree" in docs/investigate.md.')
-TREES = 'For that script, set %s.'
+BROKEN_CHAIN = ('A BTree with a broken chain of buckets lists other keys than a lookup finds. See'
+                ' "Rebuild a BTree" in docs/investigate.md.')
+TREES = 'For that repair, set %s.'
+FOLDER = ('BTree %s holds the items of a folder. Follow "Rebuild a folder" instead, with'
+          ' `oid = %#x`.')
 MISSING = 'See "Replace a missing object" in docs/investigate.md.'
 ADD_PATH = 'To see what refers to it, and how to repair that, add --path.'
 LOST_BLOBS = ('A blob without a file raises NoBlobFile. See "Replace a lost file" in'
@@ -53,8 +57,9 @@ class Inspect(Query):
         '--path', help='also show a path to it from the root, and the objects that refer to it. The'
         ' object may be missing')
     dangling: bool = flag(
-        '--dangling', help='list the references from reachable objects to missing ones, and the'
-        ' blobs without a file. Exit with 1 if there are any, or if some objects cannot be checked')
+        '--dangling', help='list the references from reachable objects to missing ones, the'
+        ' BTrees with a broken chain of buckets, and the blobs without a file. Exit with 1 if there'
+        ' are any, or if some objects cannot be checked')
     limit: int | None = argument(
         '--limit', type=up_to(10 ** 9), metavar='N',
         help='lines in each table (default: %d; with --dangling, all)' % LINES)
@@ -70,7 +75,7 @@ class Inspect(Query):
                 found['notes'].append(INCOMPLETE)
             if self.oid is None:
                 with _graph(snapshot, line, finds_lost_blobs=True) as (graph, paths):
-                    _add_dangling(found, graph, paths, self.limit, line)
+                    _add_dangling(found, snapshot, graph, paths, self.limit, line)
             else:
                 _add_object(found, snapshot, self.oid, self.limit or LINES)
                 if self.path:
@@ -91,7 +96,8 @@ def _is_incomplete(description: DescribeCluster.Answer) -> bool:
 
 
 def _has_faults(found: Data) -> bool:
-    return bool(found['dangling_count'] or found['lost_blob_count'] or found['unreadable'])
+    return bool(found['dangling_count'] or found['broken_btree_count']
+                or found['lost_blob_count'] or found['unreadable'])
 
 
 def _add_object(found: Data, snapshot: 'Snapshot', oid: int, limit: int) -> None:
@@ -184,7 +190,7 @@ def _add_paths(found: Data, graph: 'Graph', paths: 'Paths', oid: int, limit: int
     found['btree'] = None
     if hops and not found['exists']:
         found['btree'] = _tree(paths, hops[-2].oid, oid)
-        _add_repairs(found, [found['btree']])
+        _add_repairs(found, paths, [found['btree']], [])
     if found['class'] is None and shown:
         found['class'] = paths.hop(shown[0], oid).class_name or None
     _add_unreadable(found, graph.unreadable(only_reachable=False))
@@ -195,16 +201,27 @@ def _tree(paths: 'Paths', referrer: int, oid: int) -> str | None:
     return None if root is None else id_text(root)
 
 
-def _add_repairs(found: Data, trees: list[str | None]) -> None:
-    """Point to the manual.  `trees` has the BTree of each missing object, if it is part of one."""
-    if settings := ['`oid = %s`' % short_oid(tree) for tree in dict.fromkeys(trees) if tree]:
-        found['notes'] += PART_OF_TREE, TREES % ', then '.join(settings)
+def _add_repairs(found: Data, paths: 'Paths', trees: list[str | None], broken: list[str]) -> None:
+    """Point to the manual.  `trees` has the BTree of each missing object, if it is part of one.
+    `broken` has those with a broken chain."""
+    if any(trees):
+        found['notes'].append(PART_OF_TREE)
+    if broken:
+        found['notes'].append(BROKEN_CHAIN)
+    roots = [tree for tree in dict.fromkeys([*trees, *broken]) if tree]
+    if roots:
+        settings = ['`oid = %s`' % short_oid(root) for root in roots]
+        found['notes'].append(TREES % ', then '.join(settings))
+    for root in roots:
+        folder = paths.folder_of(int(root, 16))
+        if folder is not None:
+            found['notes'].append(FOLDER % (short_oid(root), folder))
     if None in trees:
         found['notes'].append(MISSING)
 
 
-def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None,
-                  line: 'Line') -> None:
+def _add_dangling(found: Data, snapshot: 'Snapshot', graph: 'Graph', paths: 'Paths',
+                  limit: int | None, line: 'Line') -> None:
     from ..inspection.paths import text_of
     dangling = graph.dangling()
     shown = dangling[:limit]
@@ -222,12 +239,25 @@ def _add_dangling(found: Data, graph: 'Graph', paths: 'Paths', limit: int | None
             'referrer': {'oid': id_text(referrer), 'class': hops[-1].class_name or None,
                          'path': text_of(hops)}})
     found['dangling'].sort(key=itemgetter('oid'))
-    _add_repairs(found, [row['btree'] for row in found['dangling']])
+    _add_broken_btrees(found, snapshot, graph, paths, limit)
+    _add_repairs(found, paths, [row['btree'] for row in found['dangling']],
+                 [row['oid'] for row in found['broken_btrees']])
     found['lost_blob_count'] = len(lost_blobs)
     _add_lost_blobs(found, paths, lost_blobs[:limit], line)
     _add_unreadable(found, graph.unreadable(only_reachable=True))
     if graph.is_from_index:
         found['notes'].append(INDEXED)
+
+
+def _add_broken_btrees(found: Data, snapshot: 'Snapshot', graph: 'Graph', paths: 'Paths',
+                       limit: int | None) -> None:
+    from ..inspection.chains import broken_chains
+    from ..inspection.paths import text_of
+    breaks = broken_chains(snapshot, graph, paths)
+    found['broken_btree_count'] = len(breaks)
+    found['broken_btrees'] = [
+        {'oid': id_text(root), 'class': paths.class_of(root) or None, 'part': id_text(part),
+         'path': text_of(paths.to(root))} for root, part in breaks[:limit]]
 
 
 def _add_lost_blobs(found: Data, paths: 'Paths', oids: list[int], line: 'Line') -> None:
@@ -338,6 +368,11 @@ def _dangling_lines(found: Data) -> list[str]:
     if rows:
         parts.append(table(_title('Dangling references', rows, total), rows, columns))
     verdicts = [verdict]
+    if trees := found['broken_btrees']:
+        title = _title('BTrees with a broken chain', trees, found['broken_btree_count'])
+        part: Column = '<broken at', lambda row: short_oid(row['part'])
+        parts.append(table(title, trees, [OID, CLASS, part, path]))
+        verdicts.append('%s with a broken chain' % count(found['broken_btree_count'], 'BTree'))
     if blobs := found['lost_blobs']:
         title = _title('Blobs without a file', blobs, found['lost_blob_count'])
         parts.append(table(title, blobs, [OID, path]))

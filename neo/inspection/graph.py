@@ -7,8 +7,8 @@ in memory.
 from array import array
 from bisect import bisect_left, bisect_right
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator
-from itertools import compress
+from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import compress, groupby, islice
 from os import pread
 from tempfile import TemporaryFile
 
@@ -18,18 +18,20 @@ from ..client.history.background import ObjectsPage
 from ..client.history.iteration import Pages, chunks
 from ..client.packing.blocks import LIVE, Block, Entry
 from ..client.packing.fingerprint import STANDARD, fingerprint
-from ..client.packing.index import Index, Misleading
+from ..client.packing.index import Describe, Index, Misleading
 from ..client.packing.marks import BITS, FOUND, MASK, NOTHING, REACHED, WAITING, Marks
 from ..client.packing.references import of_record
 from ..client.packing.unreadable import MOST, ROOT
 from ..jobs.collect_every.unreadable_references import (OID, Opaque, check_root, references,
                                                         unwrapped)
+from ..protocol.limits import INDEX_SPAN
 from ..protocol.types import CHUNKS, Encoding, StoredRecord
 from .pickles import first
 from .pruning import prune
 from .snapshot import Snapshot
 
 LOGGED_AT_ONCE = 1 << 15        # oids
+LOADED_AT_ONCE = 500            # records
 # Bytes from which the scan saves memory, at the cost of time.  A smaller record takes about as
 # much memory as in the application.
 VERY_LARGE = 32 << 20
@@ -72,7 +74,7 @@ class Graph(Marks):
         effect on what is reachable.
         """
         self._check_root()
-        index = self._index()
+        index = self._index(self._describe)
         try:
             if index.exists():
                 self._scan_index(index, is_trusted=True)
@@ -100,12 +102,12 @@ class Graph(Marks):
         except (BrokenData, Opaque) as error:
             raise NEOStorageError(UNKNOWABLE % ('the root object cannot be read (%s)' % error))
 
-    def _index(self) -> Index:
+    def _index(self, describe: Describe) -> Index:
         """Return the reference index of the collections that this cluster usually runs."""
         cluster = self._snapshot.cluster
         writer = fingerprint(references) if cluster.table().policies.collect_every else None
         return Index(cluster.access, cluster.history, cluster.access.core.past,
-                     writer or STANDARD, self._describe, self._unreadable,
+                     writer or STANDARD, describe, self._unreadable,
                      lambda oid, *_: self._note_unreadable(oid), updates=False, background=True)
 
     def _scan_records(self) -> None:
@@ -229,6 +231,54 @@ class Graph(Marks):
                     places = [place for place, target in enumerate(targets) if target == oid]
                     yield from dict.fromkeys(
                         [number << BITS | slots[bisect_right(ends, place)] for place in places])
+
+    def referrers_of_several(self, first: Collection[int] | None = None
+                             ) -> Iterator[tuple[int, memoryview]]:
+        """Yield the reachable objects that have several references, with those in their pickled
+        order.  If `first` is given, the first reference must be among these oids."""
+        for number in sorted(self._pages):
+            page = self._pages[number]
+            for slots, ends, _, _, targets in self._segments(number):
+                start = 0
+                for slot, end in zip(slots, ends):
+                    if end - start > 1 and (first is None or targets[start] in first):
+                        if page[slot] == REACHED:
+                            yield number << BITS | slot, targets[start:end]
+                    start = end
+
+    def last_references(self, oids: Iterable[int]) -> dict[int, int]:
+        """Return the last reference of each of these objects that has one."""
+        found = {}
+        for number, own in groupby(sorted(filter(self.exists, oids)), lambda oid: oid >> BITS):
+            for oid, targets in self._references(number, [oid & MASK for oid in own]):
+                if targets:
+                    found[oid] = targets[-1]
+        return found
+
+    def records(self, oids: Iterable[int]) -> Iterator[tuple[int, bytes]]:
+        """Load these sorted objects in batches.  Leave out those that are corrupt."""
+        decode = self._snapshot.cluster.history.decode
+        loaded: list[StoredRecord] = []
+
+        def keep(records: list[StoredRecord]) -> list[tuple[int, int, int, bytes]]:
+            loaded.extend(records)
+            return []
+
+        index = self._index(keep)
+        done = 0
+        for number, own in groupby(oids, lambda oid: oid // INDEX_SPAN):
+            base = number * INDEX_SPAN
+            while slots := [oid - base for oid in islice(own, LOADED_AT_ONCE)]:
+                index.describe_at(self._snapshot.tid, base, slots)
+                for oid, tid, encoding, checksum, data, _ in loaded:
+                    try:
+                        if data is not None:
+                            yield oid, decode(encoding, checksum, data, oid, tid)
+                    except BrokenData:
+                        self._note_unreadable(oid)
+                loaded.clear()
+                done += len(slots)
+                self._watch('checking BTrees', done)
 
     def trace(self, oids: Iterable[int]) -> None:
         """Prepare `chain` for these objects, in one pass.  The log names a parent before its

@@ -12,6 +12,7 @@ from .snapshot import CACHED, Snapshot
 
 ZOPE_ROOT = 'OFS.Application.Application'       # Zope's own paths begin below it
 FOLDER_TREE = '_tree'           # the attribute with the items of Zope's large folders
+FOLDER_INDEX = '_mt_index'      # only those folders have it beside their tree
 ENDS = 50                       # objects that are named at each end of a longer chain
 GAP = '…'
 REGISTRIES = ('_components',), ('_sm',)         # in Zope, and in zope.site
@@ -70,8 +71,13 @@ class Paths:
         be reachable."""
         if not self._links_nodes(referrer, oid):
             return None
+        root = self.root_of(referrer)
+        return None if is_leaf(self.class_of(root)) else root
+
+    def root_of(self, part: int) -> int:
+        """Return the root of the BTree to which a reachable node belongs."""
         # Behind a missing interior node, the way leads through hundreds of buckets.
-        nodes = [referrer]
+        nodes = [part]
         while nodes[-1] not in self._trees:
             node = nodes[-1]
             parent = self._graph.parent(node)
@@ -81,7 +87,15 @@ class Paths:
                 self._trees[node] = node
         root = self._trees[nodes[-1]]
         self._trees.update(dict.fromkeys(nodes, root))
-        return None if is_leaf(self.class_of(root)) else root
+        return root
+
+    def folder_of(self, root: int) -> int | None:
+        """Return the Zope folder that keeps its items in this reachable BTree, if there is one."""
+        parent = self._graph.parent(root)
+        if self.hop(parent, root).steps != (FOLDER_TREE,):
+            return None
+        links = self._snapshot.links(parent, first(NEAR_LINKS))
+        return parent if any(link.steps == (FOLDER_INDEX,) for link in links) else None
 
     def _links_nodes(self, referrer: int, oid: int) -> bool:
         return any(link.steps == () for link in self._links(referrer, oid))

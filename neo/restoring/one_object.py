@@ -2,8 +2,10 @@
 import tempfile
 from contextlib import closing
 
+from ZODB.POSException import ConflictError
+
 from ..backup.source.connector import Connector
-from ..backup.store.errors import Damaged, DamagedContent
+from ..backup.store.errors import BackupError, Damaged, DamagedContent
 from ..backup.store.file_format import LOST_RECORD
 from ..backup.verifying import report
 from ..cli.identity import outline
@@ -55,6 +57,9 @@ def _attempt(copier: Copier, source: BackupSource, oid: int, connect: Connector,
                 'replaced' if wanted.exists else 'recreated', tid_text(wanted.tid)))
         for number in restore.lost:
             console.notify('object %#x is referenced, but did not exist then either' % number)
+        for number, root in restore.detached.items():
+            console.notify('object %#x is no longer a part of BTree %#x, so its entries do not'
+                           ' return to that tree' % (number, root))
         objects = count(len(restore.wanted), 'object')
         if is_preview:
             result = '%s would be restored' % objects
@@ -64,5 +69,10 @@ def _attempt(copier: Copier, source: BackupSource, oid: int, connect: Connector,
                 about = outline(cluster.masters, size, cluster.read_state().last)
                 console.confirm(cluster.name, 'object %#x would be overwritten from a backup of'
                                 ' cluster %s\n%s' % (oid, branch.files[0].cluster, about))
-            result = '%s restored by transaction %s' % (objects, tid_text(restore.commit()))
+            try:
+                tid = restore.commit()
+            except ConflictError as error:
+                raise BackupError('nothing was restored, because of a concurrent change: repeat this'
+                                  ' command. %s' % error) from None
+            result = '%s restored by transaction %s' % (objects, tid_text(tid))
         return result + copier.report_losses(source, 'this restore')

@@ -98,6 +98,11 @@ class Index:
         """Pass the records of these slots, each given with its tid, to `describe`."""
         self._load_around_damage(base, dict.fromkeys(tids), sorted(tids), tids)
 
+    def describe_at(self, tid: int, base: int, slots: list[int]) -> None:
+        """Pass the records that these slots have at `tid` to `describe`, without a scan."""
+        self._before = tid + 1
+        self.describe_again(base, dict.fromkeys(slots, tid))
+
     # -- what is current ------------------------------------------------------------------------
     def _list(self, base: int) -> tuple[dict[int, int], int]:
         """Return the current tid of each slot, and the first oid of a later block."""

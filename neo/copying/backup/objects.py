@@ -26,13 +26,25 @@ from ...client.packing.references import of_record
 from ...cluster.ids import tid_text
 from ...cluster.records.references import class_name
 from ...cluster.table.timelines import since
+from ...inspection.btrees import may_be_node, node_of
+from ...inspection.pickles import is_leaf
 from ...protocol.types import CHUNKS, Encoding
 from .blob_search import BlobSearch
+from .tree_parts import TreeCheck
 
 USER = 'neobackup'              # of the transactions that restore objects
 PROBED = 1000                   # transactions, to recognize a pruned database
 BLOB_CLASS = 'ZODB.blob.Blob'
 ALREADY_LOST = 'the cluster had no file to back up. An older backup or --branch may have it'
+BREAKS_TREE = ('nothing was restored, because that could damage BTree %#x: %s. To take its lost'
+               ' entries from this backup, see "Rebuild a BTree" in docs/investigate.md')
+ROOTS = '''
+    WITH RECURSIVE above (oid) AS (VALUES (?) UNION SELECT parent FROM part JOIN above USING (oid))
+    SELECT oid FROM above WHERE oid NOT IN (SELECT oid FROM part)'''
+INTERIOR_NODES = '''
+    WITH RECURSIVE below (oid) AS (
+        VALUES (?) UNION SELECT part.oid FROM part JOIN below ON parent = below.oid)
+    SELECT oid, node FROM object JOIN below USING (oid) WHERE node NOT NULL'''
 
 
 class WantedRevision(NamedTuple):
@@ -46,7 +58,8 @@ class WantedRevision(NamedTuple):
 class ObjectRestore:
     """Restores from a point in time of a branch.  `spool` is a temporary directory, and
     `update(count)` receives the number of transactions read.  After `plan`, `wanted` has the
-    objects to write, and `lost` the referenced ones that the backup lacks too."""
+    objects to write, and `lost` the referenced ones that the backup lacks too.  `detached`
+    has the parts that their BTree no longer uses, each with that tree."""
 
     def __init__(self, directory: Directory, branch: Branch, point: int, cluster: BackupClient,
                  spool: str, update: Callable[[int], None], blobs: BlobSearch) -> None:
@@ -64,6 +77,9 @@ class ObjectRestore:
         self.wanted: dict[int, WantedRevision] = {}
         self.lost: list[int] = []
         self._referenced: list[int] = []        # objects that the cluster still has
+        self.detached: dict[int, int] = {}
+        self._trees: dict[int, set[int]] = {}   # the wanted parts of BTrees, by root
+        self._records: dict[int, bytes] = {}    # of those parts, and the trees' interior nodes
 
     def plan(self, oid: int) -> None:
         """Find the objects to restore.  This reads the whole backup to index the references."""
@@ -71,32 +87,39 @@ class ObjectRestore:
             with closing(sqlite3.connect(os.path.join(self._spool, 'index'))) as index:
                 index.execute('PRAGMA journal_mode = OFF')
                 index.execute('CREATE TABLE object (oid INTEGER PRIMARY KEY, tid, class, refs,'
-                              ' created)')
+                              ' created, node)')
                 index.executemany(
-                    'INSERT INTO object VALUES (?, ?, ?, ?, ?) ON CONFLICT (oid) DO UPDATE SET'
-                    ' tid = excluded.tid, class = excluded.class, refs = excluded.refs',
+                    'INSERT INTO object VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (oid) DO UPDATE SET'
+                    ' tid = excluded.tid, class = excluded.class, refs = excluded.refs,'
+                    ' node = excluded.node',
                     self._revisions())
                 self._check_cluster(index)
                 self._walk(index, oid)
+                self._find_trees(index)
         except sqlite3.OperationalError as error:
             raise BackupError('%s: %s. Set TMPDIR to a directory with enough space'
                               % (self._spool, error))
         self._blobs.verifies_first = True
-        self._find_lost_blobs()
+        self._read_wanted()
         wanted = self.wanted[oid]
         if wanted.exists and (why := self._blobs.lost.get((wanted.tid, oid))):
             raise BackupError('blob %#x is left unchanged, because its file of transaction %#018x'
                               ' is lost: %s' % (oid, wanted.tid, why))
+        self._check_trees()
 
-    def _find_lost_blobs(self) -> None:
-        """Search for the wanted files.  Earlier losses have left plain records in the cluster."""
+    def _read_wanted(self) -> None:
+        """Search for the wanted files, and keep the wanted buckets.  Earlier losses of files have
+        left plain records in the cluster."""
         for entry in self._wanted_entries():
             kind, oid = entry[:2]
+            if kind == STORED and is_leaf(self.wanted[oid].class_name):
+                self._records[oid] = decompress(entry[2], entry[4])
             if kind == STORED and self.wanted[oid].class_name == BLOB_CLASS:
                 self._blobs.lost.setdefault((self.wanted[oid].tid, oid), ALREADY_LOST)
 
-    def _revisions(self) -> Iterator[tuple[int, int | None, str, bytes | None, int]]:
-        """Yield the rows of the index.  No tid means deleted; no references means unreadable."""
+    def _revisions(self) -> Iterator[tuple[object, ...]]:
+        """Yield the rows of the index.  No tid means deleted; no references means unreadable.
+        The last column is the record, if it may be an interior node of a BTree."""
         entries = self._directory.stored_entries(self._branch.chain, self._point)
         for count, (metadata, own) in enumerate(by_transaction(entries), 1):
             tid = self._last = metadata.tid
@@ -105,10 +128,12 @@ class ObjectRestore:
                 if kind == CHUNK or oid >= CHUNKS:
                     continue
                 if kind == REMOVED or record[2] is None:
-                    yield oid, None, '', None, tid
+                    yield oid, None, '', None, tid, None
                 else:
                     data = decompress(record[0], record[2])
-                    yield oid, tid, class_name(Encoding.PLAIN, data), _references(data), tid
+                    name = class_name(Encoding.PLAIN, data)
+                    node = data if may_be_node(data) else None
+                    yield oid, tid, name, _references(data), tid, node
 
     def _check_cluster(self, index: sqlite3.Connection) -> None:
         """Check that the cluster is the backup's database, in which oids mean the same objects.
@@ -161,6 +186,54 @@ class ObjectRestore:
             new = {u64(references[at:at + 8]) for at in range(0, len(references), 8)} - seen
             seen |= new
             waiting += sorted(new)
+
+    def _find_trees(self, index: sqlite3.Connection) -> None:
+        """Find the BTrees of the wanted objects.  A part does not name its tree, but the backup
+        has its parents, and a root keeps its oid."""
+        def record_of(oid: int) -> bytes | None:
+            row = index.execute('SELECT node FROM object WHERE oid = ?', (oid,)).fetchone()
+            return row[0] if row else None
+
+        parts = [oid for oid, wanted in self.wanted.items()
+                 if is_leaf(wanted.class_name) or node_of(record_of(oid))]
+        if not parts:
+            return
+        index.execute('CREATE TABLE part (oid, parent, PRIMARY KEY (oid, parent)) WITHOUT ROWID')
+        for oid, data in index.execute('SELECT oid, node FROM object WHERE node NOT NULL'):
+            if node := node_of(data):
+                index.executemany('INSERT OR IGNORE INTO part VALUES (?, ?)',
+                                  [(child, oid) for child in node.children])
+        index.execute('CREATE INDEX children ON part (parent)')
+        for oid in parts:
+            for root, in index.execute(ROOTS, (oid,)).fetchall():
+                self._trees.setdefault(root, set()).add(oid)
+        for root in self._trees:
+            self._records.update(index.execute(INTERIOR_NODES, (root,)))
+
+    def _check_trees(self) -> dict[int, bytes]:
+        """Raise BackupError unless the wanted parts fit their trees.  Return the serials of the
+        objects on which that depends."""
+        self._storage.sync()
+        before = p64(u64(self._storage.lastTransaction()) + 1)
+        serials = {}
+
+        def live(oid: int) -> bytes | None:
+            try:
+                found = self._storage.loadBefore(p64(oid), before)
+            except (POSKeyError, BrokenData):
+                return None
+            if found is None:
+                return None
+            data, serials[oid], _ = found
+            return bytes(data)
+
+        for root, parts in self._trees.items():
+            check = TreeCheck(root, self.wanted, self._records.get, live)
+            if problem := check.problem(parts):
+                raise BackupError(BREAKS_TREE % (root, problem))
+            if self._present(root)[1]:
+                self.detached.update(dict.fromkeys(check.absent(parts), root))
+        return {oid: serial for oid, serial in serials.items() if oid not in self.wanted}
 
     def _check_identity(self, oid: int, created: int, name: str) -> None:
         """Check that the cluster means the same object by this oid as the backup, in which
@@ -231,8 +304,12 @@ class ObjectRestore:
                 raise BackupError('object %#x was removed meanwhile: repeat this command' % oid)
         serials = {oid: wanted.serial or self._corrupt_serial(oid)
                    for oid, wanted in self.wanted.items()}
+        # The trees may have changed during the countdown, and must not change until the commit.
+        tree_serials = self._check_trees()
         storage.tpc_begin(transaction)
         try:
+            for oid, serial in tree_serials.items():
+                storage.checkCurrentSerialInTransaction(p64(oid), serial, transaction)
             for past, _ in found:
                 for oid, data, _ in past.revisions:
                     record = p64(oid), serials[oid], bytes(data)

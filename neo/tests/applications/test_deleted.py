@@ -7,12 +7,11 @@ from OFS.Application import Application
 from OFS.Folder import Folder
 
 from ..daemons import Cluster
-from ..pages import text
+from ..pages import files
 
 
 def test_a_folder_comes_back() -> None:
-    script, = [block for block in re.findall(r'^```python\n(.*?)^```', text('investigate.md'),
-                                             re.S | re.M) if 'Application' in block]
+    script = files('investigate.md')['recover a folder']
     with Cluster() as cluster:
         db = ZODB.DB(cluster.client())
         app = db.open().root()['Application'] = Application()
@@ -22,7 +21,6 @@ def test_a_folder_comes_back() -> None:
         transaction.commit()
         app['Plone']._delObject('news')
         transaction.commit()
-        script = re.sub(r'^setSite\(site\).*', '', script, flags=re.M)      # it is no Plone
         exec(re.sub('0x[0-9a-f]{16}', '0x' + db.lastTransaction().hex(), script), {'app': app})
         assert app['Plone']['news'].title == 'of today'
         db.close()

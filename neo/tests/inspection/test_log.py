@@ -10,6 +10,7 @@ import pytest
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 
+from ...client.repairs import RepairError
 from ...client.history.writers import Writers
 from ...protocol.limits import TOP_WRITERS
 from ..commands import run_command
@@ -83,8 +84,13 @@ def test_the_manual_recovers_a_deleted_folder(site: Site) -> None:
     site.root['site']['later'] = 1
     site.commit()
     deletion, = tids(site, '--grep', 'delete')
-    script = files('investigate.md')['recover a folder without Zope']
-    exec(re.sub('0x[0-9a-f]{16}', deletion, script), {'db': site.db})
+    script = files('investigate.md')['recover a folder']
+    script = re.sub('0x[0-9a-f]{16}', deletion, script)
+    with pytest.raises(RepairError, match='the past does not have'):
+        exec(script, {'app': {'Plone': site.root}})
+    exec(script, {'app': {'Plone': site.root['site']}})
+    with pytest.raises(RepairError, match='exists'):
+        exec(script, {'app': {'Plone': site.root['site']}})
     with site.root['site']['news'].file.open() as file:
         assert file.read() == b'content' and site.root['site']['later']
 

@@ -1,4 +1,4 @@
-"""`neoctl inspect` finds the damage, and the manual's scripts repair it."""
+"""`neoctl inspect` finds the damage, and the manual's calls repair it."""
 import code
 import time
 from collections.abc import Iterator
@@ -15,15 +15,17 @@ from BTrees.OOBTree import OOBTree, OOBucket
 from ZODB.blob import Blob
 from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
-from ZODB.POSException import ConflictError
 from ZODB.utils import u64
 
+from ...client.exception import BrokenData
+from ...client.repairs import RepairError
 from ...commands.inspect import ADD_PATH, MISSING
 from ..advice import advised
 from ..commands import run_command
 from ..daemons import Cluster
 from ..pages import fields_are_documented, files
 from .site import Page, Site, oid_of
+from .trees import Shallow, Titled, buckets_of, children_of
 
 
 class Console(code.InteractiveConsole):
@@ -43,7 +45,7 @@ def paste(cluster: Cluster, script: str, oid: bytes, **names: Any) -> None:
 
 def paste_beside(connection: Any, script: str, oid: bytes, **names: Any) -> None:
     """The same in a console that has this connection."""
-    console = Console({'connection': connection, 'oid': u64(oid), **names})
+    console = Console({'connection': connection, 'oid': u64(oid), 'past': None, **names})
     for line in files('investigate.md')[script].splitlines():
         is_incomplete = console.push(line)
     assert not is_incomplete
@@ -53,40 +55,6 @@ def paste_beside(connection: Any, script: str, oid: bytes, **names: Any) -> None
 def site() -> Iterator[Site]:
     with Cluster(admin=True) as cluster, closing(Site(cluster)) as made:
         yield made
-
-
-class Shallow(OOBTree):
-    """Has interior nodes with few entries."""
-    max_leaf_size = 4
-    max_internal_size = 6
-
-
-class Titled(Shallow):
-    """Stores attributes, and counts what is assigned."""
-    title = ''
-    assigned = 0
-
-    def __setitem__(self, key: Any, value: Any) -> None:
-        super().__setitem__(key, value)
-        self.assigned += 1
-
-    def __getstate__(self) -> Any:
-        return super().__getstate__(), self.__dict__
-
-    def __setstate__(self, state: Any) -> None:
-        super().__setstate__(state[0])
-        self.__dict__.update(state[1])
-
-
-def buckets_of(tree: Any) -> list[Any]:
-    buckets = [tree._firstbucket]
-    while buckets[-1]._next is not None:
-        buckets.append(buckets[-1]._next)
-    return buckets
-
-
-def children_of(node: Any) -> Any:
-    return OOBTree.__getstate__(node)[0][::2]
 
 
 def entries_of(container: Any) -> list[Any]:
@@ -193,16 +161,32 @@ def test_a_tree_with_an_empty_replacement_is_repaired(site: Site) -> None:
     bucket.__setstate__(((),))
     bucket._p_changed = True
     site.commit()
+    assert site.ask('inspect', '--dangling', status=1)['broken_btree_count'] == 1
     paste(site.cluster, 'rebuild a BTree', oid=tree._p_oid)
     site.db.storage.sync()
     site.commit()
     assert list(tree) == expected
+    assert site.ask('inspect', '--dangling')['notes'] == []
+
+
+def test_a_corrupt_bucket_is_given_up_only_for_a_past(site: Site) -> None:
+    tree = site.root['tree'] = OOBTree({key: 'old' for key in range(100)})
+    past = int(site.commit(), 16) + 1
+    tree[40] = 'new'
+    tid = int(site.commit(), 16)
+    site.sql("UPDATE obj SET data = x'00' WHERE tid = %d" % tid)
+    with pytest.raises(BrokenData):
+        paste(site.cluster, 'rebuild a BTree', oid=tree._p_oid)
+    paste(site.cluster, 'rebuild a BTree', oid=tree._p_oid, past=past)
+    assert site.ask('inspect', '--dangling')['notes'] == []
+    site.connection.sync()
+    assert dict(tree) == {key: 'old' for key in range(100)}
 
 
 def test_an_interior_node_is_not_rebuilt(site: Site) -> None:
     tree = site.root['tree'] = Shallow({key: key for key in range(100)})
     site.commit()
-    with pytest.raises(AssertionError, match='only a part of a BTree'):
+    with pytest.raises(RepairError, match='only a part of a BTree'):
         paste(site.cluster, 'rebuild a BTree', oid=children_of(tree)[0]._p_oid)
 
 
@@ -214,24 +198,17 @@ def test_the_scripts_can_be_mixed_and_repeated_in_one_console(site: Site) -> Non
     assert site.ask('inspect', '--dangling', status=1)['notes'] == [MISSING]
     assert site.ask('inspect', lost)['notes'] == [ADD_PATH]
     site.db.storage.pack(time.time() + 1, None, gc=False)      # or an undo would be the cure
-    for text in 'first', 'second':
-        paste_beside(site.connection, 'rebuild a BTree', tree._p_oid)
-        paste_beside(site.connection, 'replace a missing object', page._p_oid,
-                     replacement=Page(text=text))
+    replace = site.connection, 'replace a missing object', page._p_oid
+    paste_beside(site.connection, 'rebuild a BTree', tree._p_oid)
+    with pytest.raises(RepairError, match='must be a new persistent object'):
+        paste_beside(*replace, replacement=tree)
+    paste_beside(*replace, replacement=Page(text='first'))
+    paste_beside(site.connection, 'rebuild a BTree', tree._p_oid)
+    with pytest.raises(RepairError, match='is not missing'):
+        paste_beside(*replace, replacement=Page(text='second'))
     assert site.ask('inspect', '--dangling')['notes'] == []
     assert site.ask('inspect', lost, '--path')['path'] == 'tree/page'
     assert b'first' in site.db.storage.load(page._p_oid)[0]
-
-
-def test_a_rebuild_does_not_drop_a_concurrent_change(site: Site) -> None:
-    tree = site.root['tree'] = OOBTree({key: key for key in range(100)})
-    site.commit()
-
-    def change(*printed: object) -> None:
-        tree[50] = 'new'
-        site.commit()
-    with pytest.raises(ConflictError):
-        paste(site.cluster, 'rebuild a BTree', oid=tree._p_oid, print=change)
 
 
 def test_lost_files_are_listed_until_they_are_replaced(tmp_path: Path) -> None:
@@ -274,8 +251,9 @@ def test_lost_files_are_listed_until_they_are_replaced(tmp_path: Path) -> None:
             assert site.ask(*command, status=1)['lost_blob_count'] == 1
             paste(cluster, 'replace a lost file', oid=kept._p_oid, content=b'found')
             assert site.ask(*command)['lost_blobs'] == []
-            paste(cluster, 'replace a lost file', oid=site.root['healthy']._p_oid, content=b'')
-            with pytest.raises(AssertionError, match='not a blob'):
+            with pytest.raises(RepairError, match='has not lost its file'):
+                paste(cluster, 'replace a lost file', oid=site.root['healthy']._p_oid, content=b'')
+            with pytest.raises(RepairError, match='not a blob'):
                 paste(cluster, 'replace a lost file', oid=site.root['text']._p_oid, content=b'')
             site.db.storage.sync()
             site.commit()

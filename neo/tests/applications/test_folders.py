@@ -1,0 +1,138 @@
+"""docs/investigate.md: a folder of Plone works again after it has lost a bucket."""
+import re
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+import transaction
+from OFS.Application import Application
+from OFS.Folder import Folder
+from OFS.SimpleItem import SimpleItem
+from plone.folder.default import DefaultOrdering
+from plone.folder.interfaces import IOrderable, IOrdering
+from plone.folder.ordered import OrderedBTreeFolderBase
+from plone.folder.partial import PartialOrdering
+from plone.folder.unordered import UnorderedOrdering
+from Products.ZCatalog.ZCatalog import ZCatalog
+from ZODB.utils import u64
+from zope.annotation.attribute import AttributeAnnotations
+from zope.component import provideAdapter
+from zope.interface import implementer
+from zope.testing.cleanup import cleanUp
+
+from neo.client.repairs import RepairError, rebuild_btree, rebuild_folder
+
+from ..daemons import Cluster
+from ..inspection.site import Site
+from ..inspection.trees import buckets_of
+from ..pages import files
+
+NAMES = ['item%03d' % number for number in reversed(range(200))]
+
+
+@implementer(IOrderable)
+class Item(SimpleItem):
+
+    def __init__(self, name: str) -> None:
+        self.id = name
+
+
+@pytest.fixture
+def site() -> Iterator[Site]:
+    provideAdapter(AttributeAnnotations)
+    provideAdapter(DefaultOrdering, provides=IOrdering)
+    provideAdapter(PartialOrdering, provides=IOrdering, name='partial')
+    provideAdapter(UnorderedOrdering, provides=IOrdering, name='unordered')
+    with Cluster(admin=True) as cluster, closing(Site(cluster)) as made:
+        yield made
+    cleanUp()
+
+
+def make_folder(site: Site, ordering: str = '') -> Any:
+    app = site.root['Application'] = Application()
+    app._setOb('Plone', Folder('Plone'))
+    app._objects += {'id': 'Plone', 'meta_type': 'Folder'},
+    app.Plone._setOb('portal_catalog', ZCatalog('portal_catalog'))
+    app.Plone._setOb('news', OrderedBTreeFolderBase('news'))
+    folder = app.Plone.news
+    folder.setOrdering(ordering)
+    folder.portal_catalog.catalog_object(folder)
+    for name in NAMES:
+        folder._setOb(name, Item(name))
+        folder.portal_catalog.catalog_object(folder[name])
+        folder.portal_catalog.catalog_object(folder[name], '/Plone/news/%s/image' % name)
+    site.commit()
+    return folder
+
+
+def follow_the_advice(site: Site, past: int | None) -> None:
+    notes = site.ask('inspect', '--dangling', status=1)['notes']
+    oid, = re.findall(r'"Rebuild a folder" instead, with `oid = (\w+)`', ' '.join(notes))
+    exec(files('investigate.md')['rebuild a folder'],
+         {'connection': site.connection, 'oid': int(oid, 16), 'past': past})
+    assert site.ask('inspect', '--dangling')['notes'] == []
+    site.connection.sync()
+
+
+def check(folder: Any, names: list[str]) -> None:
+    assert list(folder.objectIds()) == names and len(folder) == len(names)
+    assert [item.getId() for item in folder.objectValues()] == names
+    assert sorted(folder.objectIds(Item.meta_type)) == sorted(names)
+    cataloged = [path.split('/')[3] for path in folder.portal_catalog._catalog.uids
+                 if path != '/Plone/news']
+    assert cataloged == sorted(names * 2)
+    folder.manage_delObjects(list(names))
+    transaction.commit()
+    assert not list(folder.objectIds())
+
+
+@pytest.mark.parametrize('ordering', ['', *[pytest.param(name, marks=pytest.mark.release)
+                                            for name in ('partial', 'unordered')]])
+def test_lost_items_are_forgotten(site: Site, ordering: str) -> None:
+    folder = make_folder(site, ordering)
+    bucket = buckets_of(folder._tree)[3]
+    kept = [name for name in folder.objectIds() if name not in bucket]
+    site.lose(bucket)
+    follow_the_advice(site, None)
+    check(folder, kept)
+
+
+def test_the_past_returns_only_the_items_that_the_folder_still_names(site: Site) -> None:
+    folder = make_folder(site)
+    past = u64(site.db.lastTransaction()) + 1
+    bucket = buckets_of(folder._tree)[3]
+    deleted = bucket.keys()[2]
+    folder._delOb(deleted)
+    folder._setOb(deleted + '-new', Item(deleted + '-new'))
+    for path in deleted, deleted + '/image':
+        folder.portal_catalog.uncatalog_object('/Plone/news/' + path)
+    site.commit()
+    positions = folder.getOrdering()._pos()
+    for tree in positions, folder._mt_index[Item.meta_type]:
+        site.lose(buckets_of(tree)[1])
+    site.lose(bucket)
+    follow_the_advice(site, past)
+    kept = [name for name in NAMES if name != deleted]
+    assert list(map(folder.getObjectPosition, kept)) == list(range(len(kept)))
+    check(folder, kept)
+
+
+@pytest.mark.release
+def test_a_folder_of_which_only_the_tree_was_rebuilt(site: Site) -> None:
+    folder = make_folder(site)
+    bucket = buckets_of(folder._tree)[3]
+    lost = list(bucket)
+    site.lose(bucket)
+    rebuild_btree(site.connection, folder._tree._p_oid)
+    site.connection.sync()
+    with pytest.raises(AttributeError):
+        list(folder.objectValues())
+    with pytest.raises(RepairError, match='not a folder'):
+        rebuild_folder(site.connection, folder._tree._p_oid)
+    assert rebuild_folder(site.connection, folder._p_oid).lost == lost
+    last = site.db.lastTransaction()
+    assert rebuild_folder(site.connection, folder._p_oid).lost == []
+    assert site.db.lastTransaction() == last
+    site.connection.sync()
+    check(folder, [name for name in NAMES if name not in lost])
