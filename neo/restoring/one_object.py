@@ -72,7 +72,7 @@ def _attempt(copier: Copier, source: BackupSource, oid: int, connect: Connector,
             try:
                 tid = restore.commit()
             except ConflictError as error:
-                raise BackupError('nothing was restored, because of a concurrent change: repeat this'
-                                  ' command. %s' % error) from None
+                raise BackupError('nothing was restored, because of a concurrent change: repeat'
+                                  ' this command. %s' % error) from None
             result = '%s restored by transaction %s' % (objects, tid_text(tid))
         return result + copier.report_losses(source, 'this restore')

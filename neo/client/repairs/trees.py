@@ -73,7 +73,7 @@ def _rebuild_without_root(live: Connection, oid: int, past: Connection, is_root:
     if Survey(old, accepts_corrupt=False).continues and not is_root:
         raise RepairError(ONLY_A_PART % oid)
     check_same_database(live, past, ())
-    tree = type(old).__new__(type(old))
+    tree = _empty_like(old)
     for name, value in transfer(list(getattr(old, '__dict__', {}).items()), old, live):
         vars(tree)[name] = value
     tree._p_oid = p64(oid)
@@ -88,7 +88,7 @@ def _rebuild_without_root(live: Connection, oid: int, past: Connection, is_root:
 def _refill(tree: Any, survey: Survey, recovered: Recovered) -> Rebuilt:
     base = survey.base
     # This second root keeps the old parts together, which the rebuild does not change.
-    damaged = type(tree).__new__(type(tree))
+    damaged = _empty_like(tree)
     base.__setstate__(damaged, base.__getstate__(tree))
     # Of two entries with the same key, the later one counts.
     parts = [recovered.old, recovered.hidden, *map(entries_of, survey.strays + survey.buckets)]
@@ -103,6 +103,12 @@ def _refill(tree: Any, survey: Survey, recovered: Recovered) -> Rebuilt:
         raise RepairError('BTree %#x is left unchanged, because its rebuild failed the check: %s'
                           % (u64(tree._p_oid), problem))
     return Rebuilt(base.__len__(tree), len(recovered.old), survey.gaps, True)
+
+
+def _empty_like(tree: Any) -> Any:
+    """Create an instance as ZODB does, without the `__init__` of a subclass."""
+    cls: Any = type(tree)
+    return cls.__new__(cls)
 
 
 def _prefer_lookups(base: Any, tree: Any, damaged: Any) -> None:
