@@ -55,9 +55,9 @@ def rebuild_folder(connection: Connection, oid: int | bytes,
 
 def _rebuild(folder: Any, past: Connection | None) -> RebuiltFolder:
     # Their lost entries follow from the items, so they need no past.
-    rebuild(folder._mt_index, None, is_root=True)
+    index_gaps = rebuild(folder._mt_index, None, is_root=True).gaps
     for ids in folder._mt_index.values():
-        rebuild(ids, None, is_root=True)
+        index_gaps += rebuild(ids, None, is_root=True).gaps
     # The class has a __getattr__ that would look into the damaged tree.
     attributes = vars(folder)
     annotations = attributes.get('__annotations__', {})
@@ -67,9 +67,12 @@ def _rebuild(folder: Any, past: Connection | None) -> RebuiltFolder:
     for ids in folder._mt_index.values():
         named.update(ids)
 
-    # What the folder no longer names was deleted on purpose, and must not return.
     tree = folder._tree
-    rebuilt = rebuild(tree, past, is_root=True, is_wanted=named.__contains__)
+    if ORDER in annotations or not index_gaps:
+        # What the folder no longer names was deleted on purpose, and must not return.
+        rebuilt = rebuild(tree, past, is_root=True, is_wanted=named.__contains__)
+    else:
+        rebuilt = rebuild(tree, past, is_root=True)
     if folder._count() != rebuilt.entries:
         # Length adds up concurrent changes, but each of those conflicts with the survey.
         folder._count.set(rebuilt.entries)

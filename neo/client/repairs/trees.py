@@ -15,7 +15,7 @@ from .survey import ABSENT, Gap, Survey, base_of, entries_of, get, put
 from .transactions import RepairError, commit, find, number_of, opened
 
 ONLY_A_PART = ('%#x may be only a part of a BTree, because its last bucket has a successor. If'
-               ' `neoctl inspect` names this oid as the BTree, add is_root=True')
+               ' `neoctl inspect --dangling` names this oid as the BTree, add is_root=True')
 COMPARED_AT_ONCE = 10           # keys; a range of a damaged tree is lost with any of its buckets
 
 

@@ -119,6 +119,16 @@ def test_the_past_returns_only_the_items_that_the_folder_still_names(site: Site)
 
 
 @pytest.mark.release
+def test_a_damaged_index_of_types_keeps_no_item_from_returning(site: Site) -> None:
+    folder = make_folder(site, 'unordered')
+    past = u64(site.db.lastTransaction()) + 1
+    for tree in folder._tree, folder._mt_index[Item.meta_type]:
+        site.lose(buckets_of(tree)[0])
+    follow_the_advice(site, past)
+    check(folder, sorted(NAMES))
+
+
+@pytest.mark.release
 def test_a_folder_of_which_only_the_tree_was_rebuilt(site: Site) -> None:
     folder = make_folder(site)
     bucket = buckets_of(folder._tree)[3]

@@ -18,14 +18,14 @@ from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64
 
 from ...client.exception import BrokenData
-from ...client.repairs import RepairError
+from ...client.repairs import RepairError, rebuild_btree
 from ...commands.inspect import ADD_PATH, MISSING
 from ..advice import advised
 from ..commands import run_command
 from ..daemons import Cluster
 from ..pages import fields_are_documented, files
 from .site import Page, Site, oid_of
-from .trees import Shallow, Titled, buckets_of, children_of
+from .trees import Shallow, Titled, buckets_of, children_of, overwrite
 
 
 class Console(code.InteractiveConsole):
@@ -188,6 +188,21 @@ def test_an_interior_node_is_not_rebuilt(site: Site) -> None:
     site.commit()
     with pytest.raises(RepairError, match='only a part of a BTree'):
         paste(site.cluster, 'rebuild a BTree', oid=children_of(tree)[0]._p_oid)
+
+
+def test_an_outdated_root_is_rebuilt_once_inspect_has_named_it(site: Site) -> None:
+    tree = site.root['tree'] = OOBTree({key: key for key in range(100)})
+    site.commit()
+    old, _ = site.db.storage.load(tree._p_oid)
+    tree.update({key: key for key in range(100, 200)})
+    site.commit()
+    overwrite(site.db.storage, {tree._p_oid: old})
+    with pytest.raises(RepairError) as refusal:
+        rebuild_btree(site.connection, tree._p_oid)
+    command = advised(str(refusal.value), 'If `neoctl inspect --dangling` names this oid')
+    assert site.ask(*command, status=1)['broken_btrees'][0]['oid'] == oid_of(tree)
+    assert rebuild_btree(site.connection, tree._p_oid, is_root=True).entries == 200
+    assert site.ask(*command)['notes'] == []
 
 
 def test_the_scripts_can_be_mixed_and_repeated_in_one_console(site: Site) -> None:
