@@ -56,9 +56,9 @@ class Survey:
         self.continues = False          # whether the last bucket has a successor
         self._accepts_corrupt = accepts_corrupt
         self._is_intact: dict[bytes, bool] = {}
+        self._above: list[bytes] = []   # the nodes that the descent is in
         self._heads: list[Any] = []     # buckets that other parts name
-        tree._p_activate()
-        tree._p_jar.readCurrent(tree)
+        self._depend_on(tree)
         self._descend(tree, Gap(None, None))
         for head in self._heads:
             self.strays += self.follow(head)
@@ -71,17 +71,20 @@ class Survey:
             self._add(node._firstbucket, keys)
             return
         self._heads.append(node._firstbucket)
+        self._above.append(node._p_oid)
         bounds = [keys.lower, *state[0][1::2], keys.upper]
         for i, child in enumerate(state[0][::2]):
             own = Gap(bounds[i], bounds[i + 1])
-            if child._p_oid in self._is_intact:
-                continue
+            if child._p_oid in self._above:
+                # A lookup would never end, so no result could be checked.
+                raise RepairError('node 0x%s contains itself' % child._p_oid.hex())
             if not self._load(child):
                 self.gaps.append(own)
             elif isinstance(child, self.base):
                 self._descend(child, own)
             else:
                 self._add(child, own)
+        self._above.pop()
 
     def _add(self, bucket: Any, keys: Gap) -> None:
         if not len(bucket):             # it stands in for a lost one
@@ -115,7 +118,10 @@ class Survey:
             if self._accepts_corrupt:
                 return False
             raise
-        part._p_activate()
+        self._depend_on(part)
+        return True
+
+    def _depend_on(self, part: Any) -> None:
+        part._p_activate()              # a ghost has no serial
         part._p_jar.readCurrent(part)
         self._is_intact[part._p_oid] = True
-        return True

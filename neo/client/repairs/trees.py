@@ -59,7 +59,8 @@ def rebuild(tree: Any, past: Connection | None, is_root: bool,
     survey = Survey(tree, accepts_corrupt=past is not None)
     if survey.continues and not is_root:
         raise RepairError(ONLY_A_PART % u64(tree._p_oid))
-    if not survey.gaps and not survey.strays and inconsistency(tree) is None:
+    # Without gaps, the check meets no lost part.
+    if not survey.gaps and inconsistency(tree) is None:
         return Rebuilt(base.__len__(tree), 0, [], False)
     if past is None or not survey.gaps:
         return _refill(tree, survey, Recovered([], []))

@@ -38,6 +38,10 @@ class Item(SimpleItem):
         self.id = name
 
 
+class News(OrderedBTreeFolderBase, SimpleItem):
+    pass
+
+
 @pytest.fixture
 def site() -> Iterator[Site]:
     provideAdapter(AttributeAnnotations)
@@ -54,7 +58,7 @@ def make_folder(site: Site, ordering: str = '') -> Any:
     app._setOb('Plone', Folder('Plone'))
     app._objects += {'id': 'Plone', 'meta_type': 'Folder'},
     app.Plone._setOb('portal_catalog', ZCatalog('portal_catalog'))
-    app.Plone._setOb('news', OrderedBTreeFolderBase('news'))
+    app.Plone._setOb('news', News('news'))
     folder = app.Plone.news
     folder.setOrdering(ordering)
     folder.portal_catalog.catalog_object(folder)

@@ -1,5 +1,6 @@
 """The rebuild of a BTree against a dict.  It works with any storage, so these use a FileStorage."""
 import shutil
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -9,7 +10,7 @@ from typing import Any
 
 import pytest
 import ZODB
-from BTrees.OOBTree import OOBTree
+from BTrees.OOBTree import OOBTree, OOBucket
 from transaction import TransactionManager
 from ZODB.blob import Blob
 from ZODB.Connection import resetCaches
@@ -200,6 +201,84 @@ def test_a_key_that_an_intact_bucket_has_lost_stays_deleted(database: Database) 
     database.lose(node, buckets[3])
     assert database.rebuild(tree, past).recovered == len(buckets[3])
     assert as_dict(database.tree()) == expected
+
+
+def set_state(database: Database, part: Any, state: Any) -> None:
+    part.__setstate__(state)
+    part._p_changed = True
+    database.commit()
+
+
+def test_a_repeated_key_keeps_the_value_that_a_lookup_finds(database: Database) -> None:
+    tree = hundred(database)
+    expected = as_dict(tree) | {5: 'listed'}
+    bucket = buckets_of(tree)[3]
+    items, following = bucket.__getstate__()
+    set_state(database, bucket, ((0, 'outdated', 5, 'listed', *items), following))
+    database.rebuild(tree, tree._p_jar)
+    assert as_dict(database.tree()) == expected
+
+
+def test_a_root_from_before_its_last_bucket_split(database: Database) -> None:
+    tree = database.add(OOBTree({key: key for key in range(100)}))
+    old = tree.__getstate__()
+    tree.update({key: key for key in range(100, 200)})
+    database.commit()
+    set_state(database, tree, old)
+    with pytest.raises(RepairError, match='only a part'):
+        database.rebuild(tree)
+    # The past is wrong, but a tree without gaps does not need it.
+    assert database.rebuild(tree, 1, is_root=True).entries == 200
+
+
+def test_a_node_that_contains_itself(database: Database) -> None:
+    tree = hundred(database)
+    node = children_of(tree)[1]
+    items, first = node.__getstate__()
+    set_state(database, node, ((*items[:-1], node), first))
+    with pytest.raises(RepairError, match='contains itself'):
+        database.rebuild(tree)
+
+
+@pytest.mark.parametrize('entries', [{}, {1: 'one'}])
+def test_a_small_tree_is_left_alone(database: Database, entries: dict[int, str]) -> None:
+    assert database.rebuild(database.add(OOBTree(entries))) == (len(entries), 0, [], False)
+
+
+def test_a_small_tree_with_a_successor_keeps_both(database: Database) -> None:
+    tree = database.add(OOBTree())
+    set_state(database, tree, ((((1, 'one'), OOBucket({2: 'two'})),),))
+    database.rebuild(tree, is_root=True)
+    assert as_dict(database.tree()) == {1: 'one', 2: 'two'}
+
+
+def test_buckets_behind_a_lost_first_node_are_kept(database: Database) -> None:
+    tree = hundred(database)
+    expected = as_dict(tree)
+    database.lose(children_of(tree)[0])
+    database.rebuild(tree)
+    assert as_dict(database.tree()) == expected
+
+
+@pytest.mark.parametrize('fault, text', [
+    (lambda tree: tree.pop(500), 'key 500 would be lost'),
+    (lambda tree: tree.update({500: 'other'}), 'another value'),
+    (lambda tree: tree._firstbucket.update({505: 'misplaced'}), 'does not find the key 505'),
+    (lambda tree: tree._firstbucket.update({500: 'old'}), 'out of order')])
+def test_a_wrong_result_is_not_committed(database: Database, fault: Any, text: str) -> None:
+    def plant() -> None:
+        frame = sys._getframe()
+        while frame.f_code.co_name != 'inconsistency':
+            frame = frame.f_back
+        fault(frame.f_locals['tree'])
+
+    tree = hundred(database)
+    database.lose(buckets_of(tree)[3])
+    last = database.db.lastTransaction()
+    with (before_line(1, lambda code: code.co_name == 'inconsistency', plant),
+          pytest.raises(RepairError, match=text)):
+        database.rebuild(tree)
+    assert database.db.lastTransaction() == last
 
 
 def test_wrong_arguments_change_nothing(database: Database, tmp_path: Path) -> None:

@@ -199,7 +199,7 @@ def test_an_outdated_root_is_rebuilt_once_inspect_has_named_it(site: Site) -> No
     overwrite(site.db.storage, {tree._p_oid: old})
     with pytest.raises(RepairError) as refusal:
         rebuild_btree(site.connection, tree._p_oid)
-    command = advised(str(refusal.value), 'If `neoctl inspect --dangling` names this oid')
+    command = advised(str(refusal.value), 'If `neoctl inspect --dangling`')
     assert site.ask(*command, status=1)['broken_btrees'][0]['oid'] == oid_of(tree)
     assert rebuild_btree(site.connection, tree._p_oid, is_root=True).entries == 200
     assert site.ask(*command)['notes'] == []
