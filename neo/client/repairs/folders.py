@@ -164,6 +164,7 @@ def _inconsistency(folder: Any) -> str | None:
         return 'it counts %d items, and has %d' % (folder.objectCount(), len(names))
     if sorted(folder.objectIds()) != names:
         return 'it lists other items than it has'
-    if not set(folder.objectIds(list(folder._mt_index))) <= set(names):
+    # With a type, `objectIds` fails in any folder that is not ordered.
+    if any(name not in folder for ids in folder._mt_index.values() for name in ids):
         return 'its index of types names lost items'
     return None

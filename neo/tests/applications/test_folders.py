@@ -38,7 +38,7 @@ class Item(SimpleItem):
         self.id = name
 
 
-class News(OrderedBTreeFolderBase, SimpleItem):
+class News(OrderedBTreeFolderBase, Folder):
     pass
 
 
@@ -82,7 +82,7 @@ def follow_the_advice(site: Site, past: int | None) -> None:
 def check(folder: Any, names: list[str]) -> None:
     assert list(folder.objectIds()) == names and len(folder) == len(names)
     assert [item.getId() for item in folder.objectValues()] == names
-    assert sorted(folder.objectIds(Item.meta_type)) == sorted(names)
+    assert list(folder._mt_index[Item.meta_type]) == sorted(names)
     cataloged = [path.split('/')[3] for path in folder.portal_catalog._catalog.uids
                  if path != '/Plone/news']
     assert cataloged == sorted(names * 2)
