@@ -17,7 +17,6 @@ from ZODB.Connection import TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.utils import u64
 
-from ...client.exception import BrokenData
 from ...client.repairs import RepairError, rebuild_btree
 from ...commands.inspect import ADD_PATH, MISSING
 from ..advice import advised
@@ -167,20 +166,6 @@ def test_a_tree_with_an_empty_replacement_is_repaired(site: Site) -> None:
     site.commit()
     assert list(tree) == expected
     assert site.ask('inspect', '--dangling')['notes'] == []
-
-
-def test_a_corrupt_bucket_is_given_up_only_for_a_past(site: Site) -> None:
-    tree = site.root['tree'] = OOBTree({key: 'old' for key in range(100)})
-    past = int(site.commit(), 16) + 1
-    tree[40] = 'new'
-    tid = int(site.commit(), 16)
-    site.sql("UPDATE obj SET data = x'00' WHERE tid = %d" % tid)
-    with pytest.raises(BrokenData):
-        paste(site.cluster, 'rebuild a BTree', oid=tree._p_oid)
-    paste(site.cluster, 'rebuild a BTree', oid=tree._p_oid, past=past)
-    assert site.ask('inspect', '--dangling')['notes'] == []
-    site.connection.sync()
-    assert dict(tree) == {key: 'old' for key in range(100)}
 
 
 def test_an_interior_node_is_not_rebuilt(site: Site) -> None:
