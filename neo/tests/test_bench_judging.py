@@ -170,3 +170,11 @@ def test_fisher_test_on_the_lady_tasting_tea():
 def test_fewer_failures_excuse_only_a_longer_median(measured, is_accepted):
     found = verdict([measured] * MAX_TURNS, earlier=turn(failures=40))
     assert passes(found) == is_accepted
+
+
+@pytest.mark.parametrize('kind, stall, is_worse', [
+    ('edit', 2.4, False), ('edit', 4, True), ('visit', 2.4, True)])
+def test_only_the_named_kinds_may_wait_for_a_long_job(kind, stall, is_worse):
+    measured = {kind: Row([turn(stall=stall)] * 2)}
+    found = judge(measured, {kind: Row([turn()] * 2)}, accepted_waits={'edit': 2.5})
+    assert found[kind].is_worse == is_worse

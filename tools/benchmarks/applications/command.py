@@ -68,7 +68,7 @@ class Comparison:
     def verdicts(self, name: str) -> dict[str, Verdict]:
         sides = self.results[name]
         explained = [kind for kind in sides[MEASURED] if self._is_explained(name, kind)]
-        return judge(sides[MEASURED], sides[EARLIER], explained)
+        return judge(sides[MEASURED], sides[EARLIER], explained, SHAPES[name].accepted_waits)
 
     def _is_explained(self, name: str, kind: str) -> bool:
         return self._changes is not None and is_explained('%s: %s' % (name, kind), self._changes)

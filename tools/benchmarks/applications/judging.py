@@ -5,7 +5,7 @@ Otherwise it only asks for another turn.  docs/design/benchmarks.md lists the ru
 """
 import math
 import statistics
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import NamedTuple
 
 from .results import Row, Rows
@@ -54,7 +54,8 @@ class Verdict(NamedTuple):
     is_explained: bool = False      # it would be worse, but CHANGES gives the reason
 
 
-def judge(measured: Rows, earlier: Rows, explained: Container[str] = ()) -> dict[str, Verdict]:
+def judge(measured: Rows, earlier: Rows, explained: Container[str] = (),
+          accepted_waits: Mapping[str, float] | None = None) -> dict[str, Verdict]:
     """Return the verdict for each kind of request of one application.  The `explained` kinds may
     be worse, within wider bounds."""
     verdicts = {}
@@ -63,7 +64,11 @@ def judge(measured: Rows, earlier: Rows, explained: Container[str] = ()) -> dict
         if not trade:
             # One kind of request may wait so that another one no longer fails.
             trade = _trade(measured.values(), earlier.values(), "the application's requests")
-        verdict = _judge_row(row, earlier[kind], trade)
+        traded = TRADED
+        if wait := (accepted_waits or {}).get(kind):
+            trade = 'these requests may wait %g s for a long job, at half the rate' % wait
+            traded = TRADED._replace(slowest=max(TRADED.slowest, wait / earlier[kind].slowest))
+        verdict = _judge_row(row, earlier[kind], trade, traded)
         if verdict.is_worse and kind in explained:
             verdict = _excuse(verdict, row, earlier[kind])
         verdicts[kind] = verdict
@@ -96,7 +101,7 @@ def _trade(measured: Iterable[Row], earlier: Iterable[Row], subject: str) -> str
             % (failures, len(requests), subject, TRADED.rate, TRADED.slowest))
 
 
-def _judge_row(measured: Row, earlier: Row, trade: str) -> Verdict:
+def _judge_row(measured: Row, earlier: Row, trade: str, traded: Bounds) -> Verdict:
     if measured.violations:
         # No noise breaks an invariant, and an earlier commit that broke it too is no excuse.
         finding = Finding('broken invariant: ' + measured.violations[0], is_significant=True)
@@ -105,7 +110,7 @@ def _judge_row(measured: Row, earlier: Row, trade: str) -> Verdict:
     if not findings:
         trade = ''
     if trade:
-        findings = _compare(measured, earlier, TRADED)
+        findings = _compare(measured, earlier, traded)
     elif findings and _fails_less(measured, earlier):
         relaxed = _compare(measured, earlier, FEWER_FAILURES)
         if len(relaxed) < len(findings):
