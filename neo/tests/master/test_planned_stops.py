@@ -217,6 +217,18 @@ def test_a_stop_waits_only_if_no_readable_copy_would_remain() -> None:
     assert obstacle(site, 'S2', 'S3')
 
 
+def test_the_second_of_two_simultaneous_stops_waits_for_the_bypassed_copy() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.bypass_s1()
+    site.hold_replication(0)
+    site.order(SetMaintenance('S2', 60))
+    assert not site.ask(site.storages[1], PrepareStop(('S2',))).obstacle
+    assert site.ask(site.storages[2], PrepareStop(('S3',))).obstacle
+    site.storages[1].say(packets.StorageStops())
+    assert site.ask(site.storages[2], PrepareStop(('S3',))).obstacle
+    assert not obstacle(site, 'S9')
+
+
 def test_a_stop_that_includes_the_bypassed_storage_does_not_wait_for_it() -> None:
     site = Machines()
     site.bypass_s1()

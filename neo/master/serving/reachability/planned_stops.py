@@ -92,12 +92,14 @@ class PlannedStops:
         for id in ids:
             if id in self._members.storages:
                 self._expected[id] = self._node.now + ANNOUNCED_FOR
+        staying = self._members.storages.keys() - {*ids, *self._stopping()}
         for id in self._times.set_aside():
             if id in ids or not self._may_catch_up(id):
                 continue
             needed = {partition for table in (self._tables.in_force, self._tables.newest)
                       for partition in table.out_of_date.get(id, ())
-                      if set(ids).issuperset(table.readable[partition])}
+                      if staying.isdisjoint(table.readable[partition])
+                      and not set(ids).isdisjoint(table.readable[partition])}
             if needed:
                 return '%s was bypassed, and has not caught up on %s' % (
                     self._members.describe(id), rows_text(sorted(needed)))
