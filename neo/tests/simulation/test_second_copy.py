@@ -11,13 +11,14 @@ from neo.cluster.monitoring.may_stop import why_not_stop
 from neo.commands.base import losses
 from neo.protocol.limits import HoldLimits, PackCadence
 from neo.protocol.packets import PrepareStop, SetBypassSlow, SetPolicy
+from neo.setup.install import restarts
 from neo.simulation.sickness import Sickness
 from neo.simulation.two_sites import START, TwoSites
 from neo.storage.orderly_stop import LONGEST, NO_PRIMARY
 
 from ..advice import advised
 from ..advice.following import Simulated
-from .clusters import letters
+from .clusters import letters, poll
 from .sick_sites import Site
 
 
@@ -263,6 +264,20 @@ def test_a_deploy_ends_a_bypass_for_as_long_as_it_asks() -> None:
     assert may_stop(site, 'S3', 18)
     assert not site.neoctl.ask(PrepareStop(('S3',))).obstacle
     assert site.becomes_bypassed('S2', 40)
+
+
+def test_a_deploy_ends_a_bypass_if_its_master_and_storage_together_need_that_vote() -> None:
+    site = bypass(Site(replicas=2).start(), .5)
+    site.sim.kill('M2')
+
+    def obstacle() -> str | None:
+        site.neoctl.ask(PrepareStop(('S3',)))
+        description = site.describe()
+        nodes = [node for node in description.nodes if node.id in ('M3', 'S3')]
+        return restarts.obstacle(description, nodes, may_pause=False)
+    site.sim.run_for(3)
+    assert 'voters would be running' in str(obstacle())
+    assert poll(site.sim, 15, lambda: not obstacle())
 
 
 def stop(site: Site, *names: str) -> float:

@@ -40,8 +40,12 @@ def storage_stops(master: MasterWithServing, peer: Peer, packet: StorageStops,
 def prepare_stop(master: MasterWithServing, peer: Peer, packet: PrepareStop,
                  request_id: int) -> None:
     master.status.check_runs()
-    ids = packet.storages if peer.kind == NodeKind.ADMIN else (peer.id,)
-    obstacle = master.serving.planned_stops.prepare(ids)
+    stops = master.serving.planned_stops
+    if peer.kind == NodeKind.ADMIN:
+        obstacle = stops.prepare(packet.storages)
+        stops.expect_masters_beside(packet.storages)
+    else:
+        obstacle = stops.prepare((peer.id,))
     master.answer(peer, request_id, PrepareStop.Answer(as_reason(obstacle)))
 
 

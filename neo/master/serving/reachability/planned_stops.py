@@ -7,6 +7,7 @@ from ....cluster.monitoring.machines import machine_names
 from ....cluster.monitoring.may_stop import stops_needing
 from ....cluster.nodes.node import Node, Peer
 from ....protocol.packets import AskBeforeStop
+from ....protocol.types import NodeKind
 from ...announcements import Announcements
 from ...members import Members
 from ...tables import Tables
@@ -27,7 +28,7 @@ class PlannedStops:
         self._announcements = announcements
         self._times = times
         self._began = node.now
-        self._expected: dict[str, float] = {}       # by storage: until when
+        self._expected: dict[str, float] = {}       # by node id: until when
         self._stopped: dict[str, Peer] = {}         # by id: the last connection that said so
         self._warned: dict[Peer, bool] = {}         # the last AskBeforeStop of each storage
 
@@ -104,6 +105,15 @@ class PlannedStops:
                 return '%s was bypassed, and has not caught up on %s' % (
                     self._members.describe(id), rows_text(sorted(needed)))
         return ''
+
+    def expect_masters_beside(self, ids: Collection[str]) -> None:
+        """A command that restarts these storages may stop the masters of their machines too."""
+        daemons = self._announcements.describe_daemons()
+        machines = machine_names(daemons)
+        restarted = {machines.get(id) for id in ids}
+        for node in daemons:
+            if node.kind == NodeKind.MASTER and machines[node.id] in restarted:
+                self._expected[node.id] = self._node.now + ANNOUNCED_FOR
 
     def stops_now(self, storage: Peer) -> None:
         """Note that this storage exits on request, so that nobody waits for it."""
