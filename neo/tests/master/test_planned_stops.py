@@ -105,6 +105,17 @@ def test_a_damaged_copy_ends_the_bypass_unless_it_is_in_maintenance(other: str) 
     assert bool(site.bypassed) == (other == 'S3')
 
 
+def test_a_copy_in_maintenance_does_not_make_up_for_one_that_fails() -> None:
+    site = Machines('db1', 'db2', 'db3', 'db4')
+    site.bypass_s1()
+    site.order(SetMaintenance('db2', 60))
+    site.run(2)
+    assert site.bypassed == {'S1'}
+    site.storages[2].leave()
+    site.run(2)
+    assert not site.bypassed
+
+
 def test_the_last_readable_copy_must_be_intact_even_in_maintenance() -> None:
     site = Machines('db1', 'db1')
     site.bypass_s1()
