@@ -1,9 +1,14 @@
 """Nothing automatic makes a bypassed copy unusable
 (docs/design/slow-machines.md, "The copy stays usable")."""
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
 import pytest
 
 from neo.cluster.ids import time_of
 from neo.cluster.table.collecting import WORKER
+from neo.history.facts import ClusterFacts
 from neo.master.serving.history.hold_limits import NOTICE
 from neo.master.serving.history.lagging_copies import MAY_FLAP
 from neo.master.serving.history.packing import CLAIM
@@ -463,9 +468,10 @@ def test_a_pack_names_a_storage_that_is_catching_up() -> None:
 
 
 def holds_backup(site: Machines) -> bool:
-    answer = site.ask(site.client, packets.IsPacking())
-    assert answer.packing       # the pin of a standby must not be confirmed yet
-    return not answer.only_waits
+    storage: Any = SimpleNamespace(internals=SimpleNamespace(ask=partial(site.ask, site.client)))
+    facts = ClusterFacts(storage)
+    assert facts.is_packing()       # the pin of a standby must not be confirmed yet
+    return facts.holds_full_backup()
 
 
 def test_a_waiting_pack_holds_a_full_backup_only_while_an_earlier_one_runs() -> None:
