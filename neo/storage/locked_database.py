@@ -22,6 +22,7 @@ from ..protocol.packets import (ClusterStateChanged, ConfirmTerm, DatabaseLocked
                                 ObjectHistory, Ping, Store, TellActivity, TellVitals, Unlock, Vote)
 from ..protocol.types import ClusterState, ErrorCode, NodeKind, Severity
 from .commit.transactions import Transactions
+from .commit.validation import may_be_successor
 from .conditions import Conditions
 from .engine.interface import Engine
 from .readers.shared import Admitted, Left
@@ -104,9 +105,10 @@ class StandIn:
         self._transactions.conceal_only({it.ttid for it in committed.locked()})
         self._critical_at = now + CRITICAL_AFTER
         self._report_cause()
+        self._report_at = now + limits.DATABASE_LOCK_REPORT
         if node.engine.is_read_only:
             self._conditions.repeat()
-        self._report_at = now + limits.DATABASE_LOCK_REPORT
+            self._report_at = now       # unlike a lock, this does not end within seconds
         self.serves = self._may_be_needed()
         self._has_taken_read = False
         if not self.serves:
@@ -166,6 +168,8 @@ class StandIn:
         for event in held:
             if not self._refuse(event):
                 self._held.append(event)
+                if type(getattr(event, 'packet', None)) in (Store, Vote):
+                    self._bytes += _size(event.packet)
 
     def _refuse(self, event: Any) -> bool:
         """Answer a client's write with an error.  Return False for any other event."""
@@ -174,6 +178,8 @@ class StandIn:
         peer = self._node.peers.get(event.connection)
         if peer is None or peer.kind != NodeKind.CLIENT:
             return False
+        if may_be_successor(peer.data, event.packet):
+            return False                # it has voted before: another database may have committed
         self._node.send(peer, Error(ErrorCode.FULL, read_only_server().text), event.request_id)
         return True
 

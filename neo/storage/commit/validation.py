@@ -51,12 +51,12 @@ def open_for_stores(node, peer, packet):
                           amounts.max_open)
         if term_of(ttid) != node.term:
             raise Refused(ErrorCode.UNKNOWN_TTID, 'transaction %#x is from another term' % ttid)
-        if node.draining and not _may_be_successor(client, packet):
+        if node.draining and not may_be_successor(client, packet):
             raise Refused(ErrorCode.NOT_READY, 'the cluster is stopping')
     return txn
 
 
-def _may_be_successor(client, packet):
+def may_be_successor(client, packet):
     """A stop lets voted transactions finish, even those that must be begun again.  Only a vote
     names its predecessors."""
     if type(packet) is Vote:

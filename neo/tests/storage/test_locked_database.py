@@ -15,7 +15,7 @@ from ...protocol.types import MAX_ID, Cell, CellState, ErrorCode, Severity
 from ...protocol.versions import NEO_2_6
 from ...simulation.engine.memory import MemoryEngine
 from ...storage.locked_database import CRITICAL_AFTER, MOST_BYTES, MOST_EVENTS
-from .script import ROWS, TTID, Script, record, table
+from .script import ROWS, TTID, Script, metadata, record, table
 
 
 @contextmanager
@@ -172,3 +172,36 @@ def test_what_is_held_back_is_bounded(script: Any) -> None:
         assert stand_in.serves
         script.step(*[events.Closed(0, 'test')] * MOST_EVENTS)
         assert not stand_in.serves
+
+
+def test_a_read_only_server_is_reported_at_once(script: Any) -> None:
+    script.engine.is_read_only = True
+    with locked(script) as stand_in:
+        stand_in.report(script.now)
+        script.act()
+        assert script.m.hears(DatabaseLocked)
+
+
+def test_a_repeated_vote_waits_for_a_read_only_server(script: Any) -> None:
+    script.b.voted(TTID + 1, record(2, 100))
+    script.engine.is_read_only = True
+    with locked(script) as stand_in:
+        script.now += CRITICAL_AFTER
+        vote = script.b.say(Vote(TTID + 2, [record(2, 100)], (), (2,), [metadata(2)], (TTID + 1,)))
+        stand_in.report(script.now)
+        script.act()
+        assert not script.b.answer_to(vote)
+    assert type(script.b.answer_to(vote)) is Vote.Answer
+
+
+@pytest.mark.parametrize('is_read_only', [False, True])
+def test_a_long_wait_refuses_only_the_writes_to_a_read_only_server(script: Any,
+                                                                   is_read_only: bool) -> None:
+    script.engine.is_read_only = is_read_only
+    with locked(script) as stand_in:
+        store = script.b.say(Store(TTID + 1, [record(2, 100)], ()))
+        probe = script.m.say(MeasureDelay(False, False))
+        stand_in.report(script.now + CRITICAL_AFTER)
+        script.act()
+    assert (type(script.b.answer_to(store)) is Store.Answer) != is_read_only
+    assert script.m.answer_to(probe)
