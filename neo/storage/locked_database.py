@@ -21,8 +21,8 @@ from ..protocol.packets import (ClusterStateChanged, ConfirmTerm, DatabaseLocked
                                 ListTransactions, Load, LoadSome, Measure, NodesChanged,
                                 ObjectHistory, Ping, Store, TellActivity, TellVitals, Unlock, Vote)
 from ..protocol.types import ClusterState, ErrorCode, NodeKind, Severity
+from .commit.transaction import may_be_successor
 from .commit.transactions import Transactions
-from .commit.validation import may_be_successor
 from .conditions import Conditions
 from .engine.interface import Engine
 from .readers.shared import Admitted, Left

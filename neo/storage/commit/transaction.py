@@ -1,6 +1,8 @@
 """One transaction, as far as one storage takes part in it: plain state."""
 from enum import IntEnum
+from typing import Any
 
+from ...protocol.packets import Store, Vote
 from ...protocol.types import Ticket
 
 
@@ -118,3 +120,11 @@ class Transaction:
 
     def be_locked_as(self, first, tid, rows):
         self.first, self.tid, self.rows = first, tid, rows
+
+
+def may_be_successor(client: Any, packet: Store | Vote) -> bool:
+    """A stop and a read-only server let voted transactions finish, even those that must be begun
+    again.  Only a vote names its predecessors."""
+    if type(packet) is Vote:
+        return bool(packet.formers)
+    return any(txn.state is RESERVED for txn in client.transactions.values())

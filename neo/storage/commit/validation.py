@@ -9,9 +9,8 @@ from operator import itemgetter
 from ...cluster.ids import highest_oid, term_of
 from ...cluster.nodes.node import Refused, refused
 from ...protocol.checksum import matches
-from ...protocol.packets import Vote
 from ...protocol.types import CHUNKS, MAX_TID, ErrorCode
-from .transaction import OPEN, RESERVED
+from .transaction import OPEN, RESERVED, may_be_successor
 
 OID = itemgetter(0)      # of a record or a check
 
@@ -54,14 +53,6 @@ def open_for_stores(node, peer, packet):
         if node.draining and not may_be_successor(client, packet):
             raise Refused(ErrorCode.NOT_READY, 'the cluster is stopping')
     return txn
-
-
-def may_be_successor(client, packet):
-    """A stop lets voted transactions finish, even those that must be begun again.  Only a vote
-    names its predecessors."""
-    if type(packet) is Vote:
-        return bool(packet.formers)
-    return any(txn.state is RESERVED for txn in client.transactions.values())
 
 
 def stores(node, peer, txn, packet):
