@@ -24,6 +24,7 @@ class RebuiltFolder(NamedTuple):
     items: int                      # in the folder now
     recovered: int                  # of those, from the past
     lost: list[str]                 # the ids that the folder no longer names
+    unexpected: list[str]           # those that it did not name, so they may have been deleted
 
 
 def rebuild_folder(connection: Connection, oid: int | bytes,
@@ -63,12 +64,17 @@ def _rebuild(folder: Any, past: Connection | None) -> RebuiltFolder:
     annotations = attributes.get('__annotations__', {})
     if POSITIONS in annotations:
         rebuild(annotations[POSITIONS], None, is_root=True)
-    named = {*annotations.get(ORDER, ()), *attributes.get(PARTIAL_ORDER, ())}
+    # A folder that changes its ordering leaves the earlier order behind, and that goes stale.
+    ordering = attributes.get('_ordering', getattr(type(folder), '_ordering', ''))
+    is_ordered = ORDER in annotations and ordering not in ('partial', 'unordered')
+    named = set(annotations[ORDER] if is_ordered else ())
+    if ordering == 'partial':
+        named.update(attributes.get(PARTIAL_ORDER, ()))
     for ids in folder._mt_index.values():
         named.update(ids)
 
     tree = folder._tree
-    if ORDER in annotations or not index_gaps:
+    if is_ordered or not index_gaps and len(named) >= folder._count():
         # What the folder no longer names was deleted on purpose, and must not return.
         rebuilt = rebuild(tree, past, is_root=True, is_wanted=named.__contains__)
     else:
@@ -85,7 +91,8 @@ def _rebuild(folder: Any, past: Connection | None) -> RebuiltFolder:
             setattr(folder, PARTIAL_ORDER, kept)
     lost = sorted(name for name in named if name not in tree)
     _uncatalog(folder, lost)
-    return RebuiltFolder(rebuilt.entries, rebuilt.recovered, lost)
+    unexpected = [name for name in tree if name not in named]
+    return RebuiltFolder(rebuilt.entries, rebuilt.recovered, lost, unexpected)
 
 
 def _correct_types(folder: Any) -> None:

@@ -9,7 +9,7 @@ from ZODB.Connection import Connection
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
-from .past import Past, open_past
+from .past import Past, missing_behind, open_past
 from .transactions import RepairError, find, number_of, opened
 
 
@@ -37,6 +37,7 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
             raise RepairError('the past does not have %r there' % (name,)) from None
         if getattr(item, '_p_oid', None) is None:
             raise RepairError('%r is not a persistent object: assign it instead' % (name,))
+        missing = missing_behind(earlier, item._p_oid)
         earlier.exportFile(item._p_oid, file)
         file.seek(0)
         try:
@@ -54,6 +55,10 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
     with opened(connection.db()) as fresh:
         if name not in fresh.get(container._p_oid):
             raise RepairError('%r is absent after the commit' % (name,))
+    if missing:
+        raise RepairError('%r was recovered, but the past lacks %d of its objects, such as 0x%s:'
+                          ' delete it and use an earlier past, or see "Find broken references" in'
+                          ' docs/investigate.md' % (name, len(missing), missing[0].hex()))
     return container[name]
 
 

@@ -14,8 +14,9 @@ from plone.folder.interfaces import IOrderable, IOrdering
 from plone.folder.ordered import OrderedBTreeFolderBase
 from plone.folder.partial import PartialOrdering
 from plone.folder.unordered import UnorderedOrdering
+from Products.BTreeFolder2.BTreeFolder2 import BTreeFolder2
 from Products.ZCatalog.ZCatalog import ZCatalog
-from ZODB.utils import u64
+from ZODB.utils import load_current, u64
 from zope.annotation.attribute import AttributeAnnotations
 from zope.component import provideAdapter
 from zope.interface import implementer
@@ -24,8 +25,8 @@ from zope.testing.cleanup import cleanUp
 from neo.client.repairs import RepairError, rebuild_btree, rebuild_folder
 
 from ..daemons import Cluster
-from ..inspection.site import Site
-from ..inspection.trees import buckets_of
+from ..inspection.site import Page, Site
+from ..inspection.trees import buckets_of, overwrite
 from ..pages import files
 
 NAMES = ['item%03d' % number for number in reversed(range(200))]
@@ -128,8 +129,39 @@ def test_a_damaged_index_of_types_keeps_no_item_from_returning(site: Site) -> No
     past = u64(site.db.lastTransaction()) + 1
     for tree in folder._tree, folder._mt_index[Item.meta_type]:
         site.lose(buckets_of(tree)[0])
+    folder._count.set(0)
+    site.commit()
     follow_the_advice(site, past)
     check(folder, sorted(NAMES))
+
+
+@pytest.mark.release
+def test_a_partial_order_names_what_the_index_of_types_has_lost(site: Site) -> None:
+    folder = make_folder(site, 'partial')
+    last = site.db.lastTransaction()
+    rebuild_folder(site.connection, folder._p_oid)
+    assert site.db.lastTransaction() == last
+    kept = [name for name in NAMES if name not in buckets_of(folder._tree)[0]]
+    for tree in folder._tree, folder._mt_index[Item.meta_type]:
+        site.lose(buckets_of(tree)[0])
+    follow_the_advice(site, None)
+    check(folder, kept)
+
+
+@pytest.mark.release
+def test_a_plain_folder_without_a_catalog(site: Site) -> None:
+    folder = site.root['folder'] = BTreeFolder2('folder')
+    for name in NAMES:
+        folder._setOb(name, Item(name))
+    folder._setOb('a folder', Folder('a folder'))
+    folder._setOb('without a type', Page())
+    site.commit()
+    bucket = buckets_of(folder._tree)[0]
+    lost = list(bucket)
+    site.lose(bucket)
+    assert rebuild_folder(site.connection, folder._p_oid).lost == lost
+    site.connection.sync()
+    assert list(folder._mt_index) == [Item.meta_type] and 'without a type' in folder
 
 
 @pytest.mark.release
@@ -150,3 +182,46 @@ def test_a_folder_of_which_only_the_tree_was_rebuilt(site: Site) -> None:
     assert site.db.lastTransaction() == last
     site.connection.sync()
     check(folder, [name for name in NAMES if name not in lost])
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('earlier', ['', 'partial'])
+def test_an_order_that_is_no_longer_used_names_no_item(site: Site, earlier: str) -> None:
+    folder = make_folder(site, earlier)
+    folder.setOrdering('unordered')
+    past = int(site.commit(), 16) + 1
+    bucket = buckets_of(folder._tree)[3]
+    deleted = bucket.keys()[2]
+    folder._delOb(deleted)
+    site.commit()
+    site.lose(bucket)
+    result = rebuild_folder(site.connection, folder._p_oid, past)
+    site.connection.sync()
+    assert deleted not in folder and result.lost == []
+
+
+@pytest.mark.release
+def test_items_return_after_the_index_of_types_was_rebuilt_alone(site: Site) -> None:
+    folder = make_folder(site, 'unordered')
+    past = u64(site.db.lastTransaction()) + 1
+    index = folder._mt_index[Item.meta_type]
+    for tree in folder._tree, index:
+        site.lose(buckets_of(tree)[0])
+    rebuild_btree(site.connection, index._p_oid)
+    follow_the_advice(site, past)
+    check(folder, sorted(NAMES))
+
+
+@pytest.mark.release
+def test_a_deleted_item_that_an_outdated_bucket_has_is_named(site: Site) -> None:
+    folder = make_folder(site)
+    bucket = buckets_of(folder._tree)[3]
+    old, _ = load_current(site.db.storage, bucket._p_oid)
+    deleted = bucket.keys()[2]
+    folder._delOb(deleted)
+    site.commit()
+    overwrite(site.db.storage, {bucket._p_oid: old})
+    result = rebuild_folder(site.connection, folder._p_oid)
+    assert deleted in str(result) and result.unexpected == [deleted]
+    site.connection.sync()
+    assert folder.objectIds()[-1] == deleted and len(folder) == len(NAMES)

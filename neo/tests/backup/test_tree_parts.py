@@ -161,3 +161,18 @@ def test_a_tree_that_changes_during_the_restore(scene: Scene, step: str) -> None
     with before_line(1, lambda code: code.co_name == step, split) as struck:
         assert 'nothing was restored' in fails(*scene.restore(tree))
     assert struck and scene.entries() == as_dict(tree)
+
+
+def test_a_key_that_arrives_at_an_earlier_bound_during_the_restore(scene: Scene) -> None:
+    def insert() -> None:
+        tree[bound] = 'new'             # into the bucket before, and without changing the root
+        scene.commit()
+
+    tree = scene.back_up(OOBTree({key: 'old' for key in range(100)}))
+    bound = buckets_of(tree)[2].minKey()
+    del tree[bound]
+    scene.commit()
+    with before_line(1, lambda code: code.co_name == 'tpc_begin', insert) as struck:
+        assert 'concurrent change' in fails(*scene.restore(tree))
+    assert struck and 'no longer fit its place' in fails(*scene.restore(tree))
+    assert scene.entries() == as_dict(tree)
