@@ -7,7 +7,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
 from .past import check_same_database, transfer
-from .survey import Gap, Survey, get, put
+from .survey import Gap, Survey, check_end, get, put
 from .transactions import RepairError, find
 
 Entries = list[tuple[Any, Any]]
@@ -30,6 +30,8 @@ def recover(tree: Any, survey: Survey, past: Connection,
     lost = base()
     try:
         for gap in survey.gaps:
+            if gap.upper is None:
+                check_end(old)
             for key in _keys_in(base, old, gap):
                 put(base, lost, key, get(base, old, key))
     except POSKeyError:

@@ -44,6 +44,23 @@ def get(base: Any, tree: Any, key: Any) -> Any:
     return None if base.has_key(tree, key) else ABSENT
 
 
+def check_end(tree: Any) -> None:
+    """Raise POSKeyError or BrokenData if the way to the last key is lost.  A listing without an
+    upper bound would then crash the process, in the C code of BTrees."""
+    base = base_of(tree)
+    part = tree
+    while isinstance(part, base):
+        state = base.__getstate__(part)
+        if state is None and part is not tree:
+            raise POSKeyError(part._p_oid)
+        if state is None or len(state) == 1:
+            return
+        part = state[0][-1]
+    part._p_activate()
+    if not len(part):                   # it stands in for a lost one
+        raise POSKeyError(part._p_oid)
+
+
 class Survey:
     """Loads every part that can be reached, and makes the transaction depend on it.  With
     `accepts_corrupt`, a corrupt part counts as lost; otherwise it raises BrokenData."""

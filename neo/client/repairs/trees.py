@@ -11,7 +11,7 @@ from ZODB.utils import p64, u64
 from ..exception import BrokenData
 from .gaps import Recovered, recover
 from .past import Past, check_same_database, last_serial, open_past, transfer
-from .survey import ABSENT, Gap, Survey, base_of, entries_of, get, put
+from .survey import ABSENT, Gap, Survey, base_of, check_end, entries_of, get, put
 from .transactions import RepairError, commit, find, number_of, opened
 
 ONLY_A_PART = ('%#x may be only a part of a BTree, because its last bucket has a successor. If'
@@ -145,6 +145,8 @@ def _loss(base: Any, tree: Any, damaged: Any) -> str | None:
     for lower, upper in pairwise(bounds):
         # These are the errors of a listing that meets a lost part, or the wrong end of a chain.
         with suppress(POSKeyError, BrokenData, IndexError, RuntimeError):
+            if upper is None:
+                check_end(damaged)
             for key in islice(base.keys(damaged, lower, upper), most):
                 if not base.has_key(tree, key):
                     return 'the key %r would be lost' % (key,)

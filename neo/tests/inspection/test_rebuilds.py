@@ -328,3 +328,33 @@ def test_an_interrupted_rebuild_changes_nothing(database: Database) -> None:
         database.rebuild(tree)
     assert database.db.lastTransaction() == last
     assert database.rebuild(tree).entries == 98
+
+
+def test_a_lost_last_node_does_not_crash_the_console(database: Database) -> None:
+    tree = database.add(OOBTree({key: key for key in range(10_000)}))
+    node = children_of(tree)[-1]
+    first = children_of(node)[0]
+    expected = [key for key in tree if key < first.minKey()]
+    database.lose(node, first)
+    damaged = database.now()
+    database.rebuild(tree)
+    assert list(database.tree()) == expected
+    database.lose(tree)
+    with pytest.raises(RepairError, match='damaged in the past too'):
+        database.rebuild(tree, damaged)
+
+
+def test_a_bucket_before_a_lost_one_covers_only_its_own_keys(database: Database) -> None:
+    tree = database.add(OOBTree({key: key for key in range(10_000)}))
+    past, node = database.now(), children_of(tree)[0]
+    database.lose(node, children_of(node)[3])
+    assert database.rebuild(tree, past).entries == 10_000
+
+
+def test_an_empty_last_bucket_does_not_crash_the_console(database: Database) -> None:
+    tree = hundred(database)
+    bucket = buckets_of(tree)[-1]
+    expected = [key for key in tree if key not in bucket]
+    set_state(database, bucket, ((),))
+    database.rebuild(tree)
+    assert list(database.tree()) == expected
