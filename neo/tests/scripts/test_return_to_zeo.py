@@ -13,6 +13,7 @@ from ZODB.FileStorage import FileStorage
 from ..commands import run_command
 from ..daemons import Cluster
 from ..full_disk import SmallDisk
+from ..needs import need_root
 from ..pages import DOCS
 from ..rehearsal.manual import Manual
 
@@ -68,3 +69,30 @@ def test_the_export_takes_the_place_of_the_old_files(tmp_path: Path, kind: str) 
             with db.transaction() as connection, connection.root.file.open() as file:
                 assert file.read() == b'on NEO'
         assert files_in(disk / '0x00.before-neo') == [b'on ZEO']
+
+
+def run_without_export(tmp_path: Path, blobs: str, chown: str = 'chown') -> str:
+    """Run the block's own operations on files, and return its output."""
+    manual = Manual(lambda name: (DOCS.parent / name).read_text())
+    script = manual.scripts('replace-zeo', 'Return to ZEO')[0]
+    for old, new in {'/srv/plone/var/filestorage': str(tmp_path), 'neomigrate': ':',
+                     '/srv/plone/var/blobstorage': blobs, 'supervisorctl': ':', 'chown': chown,
+                     'plone:': 'nobody'}.items():
+        assert old in script
+        script = script.replace(old, new)
+    return subprocess.check_output(script, shell=True, text=True)
+
+
+def test_a_site_without_blobs_is_not_given_the_whole_machine(tmp_path: Path) -> None:
+    assert '/' not in run_without_export(tmp_path, '', chown='echo').split()
+
+
+def test_root_follows_no_link_of_the_site(tmp_path: Path) -> None:
+    need_root()
+    of_root = tmp_path / 'root'
+    of_root.mkdir()
+    (tmp_path / 'blobs').symlink_to(of_root)
+    for name in 'Data.fs', 'Data.fs.returned':
+        (tmp_path / name).symlink_to(of_root / name)
+    run_without_export(tmp_path, str(tmp_path / 'blobs'))
+    assert (of_root.owner(), os.listdir(of_root)) == ('root', [])
