@@ -33,6 +33,12 @@ class Account(NamedTuple):
     user: str
     groups: tuple[str, ...] = ()        # as in a Service
 
+    @property
+    def is_root(self) -> bool:
+        with suppress(KeyError):
+            return not pwd.getpwnam(self.user).pw_uid
+        return False
+
     def run(self, *command: str) -> 'CompletedProcess[str]':
         """Run a command as a service manager would, without the variables of root's shell."""
         try:
@@ -67,8 +73,11 @@ def connect(account: Account, python: str, with_eggs: Path | None, included: str
     return True
 
 
-def switch_command(python: str, conf: str, cluster: str) -> list[str]:
-    words = [python, '-m', SWITCH, conf]
+def switch_command(python: str | None, conf: str, cluster: str) -> list[str]:
+    """Without `python`, it is for root, who must run nothing that another user can change: neither
+    Zope's interpreter, nor a module in the working directory."""
+    interpreter = [python] if python else [programs_directory() + '/python', '-I']
+    words = [*interpreter, '-m', SWITCH, conf]
     if cluster != CLUSTER:
         words.append(cluster)
     return words
@@ -76,7 +85,7 @@ def switch_command(python: str, conf: str, cluster: str) -> list[str]:
 
 def why_not_switched(conf: str, cluster: str, *turns: tuple[Account, str]) -> str | None:
     """Let each of these users run the switch with an interpreter, and return why one has failed, or
-    None.  The zope.conf stays as it is."""
+    None.  Root takes NEO's own interpreter.  The zope.conf stays as it is."""
     original = Path(conf).resolve()
     trial = original.with_name(TRIAL)
     _remove_trial(original.parent)      # that of an interrupted run
@@ -84,7 +93,8 @@ def why_not_switched(conf: str, cluster: str, *turns: tuple[Account, str]) -> st
         # Unlike a copy, a link has the same owner, group and ACL.  The switch replaces the link.
         os.link(original, trial)
         for account, python in turns:
-            done = account.run(*switch_command(python, str(trial), cluster))
+            own = None if account.is_root else python
+            done = account.run(*switch_command(own, str(trial), cluster))
             if done.returncode:
                 return _reason(done).replace(TRIAL, original.name).removeprefix('switch_zope: ')
     except OSError as error:
@@ -102,10 +112,8 @@ def switch_by_hand(conf: str, cluster: str, service: tuple[Account, str]) -> lis
         turn = Account(owner), python
         if owner != 'root' and not why_not_switched(conf, cluster, turn, service):
             return ['runuser', '-u', owner, '--', *switch_command(python, conf, cluster)]
-    # Root must not run Zope's interpreter, which another user may be able to change.
-    python = programs_directory() + '/python'
     if not why_not_switched(conf, cluster, (Account('root'), python), service):
-        return switch_command(python, conf, cluster)
+        return switch_command(None, conf, cluster)
     return None
 
 

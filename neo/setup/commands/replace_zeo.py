@@ -80,6 +80,8 @@ OTHER_SITE = ('the cluster %s holds %s, so it cannot take %s. Nothing was copied
 UNPROVEN = "Not checked: whether Zope's ZEO serves %s. %s"
 NOT_TRIED = ('note: %s has no script bin/interpreter with its eggs, so it was not checked whether'
              ' Zope can connect')
+AS_ROOT = ("note: %s seems to start as root, and this command runs none of the site's programs as"
+           ' root, so it was not checked whether Zope can connect')
 UNWATCHED = ('note: monitoring cannot see %s, so it would not notice if Zope went back to that'
              ' file. To change that, %s')
 MOUNTED = ('note: Zope may mount other databases. They stay outside the cluster and its backups,'
@@ -240,7 +242,9 @@ def try_zope(zopes: 'Instances', cluster: str, included: str) -> str:
     from .. import zope_trial
     steps = ''
     for zope in zopes.each:
-        if not zope_trial.connect(zope.runner, zopes.python, zope.with_eggs, included):
+        if zope.runner.is_root:
+            print(AS_ROOT % zope.name, flush=True)
+        elif not zope_trial.connect(zope.runner, zopes.python, zope.with_eggs, included):
             print(NOT_TRIED % zope.name, flush=True)
         if zopes.has_buildout:
             continue
@@ -261,8 +265,10 @@ def next_step(zopes: 'Instances', cluster: str, included: str) -> str:
         parts = ' and '.join(['[%s]' % part for part in zopes.names])
         return FOR_BUILDOUT.format(parts=parts, included=included)
     text = FOR_PIP
-    for conf in zopes.names:
-        text += FOR_SERVICE.format(switch=shlex.join(switch_command(zopes.python, conf, cluster)))
+    for zope in zopes.each:
+        changes_user = zope.starter.is_root and not zope.runner.is_root
+        words = switch_command(None if changes_user else zopes.python, zope.name, cluster)
+        text += FOR_SERVICE.format(switch=shlex.join(words))
     return text.rstrip()
 
 

@@ -122,7 +122,7 @@ def two_sites() -> None:
     output = shell(move)
     assert "Not checked: whether Zope's ZEO serves" in output.partition('first backup')[2]
     assert on_a_terminal(move + ' -y', 'no')[0] == 0
-    by_hand, = re.findall(r'(?m)^%s -m .*' % PYTHON, output)
+    by_hand, = re.findall(r'(?m)^%s (?:-I )?-m .*' % PYTHON, output)
     shell(by_hand)
     assert start_zope(output, 'first/instance/etc/zope.conf', 'nobody') == 'first'
 
@@ -141,7 +141,25 @@ def two_sites() -> None:
             server.terminate()
 
 
+def a_site_that_root_starts() -> None:
+    """Its user can change the interpreter, the site's supervisord.conf and the directory."""
+    simple_site('site', 8100)
+    python = '%s/site/bin/python' % HOME
+    write(python, '#!/bin/sh\nid -un >>%s/site/users\nexec %s "$@"\n' % (HOME, PYTHON))
+    write('site/argparse.py', 'raise SystemExit("imported from the working directory")')
+    shell('useradd plone && touch site/users && chmod +x site/bin/python && chown -R plone: site')
+    for prefix in '', 'runuser -u plone -- ':
+        write('site/supervisord.conf', '[program:zope]\nuser = root\ncommand = %srunwsgi %s'
+              '/site/instance/etc/zope.ini\n' % (prefix, HOME))
+        output = shell((MOVE % 'site').replace(PYTHON, python))
+        assert set(Path('site/users').read_text().split()) == {'plone'}
+        assert ('whether Zope can connect' in output) == (not prefix)
+    switch, = re.findall(r'(?m)^ExecStartPre=(.*)', output)
+    assert 'switched' in shell('cd site && ' + switch)
+    assert set(Path('site/users').read_text().split()) == {'plone'}
+
+
 @pytest.mark.release
-@pytest.mark.parametrize('scenario', [a_deployed_site, two_sites])
+@pytest.mark.parametrize('scenario', [a_deployed_site, two_sites, a_site_that_root_starts])
 def test_moves(scenario: Callable[[], None], tmp_path: Path) -> None:
     play(scenario, tmp_path)
