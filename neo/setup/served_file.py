@@ -58,22 +58,23 @@ def choose(candidates: list[Candidate], unread: list[Path], address: str, etc: P
 
     `unread` are the files of services that run ZEO in a way that was not understood.
     """
-    answer = _answer(candidates, address, etc / ANSWERS)
-    left = [it for it in candidates if not answer.rules_out(it.file)]
+    answer, left = _answer(candidates, address, etc / ANSWERS)
     if not left:
         raise UsageError(NOT_SERVED % (address, _listed(candidates)))
     # ZEO was stopped for the move a moment ago, and an abandoned file long before.
     best = max(left, key=lambda it: (_last_use(it.server.data_fs), it.is_started, it.is_own))
     rivals = [it for it in left if _location(it) != _location(best)]
-    if not best.is_started and any(it.is_own or not best.is_own for it in rivals):
+    peers = [it for it in rivals if it.is_own or not best.is_own]
+    is_proven = answer.served == best.file
+    # A leftover service touches its file at each attempt to start.
+    is_behind = not is_proven and any(last_tid(it.file) > last_tid(best.file) for it in peers)
+    if is_behind or peers and not best.is_started:
         raise UsageError(SEVERAL % (address, _listed(left)))
-    if answer.served == best.file:
-        return Choice(best.server)
-    return Choice(best.server, _doubt(best, rivals, unread))
+    return Choice(best.server, None if is_proven else _doubt(best, rivals, unread))
 
 
 def _doubt(best: Candidate, rivals: list[Candidate], unread: list[Path]) -> str | None:
-    strong = [it for it in rivals if it.is_started or last_tid(it.file) > last_tid(best.file)]
+    strong = [it for it in rivals if it.is_started]
     if strong:
         return 'It may also serve ' + ' or '.join([described(it.server.data_fs) for it in strong])
     if unread:
@@ -113,12 +114,15 @@ class Answer(NamedTuple):
         return file in self.others and self.others[file] == last_tid(file)
 
 
-def _answer(candidates: list[Candidate], address: str, memory: Path) -> Answer:
-    """Ask ZEO.  The last run of a move finds it stopped, so its answer is kept for that."""
+def _answer(candidates: list[Candidate], address: str,
+            memory: Path) -> tuple[Answer, list[Candidate]]:
+    """Return ZEO's answer, and the candidates that it leaves.  The last run of a move finds ZEO
+    stopped, so the answer is kept for that."""
     answers = read_json(str(memory))
     tids = _ask(address)
     if tids is None:
-        return Answer(**answers.get(address, {'served': None, 'others': {}}))
+        kept = Answer(**answers.get(address, {'served': None, 'others': {}}))
+        return kept, [it for it in candidates if not kept.rules_out(it.file)]
     # A copy has the same commits as the file in use, and another ZEO may lock an unrelated file.
     opened = [it for it in candidates if it.is_read_only or _is_locked(it.server.data_fs)]
     served = {it.file for it in opened
@@ -126,11 +130,11 @@ def _answer(candidates: list[Candidate], address: str, memory: Path) -> Answer:
     # A pack can remove the last commit from the file, while ZEO still reports it.
     possible = served or {it.file for it in opened}
     others = {it.file: last_tid(it.file) for it in candidates if it.file not in possible}
-    answer = Answer(served.pop() if len(served) == 1 else None, others)
+    answer = Answer(min(served) if len(served) == 1 else None, others)
     answers[address] = answer._asdict()
     make_etc(memory.parent)
     write_file(str(memory), json.dumps(answers).encode(), 0o600)
-    return answer
+    return answer, [it for it in candidates if it.file in possible]
 
 
 def _ask(address: str) -> dict[str, int] | None:

@@ -31,6 +31,7 @@ class ServerSettings(NamedTuple):
     files: Sequence[str] = ()
     directory: str | None = None
     is_started: bool = False    # a service runs ZEO with it
+    is_obscure: bool = False    # only a script, or a service in an unusual place, leads to it
 
 
 def _files(directory: Path, patterns: Iterable[str]) -> list[Path]:
@@ -46,8 +47,6 @@ def zope_confs(directory: Path) -> list[Path]:
 def servers(directory: Path, known: list[Service], parts: list[Path]) -> Iterator[ServerSettings]:
     """Yield the ZEO servers of this machine that can be found.  They may belong to other sites.
     `parts` are the zeo.conf files of a buildout."""
-    of_services = list(filter(None, map(_server_of, known)))
-    yield from of_services
     if parts:
         # Other files in a buildout are templates, but a message may have asked for a link.
         confs = parts + [path for path in _files(directory, ['zeo*.conf']) if path.is_symlink()]
@@ -56,6 +55,10 @@ def servers(directory: Path, known: list[Service], parts: list[Path]) -> Iterato
                                    for name in ('zeo*.conf', 'etc/zeo*.conf')])
     if not confs and (directory / 'etc/zope.conf').exists():
         confs = _files(directory.parent, ['zeo.conf', '*/zeo.conf', '*/etc/zeo.conf'])
+    of_services = list(filter(None, map(_server_of, known)))
+    nearby = {conf.resolve() for conf in confs}
+    for server in of_services:
+        yield server._replace(is_obscure=False) if server.source.resolve() in nearby else server
     taken = {server.conf.resolve() for server in of_services if server.conf}
     for conf in confs:
         if conf in parts or conf.resolve() not in taken:
@@ -93,8 +96,9 @@ def _server_of(service: Service) -> ServerSettings | None:
     if not files and not (conf and conf.is_file()):
         return None
     address = given['address'][-1] if given['address'] else None
+    is_plain = service.is_usual and any(map(ZEO_PROGRAM.search, service.words))
     return ServerSettings(conf or service.source, conf, address, files, service.directory,
-                          not service.is_replaced)
+                          not service.is_replaced, not is_plain)
 
 
 def _built_in_confs(service: Service) -> list[str]:
@@ -127,19 +131,36 @@ def _is_same(one: Path, other: Path) -> bool:
 
 def interpreters(conf: Path, directory: Path, known: list[Service]) -> set[str]:
     """Return the interpreters that may run this zope.conf: those of its services, or else those of
-    the nearest environments that have Zope."""
-    programs = [path.parent for service in zope_services(conf, known) for path in service.paths()
-                if os.path.exists(path.parent / 'runwsgi')]
+    the nearest environments that have Zope.  Services that disagree may include a leftover."""
+    services = zope_services(conf, known)
+    if usual := _named_by([service for service in services if service.is_usual]):
+        return usual
+    named = _named_by(services)
+    if len(named) == 1:
+        return named
+    nearest = _nearest(conf, directory)
+    return named & nearest or named or nearest
+
+
+def _named_by(services: list[Service]) -> set[str]:
+    return _pythons_in([path.parent for service in services for path in service.paths()
+                        if os.path.exists(path.parent / 'runwsgi')])
+
+
+def _nearest(conf: Path, directory: Path) -> set[str]:
     for parent in conf.parents[1:]:
-        if programs:
-            break
         if parent.is_relative_to(directory):
             patterns = ['bin/runwsgi', '*/bin/runwsgi']
         elif parent == directory.parent:        # its other directories may be other sites
             patterns = ['bin/runwsgi', '.venv/bin/runwsgi', 'venv/bin/runwsgi']
         else:
             break
-        programs = [script.parent for script in _files(parent, patterns)]
+        if scripts := _files(parent, patterns):
+            return _pythons_in([script.parent for script in scripts])
+    return set()
+
+
+def _pythons_in(programs: list[Path]) -> set[str]:
     # Only the directory is resolved: the interpreter itself is a link out of the environment.
     return {str(path.resolve() / 'python') for path in programs if (path / 'python').exists()}
 

@@ -13,6 +13,8 @@ UNIT_DIRECTORIES = ('etc/systemd/system', 'run/systemd/system', 'usr/local/lib/s
                     'usr/lib/systemd/system', 'lib/systemd/system')
 SUPERVISOR_FILES = ('etc/supervisor/supervisord.conf', 'etc/supervisor/conf.d/*',
                     'etc/supervisord.conf', 'etc/supervisord.d/*')
+# Where an administrator looks first.  A service in another place is more easily forgotten.
+USUAL_FILES = 'etc/systemd/system/*.service', *SUPERVISOR_FILES
 # A site may bring its own supervisor, which any user may start.
 SITE_SUPERVISOR_FILES = 'parts/*/supervisord.conf', 'etc/supervisord.conf', 'supervisord.conf'
 MAX_SCRIPT_SIZE = 1_000_000      # bytes; buildout lists all eggs in its scripts
@@ -26,6 +28,7 @@ class Service(NamedTuple):
     groups: list[str]           # the main one, which may be empty, and then additional ones
     is_replaced: bool = False   # a drop-in has another command
     is_sandboxed: bool = False  # it can write only where its unit says
+    is_usual: bool = False      # its file is one of USUAL_FILES
 
     def path(self, word: str) -> str:
         return os.path.normpath(os.path.join(self.directory or '/', word))
@@ -51,7 +54,8 @@ def read(root: Path, site: Path) -> list[Service]:
         found += _programs(path, 'root', seen)
     for path in _files(site, SITE_SUPERVISOR_FILES):
         found += _programs(path, None, seen)
-    return found
+    usual = {path.resolve() for path in _files(root, USUAL_FILES)}
+    return [service._replace(is_usual=service.source.resolve() in usual) for service in found]
 
 
 def _units(root: Path) -> Iterator[Service]:

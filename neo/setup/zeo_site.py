@@ -211,14 +211,16 @@ def _served(directory: Path, clients: list[ZopeConf], services: list[Service], p
         try:
             server = _read_server(settings)
         except UsageError as error:
+            # A buildout has its own server, so what else is configured may be a leftover.
+            if not parts and not settings.is_obscure:
+                raise
             errors.append(error)
             unread.append(settings.source)
             continue
         address = address or reached[0]
         is_read_only = bool(READ_ONLY.search(settings.source.read_text(errors='replace')))
         candidates.append(Candidate(server, settings.is_started, is_own, is_read_only))
-    # A buildout has its own server, so what else is configured may be a leftover.
-    if errors and not (parts and candidates):
+    if errors and not candidates:
         raise errors[0]
     if len({it.server.address.rpartition(':')[2] for it in candidates}) > 1 and not parts:
         _refuse_several(directory, [it.server for it in candidates])    # each has its instances

@@ -3,8 +3,10 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
+from threading import Event
 
 import pytest
 import ZODB
@@ -82,6 +84,35 @@ def test_doubt_is_no_refusal(tmp_path: Path, layout: str, files: dict[str, str],
     assert name == 'Data.fs' and doubt in str(found)
 
 
+@layouts
+def test_a_touched_leftover_is_not_copied(tmp_path: Path, layout: str) -> None:
+    site(tmp_path, layout, REAL_CONF, {UNIT: 'ExecStart=runzeo -C ROOT/old.conf'})
+    later = (tmp_path / 'Data.fs.index').stat().st_mtime + 1
+    os.utime(tmp_path / 'Old.fs.lock', (later, later))
+    with pytest.raises(UsageError, match='several databases'):
+        chosen(tmp_path)
+
+
+@pytest.mark.parametrize('files', [
+    {'usr/lib/systemd/system/old.service': 'ExecStart=runzeo -a 8100 -f ROOT/Gone.fs'},
+    {'site/supervisord.conf': '[program:zeo]\ncommand = runzeo -C ROOT/gone.conf'},
+    {UNIT: 'ExecStart=ROOT/start', 'start': '#!/bin/sh\nexec runzeo -C ROOT/gone.conf\n'}])
+def test_an_unusable_leftover_is_no_refusal(tmp_path: Path, files: dict[str, str]) -> None:
+    site(tmp_path, 'pip', REAL_CONF, {'gone.conf': REAL_CONF.replace('Data', 'Gone'), **files})
+    name, doubt = chosen(tmp_path)
+    assert name == 'Data.fs' and 'may serve another file' in str(doubt)
+
+
+@pytest.mark.parametrize('unit, conf', [
+    (UNIT, 'two.conf'), ('usr/lib/systemd/system/zeo.service', 'site/zeo2.conf')])
+def test_an_abandoned_file_does_not_replace_an_unusable_one(tmp_path: Path, unit: str,
+                                                            conf: str) -> None:
+    site(tmp_path, 'pip', OLD_CONF, {conf: REAL_CONF + '<mappingstorage 2>\n</mappingstorage>\n',
+                                     unit: 'ExecStart=runzeo -C ROOT/' + conf})
+    with pytest.raises(UsageError, match='2 storages'):
+        chosen(tmp_path)
+
+
 def test_another_site_may_have_the_same_port(tmp_path: Path) -> None:
     site(tmp_path, 'buildout', OLD_CONF, {
         UNIT: 'ExecStart=runzeo -a 127.0.0.2:8100 -f ROOT/Data.fs',
@@ -116,6 +147,27 @@ def test_a_running_server_rules_a_file_out(tmp_path: Path, layout: str) -> None:
     assert chosen(tmp_path)[0] == 'Data.fs'
 
 
+def test_commits_during_the_check_change_nothing(tmp_path: Path) -> None:
+    def keep_committing(db: ZODB.DB) -> None:
+        with closing(db):
+            while not is_over.is_set():
+                with db.transaction() as connection:
+                    connection.root.text = 'busy'
+    site(tmp_path, 'pip', OLD_CONF, {'site/zeo2.conf': REAL_CONF})
+    is_over = Event()
+    with running(tmp_path / 'real.conf'), ThreadPoolExecutor() as pool:
+        import ZEO
+        writers = [pool.submit(keep_committing, db) for db in (
+            ZEO.DB(('127.0.0.1', int(port()))), ZODB.DB(str(tmp_path / 'Old.fs')))]
+        try:
+            for _ in range(20):
+                assert chosen(tmp_path) == ('Data.fs', None)
+        finally:
+            is_over.set()
+        for writer in writers:
+            writer.result()
+
+
 def test_a_lock_alone_proves_nothing(tmp_path: Path) -> None:
     site(tmp_path, 'pip', OLD_CONF, {'site/zeo2.conf': REAL_CONF})
     with running(tmp_path / 'real.conf'), closing(ZODB.DB(str(tmp_path / 'Old.fs'))):
@@ -132,6 +184,22 @@ def test_the_answer_of_a_running_server_lasts(tmp_path: Path, change: tuple[str,
     with running(tmp_path / 'site/zeo.conf', socket):
         assert chosen(tmp_path) == ('Data.fs', None)
     assert chosen(tmp_path) == ('Data.fs', None)
+
+
+def test_a_ruled_out_file_may_come_into_use(tmp_path: Path) -> None:
+    site(tmp_path, 'pip', OLD_CONF, {})
+    with running(tmp_path / 'real.conf'), pytest.raises(UsageError, match='does not serve'):
+        chosen(tmp_path)
+    commit(tmp_path / 'Old.fs')
+    assert chosen(tmp_path)[0] == 'Old.fs'
+
+
+def test_instances_with_a_server_each(tmp_path: Path) -> None:
+    site(tmp_path, 'pip', OLD_CONF.replace('8100', '1'), {
+        UNIT: 'ExecStart=' + RUN_REAL,
+        'site/other/etc/zope.conf': MAIN % CLIENT.replace('8100', '1')})
+    with pytest.raises(UsageError, match='has several databases'):
+        chosen(tmp_path)
 
 
 # -- who runs Zope --------------------------------------------------------------------------------
@@ -158,6 +226,15 @@ def test_the_key_goes_to_the_user_of_the_service(tmp_path: Path, layout: str,
     assert not zopes.notes
     _, zopes = choose(tmp_path, user='nobody')
     assert zopes.notes == ["Zope's service runs as daemon, who cannot read the key of nobody"]
+
+
+@pytest.mark.parametrize('place', [ZOPE_UNIT, 'usr/lib/systemd/system/zope.service'])
+def test_a_leftover_does_not_hide_the_environment(tmp_path: Path, place: str) -> None:
+    site(tmp_path, 'pip', REAL_CONF, {
+        place: 'ExecStart=' + RUNWSGI, 'old/bin/runwsgi': '', 'old/bin/python': '',
+        'site/supervisord.conf': '[program:zope]\ncommand=' + RUNWSGI.replace('site/.venv', 'old')})
+    _, zopes = choose(tmp_path)
+    assert zopes.python == str(tmp_path / 'site/.venv/bin/python')
 
 
 def test_a_guessed_user_is_named(tmp_path: Path) -> None:
