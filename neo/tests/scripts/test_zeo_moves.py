@@ -122,6 +122,9 @@ def two_sites() -> None:
     output = shell(move)
     assert "Not checked: whether Zope's ZEO serves" in output.partition('first backup')[2]
     assert on_a_terminal(move + ' -y', 'no')[0] == 0
+    simple_site('twin', 8300)
+    shell('cp first/Data.fs twin/')
+    assert 'so it cannot take' in shell(MOVE % 'twin' + ' --user nobody', 1)
     by_hand, = re.findall(r'(?m)^%s (?:-I )?-m .*' % PYTHON, output)
     shell(by_hand)
     assert start_zope(output, 'first/instance/etc/zope.conf', 'nobody') == 'first'
