@@ -103,7 +103,7 @@ class RelStorageLookup:
         self._connection.drop()
 
 
-def relstorage_in(storage: IStorage) -> IStorage | None:
+def relstorage_in(storage: IStorage) -> 'IStorage | None':
     inner = storage
     while hasattr(inner, 'base') and not hasattr(inner, 'changes'):     # a wrapper, no DemoStorage
         inner = inner.base
