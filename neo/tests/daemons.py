@@ -44,8 +44,9 @@ def wait_for(condition, what, deadline=DEADLINE, interval=None):
 
 
 def sync_with_primary(storage):
-    """Wait until a Storage has received all that the primary has sent to it."""
-    storage._access.run(lambda core: core.sync())
+    """Wait until a Storage has received all that the primary has sent to it, and reads show it."""
+    access = storage._access
+    access.deliver_until(access.run(lambda core: core.sync()))
 
 
 def after_last_commit(storage):

@@ -111,8 +111,7 @@ class Site:
                undo: int | None = None, tid: int | None = None) -> int:
         """None deletes.  A `tid` is imposed."""
         storage, transaction = self.storage, TransactionMetaData('anna', 'a change')
-        if blobs:
-            sync_with_primary(storage)      # the blob store may just have changed
+        sync_with_primary(storage)      # after a restore, or a change of the blob store
         storage.tpc_begin(transaction, tid and p64(tid))
         try:
             if undo is not None:

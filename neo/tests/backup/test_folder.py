@@ -137,7 +137,7 @@ def test_a_backup_counts_although_its_extent_does_not_fit(site: Site) -> None:
         assert 'its extent was not recorded' in site.back_up()
         assert site.cluster.describe().backup.last.tid == last
         assert site.restored() == site.contents()
-        disk.leave_inodes(1)
+        disk.leave_inodes(2)        # this may be the first run that records an idle period
         site.back_up()
         assert list(site.folder.glob('*-%016x.extent' % last))
     finally:
