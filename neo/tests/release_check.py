@@ -21,7 +21,7 @@ PARTS = {
     'workflows': 'make check-workflows',
     'conda': 'tools/test-conda',
     'oldest-zodb': 'PATH=/usr/bin:$PATH LOWEST=yes tools/test-python 3.11 -k "not MariaDB"'
-                   ' neo/tests/zodb/test_{suites,nested,retries,btree_merges}.py'
+                   ' neo/tests/zodb/test_{suites,nested,retries,long_jobs,btree_merges}.py'
                    ' neo/tests/client/test_btree_conflicts.py',
     'newest-python': 'EXTRA=suites tools/test-python newest -k "not (MariaDB or MinIO or Garage)"'
                      ' neo/tests/{protocol,cluster,client,storage,ctl,runtime}'

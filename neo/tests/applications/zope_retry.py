@@ -11,7 +11,7 @@ from ZODB.POSException import ConflictError
 from Zope2.Startup.run import make_wsgi_app
 
 from ...client.Storage import Storage
-from ..zodb.test_retries import Site
+from ..zodb.retry_site import Site
 
 
 def main() -> None:

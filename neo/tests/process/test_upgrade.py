@@ -22,7 +22,7 @@ from ...protocol.versions import NEO_2_2, NEO_2_3, NEO_2_5, PREAMBLE_SIZE, PRESE
 from ...setup.deploy.agent import older_applications
 from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, PREVIOUS, Releases
-from ..zodb.test_retries import Site
+from ..zodb.retry_site import Site
 from .clients import Bank
 from .copies import check_copies, stop, wait_complete
 from .test_hand_over import committing, get_on
