@@ -1,13 +1,18 @@
 """What `neoctl install --zope` keeps of a zope.conf, as ZConfig reads the result."""
 import io
+import os
 import re
+import subprocess
+import sys
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 import ZConfig
 
 from ...configuration.conf_syntax import UsageError
 from ...setup.install.zope import ZopeConf
+from ..needs import need_root
 
 SCHEMA = '''<schema><import package="ZODB"/>
 <sectiontype name="zodb_db" extends="zodb"><multikey name="mount-point"/></sectiontype>
@@ -17,6 +22,15 @@ FILE = '<filestorage>\npath /Data.fs\n%s\n</filestorage>'
 ZEO = '<zeoclient>\nserver /socket\nname zeo\nblob-dir /b\nshared-blob-dir on\n%s\n</zeoclient>'
 SQL = '<relstorage>\n%s\n<postgresql>\ndsn password=hidden\n</postgresql>\n</relstorage>'
 NEO = '<NEOStorage>\nmaster_nodes db:1\nname main\n%s\n</NEOStorage>'
+# It imports NEO as root, since other users may be unable to read the checkout.
+SWITCH_AS_USER = '''
+import os, sys
+from neo.scripts.setup.switch_zope import main
+os.setgroups([])
+os.setgid(1)
+os.setuid(1)
+sys.exit(main(sys.argv[1:]))
+'''
 
 
 def conf_of(directory: Path, text: str, shared: str = '') -> ZopeConf:
@@ -88,6 +102,22 @@ def test_the_changes_of_a_demo_storage_stay_out_of_the_cluster(tmp_path):
     assert Path(conf.path).read_text() == demo % ('%%include %s/storage.conf\n' % tmp_path)
     with pytest.raises(UsageError, match='this <demostorage>'):
         conf_of(tmp_path, demo % '')
+
+
+@pytest.mark.parametrize('mode, is_switched', [
+    (0o644, True), (0o600, True), (0o640, False), (0o664, False), (0o604, False)])
+def test_a_group_with_special_rights_is_never_replaced(mode: int, is_switched: bool) -> None:
+    """The file's owner is not a member of its group."""
+    need_root()
+    with TemporaryDirectory() as directory:     # only root can enter tmp_path
+        path = Path(conf_of(Path(directory), MAIN % ZEO % '').path)
+        path.chmod(mode)
+        os.chown(path, 1, 2)
+        os.chown(directory, 1, 2)
+        done = subprocess.run([sys.executable, '-c', SWITCH_AS_USER, path], capture_output=True)
+        assert (b'not permitted' not in done.stderr) == is_switched
+        assert ('%include' in path.read_text()) == is_switched
+        assert path.stat().st_gid == (1 if is_switched else 2)
 
 
 @pytest.mark.parametrize('storage, cause', [
