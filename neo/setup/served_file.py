@@ -41,16 +41,26 @@ class Candidate(NamedTuple):
     server: ZeoServer
     is_started: bool            # a service runs ZEO with it
     is_own: bool                # it was found with the site, and not only through a service
+    is_obvious: bool            # a buildout's part; with pip, one that is not obscure
     is_read_only: bool          # then ZEO does not lock the file
 
     @property
     def file(self) -> str:
         return os.path.realpath(self.server.data_fs)
 
+    @property
+    def last_use(self) -> int:
+        """ZEO writes the lock file when it starts, and the index when it stops."""
+        path = self.server.data_fs
+        files = filter(os.path.exists, [path, path + '.lock', path + '.index'])
+        return max(os.stat(file).st_mtime_ns for file in files)
+
 
 class Choice(NamedTuple):
     server: ZeoServer
     doubt: str | None = None    # why it is not proven
+    needs_answer: bool = False  # the doubt is too strong for a script to continue
+    others: tuple[ZeoServer, ...] = ()          # to offer if the operator declines `server`
 
 
 def choose(candidates: list[Candidate], unread: list[Path], address: str, etc: Path) -> Choice:
@@ -62,25 +72,40 @@ def choose(candidates: list[Candidate], unread: list[Path], address: str, etc: P
     if not left:
         raise UsageError(NOT_SERVED % (address, _listed(candidates)))
     # ZEO was stopped for the move a moment ago, and an abandoned file long before.
-    best = max(left, key=lambda it: (_last_use(it.server.data_fs), it.is_started, it.is_own))
+    best = max(left, key=lambda it: (it.last_use, it.is_started, it.is_own))
     rivals = [it for it in left if _location(it) != _location(best)]
-    peers = [it for it in rivals if it.is_own or not best.is_own]
-    is_proven = answer.served == best.file
-    # A leftover service touches its file at each attempt to start.
-    is_behind = not is_proven and any(last_tid(it.file) > last_tid(best.file) for it in peers)
-    if is_behind or peers and not best.is_started:
+    contenders = _contenders(best, rivals, left)
+    if any(it.file == best.file for it in contenders):      # only their blob directories differ
         raise UsageError(SEVERAL % (address, _listed(left)))
-    return Choice(best.server, None if is_proven else _doubt(best, rivals, unread))
+    if answer.is_current and answer.served == best.file:
+        return Choice(best.server)
+    others = tuple({it.file: it.server for it in rivals if it.file != best.file}.values())
+    if answer.contradicts(best.file):
+        return Choice(best.server, 'When ZEO last answered, it served ' + answer.described(),
+                      True, others)
+    return Choice(best.server, _doubt(best, rivals, unread), bool(contenders), others)
+
+
+def _contenders(best: Candidate, rivals: list[Candidate], left: list[Candidate]) -> list[Candidate]:
+    """Return the rivals that are about as likely as `best`, so that a script must not guess."""
+    if {_location(it) for it in left if it.is_obvious} == {_location(best)}:
+        return []                       # scripts have always got this file
+    peers = [it for it in rivals if it.is_own or not best.is_own]
+    if not best.is_started:
+        return peers
+    # A leftover service touches its file at each attempt to start.
+    return [it for it in peers if last_tid(it.file) > last_tid(best.file)]
 
 
 def _doubt(best: Candidate, rivals: list[Candidate], unread: list[Path]) -> str | None:
-    strong = [it for it in rivals if it.is_started]
+    strong = [it for it in rivals
+              if it.is_started or not best.is_started or last_tid(it.file) > last_tid(best.file)]
     if strong:
-        return 'It may also serve ' + ' or '.join([described(it.server.data_fs) for it in strong])
+        return 'It may also serve ' + _listed(strong)
     if unread:
         return 'The ZEO server of %s may serve another file' % unread[0]
     if not best.is_started:
-        return 'ZEO does not answer, and no service of this machine runs it with that file'
+        return 'ZEO does not confirm it, and no service of this machine runs ZEO with that file'
     return None
 
 
@@ -98,20 +123,34 @@ def described(path: str) -> str:
     return '%s (last commit: %s)' % (path, utc(time_of(tid)) if tid else 'none')
 
 
-def _last_use(path: str) -> int:
-    """ZEO writes the lock file when it starts, and the index when it stops."""
-    files = filter(os.path.exists, [path, path + '.lock', path + '.index'])
-    return max(os.stat(file).st_mtime_ns for file in files)
-
-
 # -- what a running ZEO shows ---------------------------------------------------------------------
 class Answer(NamedTuple):
+    """What ZEO has shown.  Unless it is current, it is no proof: ZEO may have been restarted since,
+    on a file that no candidate names."""
     served: str | None
-    others: dict[str, int]      # the files that it did not serve, with their last tids
+    last_tids: dict[str, int]   # of the files that it did not serve
+    last_uses: dict[str, int]   # of the same files
+    is_current: bool = False
 
-    def rules_out(self, file: str) -> bool:
-        """A file that has changed since may have come into use."""
-        return file in self.others and self.others[file] == last_tid(file)
+    def rules_out(self, candidate: Candidate) -> bool:
+        """A file that has been opened since may have come into use, even without a commit."""
+        file = candidate.file
+        is_unopened = self.last_uses.get(file) == candidate.last_use
+        return is_unopened and self.last_tids[file] == last_tid(file)
+
+    def contradicts(self, file: str) -> bool:
+        """Return whether ZEO served another file, and no commit shows that this has replaced it."""
+        tid = last_tid(file)
+        if self.last_tids.get(file) == tid:
+            return True
+        if not self.served or self.served == file or not os.path.exists(self.served):
+            return False
+        return tid < last_tid(self.served)
+
+    def described(self) -> str:
+        if self.served and os.path.exists(self.served):
+            return described(self.served)
+        return 'another file'
 
 
 def _answer(candidates: list[Candidate], address: str,
@@ -121,20 +160,24 @@ def _answer(candidates: list[Candidate], address: str,
     answers = read_json(str(memory))
     tids = _ask(address)
     if tids is None:
-        kept = Answer(**answers.get(address, {'served': None, 'others': {}}))
-        return kept, [it for it in candidates if not kept.rules_out(it.file)]
+        kept = Answer(None, {}, {})
+        if address in answers:
+            kept = Answer(**answers[address])
+        return kept, [it for it in candidates if not kept.rules_out(it)]
     # A copy has the same commits as the file in use, and another ZEO may lock an unrelated file.
     opened = [it for it in candidates if it.is_read_only or _is_locked(it.server.data_fs)]
     served = {it.file for it in opened
               if it.server.name in tids and has_tid(it.file, tids[it.server.name])}
     # A pack can remove the last commit from the file, while ZEO still reports it.
     possible = served or {it.file for it in opened}
-    others = {it.file: last_tid(it.file) for it in candidates if it.file not in possible}
-    answer = Answer(min(served) if len(served) == 1 else None, others)
+    others = [it for it in candidates if it.file not in possible]
+    answer = Answer(min(served) if len(served) == 1 else None,
+                    last_tids={it.file: last_tid(it.file) for it in others},
+                    last_uses={it.file: it.last_use for it in others})
     answers[address] = answer._asdict()
     make_etc(memory.parent)
     write_file(str(memory), json.dumps(answers).encode(), 0o600)
-    return answer, [it for it in candidates if it.file in possible]
+    return answer._replace(is_current=True), [it for it in candidates if it.file in possible]
 
 
 def _ask(address: str) -> dict[str, int] | None:

@@ -99,6 +99,8 @@ def find(directory: Path, included: str, services: list[Service], user: str | No
     if not clients:
         raise UsageError('%s has no Zope instance that is a client of ZEO. %s'
                          % (directory, BY_HAND))
+    others = [it for it in choice.others if _has_clients(it, confs, clients)]
+    choice = choice._replace(others=tuple(others))
     instances = []
     keys = set()
     notes = []
@@ -219,7 +221,8 @@ def _served(directory: Path, clients: list[ZopeConf], services: list[Service], p
             continue
         address = address or reached[0]
         is_read_only = bool(READ_ONLY.search(settings.source.read_text(errors='replace')))
-        candidates.append(Candidate(server, settings.is_started, is_own, is_read_only))
+        is_obvious = settings.conf in parts if parts else not settings.is_obscure
+        candidates.append(Candidate(server, settings.is_started, is_own, is_obvious, is_read_only))
     if errors and not candidates:
         raise errors[0]
     if len({it.server.address.rpartition(':')[2] for it in candidates}) > 1 and not parts:
@@ -320,6 +323,13 @@ def _clients(confs: dict[str, ZopeConf], server: ZeoServer) -> dict[str, ZopeCon
         if conf.uses_zeo() or conf.database_file() == server.data_fs:
             clients[name] = conf
     return clients
+
+
+def _has_clients(server: ZeoServer, confs: dict[str, ZopeConf],
+                 clients: dict[str, ZopeConf]) -> bool:
+    with suppress(UsageError):
+        return _clients(confs, server) == clients
+    return False
 
 
 def _zope_conf(path: Path, included: str) -> ZopeConf:

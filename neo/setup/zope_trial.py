@@ -2,9 +2,11 @@
 
 Zope's environment may have an earlier release of NEO, so the trials use nothing new of it.
 """
+import errno
 import grp
 import os
 import pwd
+import re
 from contextlib import suppress
 from pathlib import Path
 from subprocess import CompletedProcess
@@ -17,6 +19,7 @@ from .install.services import call
 
 SWITCH = 'neo.scripts.setup.switch_zope'
 TRIAL = '.neo-trial'                    # the name of the zope.conf that is switched for a test
+ACLS = 'system.posix_acl_access', 'system.nfs4_acl'
 TIMEOUT = 120.0                         # seconds
 CONNECT = '''
 import ZODB.config
@@ -85,20 +88,22 @@ def switch_command(python: str | None, conf: str, cluster: str) -> list[str]:
 
 def why_not_switched(conf: str, cluster: str, *turns: tuple[Account, str]) -> str | None:
     """Let each of these users run the switch with an interpreter, and return why one has failed, or
-    None.  Root takes NEO's own interpreter.  The zope.conf stays as it is."""
+    None.  Root takes NEO's own interpreter.  The zope.conf stays as it is.
+
+    Raise OSError if no copy can stand in for that file.
+    """
     original = Path(conf).resolve()
+    if _is_mount_point(original):       # the switch could replace a copy, but not the file
+        raise OSError(errno.EBUSY, 'it is a mount point')
     trial = original.with_name(TRIAL)
     _remove_trial(original.parent)      # that of an interrupted run
     try:
-        # Unlike a copy, a link has the same owner, group and ACL.  The switch replaces the link.
-        os.link(original, trial)
+        _copy_with_rights(original, trial)
         for account, python in turns:
             own = None if account.is_root else python
             done = account.run(*switch_command(own, str(trial), cluster))
             if done.returncode:
                 return _reason(done).replace(TRIAL, original.name).removeprefix('switch_zope: ')
-    except OSError as error:
-        return 'cannot write in %s: %s' % (original.parent, error.strerror)
     finally:
         _remove_trial(original.parent)
     return None
@@ -115,6 +120,29 @@ def switch_by_hand(conf: str, cluster: str, service: tuple[Account, str]) -> lis
     if not why_not_switched(conf, cluster, (Account('root'), python), service):
         return switch_command(None, conf, cluster)
     return None
+
+
+def _is_mount_point(path: Path) -> bool:
+    """os.path.ismount misses a file that is mounted from the same file system."""
+    escaped = re.sub(rb'[ \t\n\\]', lambda found: b'\\%03o' % ord(found[0]), bytes(path))
+    mounts = Path('/proc/self/mountinfo').read_bytes().splitlines()
+    return any(line.split(b' ')[4] == escaped for line in mounts)
+
+
+def _copy_with_rights(original: Path, copy: Path) -> None:
+    """A hard link would have the same rights too, but not every system allows one."""
+    # The site's user can change the directory, so root uses only the files that it has opened.
+    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+    with open(original, 'rb') as source, open(os.open(copy, flags, 0o600), 'wb') as target:
+        found = os.fstat(source.fileno())
+        target.write(source.read())
+        for name in ACLS:
+            with suppress(OSError):     # nothing was inherited from the directory
+                os.removexattr(target.fileno(), name)
+            with suppress(OSError):     # the original has no such ACL
+                os.setxattr(target.fileno(), name, os.getxattr(source.fileno(), name))
+        os.fchmod(target.fileno(), found.st_mode & 0o777)
+        os.fchown(target.fileno(), found.st_uid, found.st_gid)
 
 
 def _remove_trial(directory: Path) -> None:

@@ -22,6 +22,7 @@ from ..grammar import CLUSTER, OUT
 from .base import SetupCommand
 
 if TYPE_CHECKING:
+    from ..served_file import Choice, ZeoServer
     from ..zeo_record import HeldSite, Record
     from ..zeo_site import Instances
 
@@ -64,6 +65,12 @@ So first run this, now and after each new zope.conf, or Zope will not start:
 %s
 
 """
+NO_TRIAL = """\
+The switch of %s could not be tried: %s.
+If Zope's service cannot replace that file, Zope will not start. Then write
+`%%include %s` in place of its storage section, now and in each new zope.conf.
+
+"""
 CANNOT_SWITCH = ('the user %s cannot switch %s, so Zope would not start: %s. Correct that, and'
                  ' repeat this command')
 NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
@@ -78,6 +85,8 @@ OTHER_SITE = ('the cluster %s holds %s, so it cannot take %s. Nothing was copied
               ' on this machine, create a directory BACKUP, run `neoserver --dir DIR -c second'
               ' --bind 127.0.0.1:10100 --backup BACKUP` as a service, and follow docs/migration.md')
 UNPROVEN = "Not checked: whether Zope's ZEO serves %s. %s"
+UNANSWERED = (UNCHANGED + '. Repeat this command on a terminal or while ZEO runs, or add -y to copy'
+              ' %s')
 NOT_TRIED = ('note: %s has no script bin/interpreter with its eggs, so it was not checked whether'
              ' Zope can connect')
 AS_ROOT = ("note: %s seems to start as root, and this command runs none of the site's programs as"
@@ -112,7 +121,8 @@ class ReplaceZeo(SetupCommand):
         environment in Zope's service or beside the instance. A site without ZEO is moved too.
 
         If neither a running ZEO nor its service shows which file it serves, it names the likely
-        one with its last commit, and asks on a terminal.
+        one with its last commit, and asks on a terminal. Without one it continues, unless another
+        file is as likely: then it needs -y.
 
         For another name, port or data directory, or a backup in a bucket, first run `init` for
         `localhost` yourself."""
@@ -135,7 +145,7 @@ class ReplaceZeo(SetupCommand):
                             help='copy objects whose blob file is missing (default: copy nothing)')
     future: bool = flag('--future', help='copy transactions that are more than a year ahead of the'
                         ' clock, or have oids above 2^40 (default: copy nothing)')
-    is_sure: bool = flag('-y', '--yes', help='do not ask whether the file is the right one')
+    is_sure: bool = flag('-y', '--yes', help='copy the likely file without asking')
     directory: Path = argument(
         '--dir', metavar='DIR', type=Path, default=OUT,
         help='directory for the bundles and the certificate authority (default: that of an earlier'
@@ -187,10 +197,11 @@ class ReplaceZeo(SetupCommand):
         if choice.doubt:
             doubt = UNPROVEN % (served_file.described(server.data_fs), choice.doubt)
             print(doubt, flush=True)
-            # A script continues, as it did before there was a question.
-            if not self.is_sure and is_terminal() and not confirmed("Is that the site's database?"):
-                raise Declined(UNCHANGED + '. Repeat this command while ZEO runs, so that it can'
-                               ' ask ZEO')
+            if not self.is_sure:
+                server = _confirmed_server(choice)
+                site = site._replace(data_fs=server.data_fs)
+            if server != choice.server:
+                doubt = None            # it was about the declined file
 
         if backup is None:
             hosts = [host] if is_new else []
@@ -236,6 +247,19 @@ class ReplaceZeo(SetupCommand):
               + by_hand + next_step(zopes, name, included))
 
 
+def _confirmed_server(choice: 'Choice') -> 'ZeoServer':
+    """Ask about each possible file in turn.  Raise Declined if none is accepted."""
+    from ..served_file import described
+    if not is_terminal():
+        if choice.needs_answer:
+            raise Declined(UNANSWERED % choice.server.data_fs)
+        return choice.server            # a script continues, as it did before there was a question
+    for server in choice.server, *choice.others:
+        if confirmed("Is %s the site's database?" % described(server.data_fs)):
+            return server
+    raise Declined(UNCHANGED + '. Repeat this command while ZEO runs, so that it can ask ZEO')
+
+
 def try_zope(zopes: 'Instances', cluster: str, included: str) -> str:
     """Raise UsageError if Zope could not start on NEO.  Return the steps that its service cannot
     take by itself."""
@@ -249,10 +273,15 @@ def try_zope(zopes: 'Instances', cluster: str, included: str) -> str:
         if zopes.has_buildout:
             continue
         service = zope.starter, zopes.python
-        obstacle = zope_trial.why_not_switched(zope.name, cluster, service)
-        if obstacle is None:
+        try:
+            obstacle = zope_trial.why_not_switched(zope.name, cluster, service)
+            if obstacle is None:
+                continue
+            words = zope_trial.switch_by_hand(zope.name, cluster, service)
+        except OSError as error:
+            # Over NFS, Zope's user may write where root cannot.  Elsewhere, an edit is enough.
+            steps += NO_TRIAL % (zope.name, error.strerror, included)
             continue
-        words = zope_trial.switch_by_hand(zope.name, cluster, service)
         if words is None:
             raise UsageError(CANNOT_SWITCH % (zope.starter.user, zope.name, obstacle))
         steps += BY_HAND % (zope.starter.user, obstacle, shlex.join(words))

@@ -10,9 +10,12 @@ from threading import Event
 
 import pytest
 import ZODB
+from persistent.mapping import PersistentMapping
+from ZODB.utils import u64
 
 from ...configuration.conf_syntax import UsageError
 from ...setup.commands.replace_zeo import next_step
+from ...setup.served_file import last_tid
 from ..needs import CLUSTER, need, need_package
 from .zeo_sites import (
     CLIENT, INCLUDED, MAIN, PROGRAM, UNIT, ZEO_CONF, choose, pip_site, port, write_all)
@@ -84,13 +87,31 @@ def test_doubt_is_no_refusal(tmp_path: Path, layout: str, files: dict[str, str],
     assert name == 'Data.fs' and doubt in str(found)
 
 
+def open_old_file_last(root: Path) -> None:
+    later = (root / 'Data.fs.index').stat().st_mtime + 1
+    os.utime(root / 'Old.fs.lock', (later, later))
+
+
 @layouts
-def test_a_touched_leftover_is_not_copied(tmp_path: Path, layout: str) -> None:
+def test_a_later_commit_elsewhere_is_a_question(tmp_path: Path, layout: str) -> None:
+    """Either the site was rolled back to Old.fs, or a leftover service has opened that file."""
     site(tmp_path, layout, REAL_CONF, {UNIT: 'ExecStart=runzeo -C ROOT/old.conf'})
-    later = (tmp_path / 'Data.fs.index').stat().st_mtime + 1
-    os.utime(tmp_path / 'Old.fs.lock', (later, later))
-    with pytest.raises(UsageError, match='several databases'):
-        chosen(tmp_path)
+    open_old_file_last(tmp_path)
+    choice, _ = choose(tmp_path)
+    offered = [Path(it.data_fs).name for it in (choice.server, *choice.others)]
+    assert offered == ['Old.fs', 'Data.fs']
+    assert choice.needs_answer and 'Data.fs (last commit: 20' in str(choice.doubt)
+
+
+@layouts
+def test_an_obscure_leftover_stops_no_script(tmp_path: Path, layout: str) -> None:
+    site(tmp_path, layout, OLD_CONF, {
+        'site/leftover.conf': REAL_CONF,
+        'site/supervisord.conf': '[program:zeo]\ncommand = runzeo -C ROOT/site/leftover.conf'})
+    open_old_file_last(tmp_path)
+    choice, _ = choose(tmp_path)
+    assert choice.server.data_fs == str(tmp_path / 'Old.fs')
+    assert choice.doubt and not choice.needs_answer
 
 
 @pytest.mark.parametrize('files', [
@@ -183,15 +204,54 @@ def test_the_answer_of_a_running_server_lasts(tmp_path: Path, change: tuple[str,
     socket = str(tmp_path / 'zeo.sock') if 'sock' in change[1] else None
     with running(tmp_path / 'site/zeo.conf', socket):
         assert chosen(tmp_path) == ('Data.fs', None)
-    assert chosen(tmp_path) == ('Data.fs', None)
+    choice, _ = choose(tmp_path)
+    assert choice.server.data_fs == str(tmp_path / 'Data.fs')
+    assert not choice.others and not choice.needs_answer
+
+
+def test_a_pack_may_remove_the_last_commit(tmp_path: Path) -> None:
+    site(tmp_path, 'pip', OLD_CONF, {UNIT: 'ExecStart=' + RUN_REAL})
+    with running(tmp_path / 'real.conf'):
+        import ZEO
+        with closing(ZEO.DB(('127.0.0.1', int(port())))) as db:
+            with db.transaction() as connection:
+                connection.add(PersistentMapping())     # nothing refers to it
+            db.pack()
+            assert last_tid(str(tmp_path / 'Data.fs')) < u64(db.lastTransaction())
+        assert chosen(tmp_path) == ('Data.fs', None)
+
+
+@pytest.mark.parametrize('files, restart, expected, needs_answer', [
+    ({'site/zeo2.conf': OLD_CONF}, True, 'Old.fs', True),
+    ({UNIT: 'ExecStart=runzeo -C ROOT/old.conf'}, True, 'Old.fs', True),
+    ({}, True, 'Data.fs', False),
+    ({}, False, 'Old.fs', True)], ids=['own', 'service', 'unknown', 'edited'])
+def test_an_outdated_answer_proves_nothing(tmp_path: Path, files: dict[str, str], restart: bool,
+                                           expected: str, needs_answer: bool) -> None:
+    """Between two runs, ZEO is restarted on another file, or only its configuration is edited."""
+    site(tmp_path, 'pip', REAL_CONF, files)
+    with running(tmp_path / 'site/zeo.conf'):
+        assert chosen(tmp_path) == ('Data.fs', None)
+    if restart:
+        with running(tmp_path / 'old.conf'):
+            pass
+    else:
+        write_all(tmp_path, {'site/zeo.conf': OLD_CONF,
+                             UNIT: 'ExecStart=runzeo -C ROOT/site/zeo.conf'})
+    choice, _ = choose(tmp_path)
+    assert choice.server.data_fs == str(tmp_path / expected)
+    assert choice.doubt and choice.needs_answer == needs_answer
 
 
 def test_a_ruled_out_file_may_come_into_use(tmp_path: Path) -> None:
     site(tmp_path, 'pip', OLD_CONF, {})
     with running(tmp_path / 'real.conf'), pytest.raises(UsageError, match='does not serve'):
         chosen(tmp_path)
+    with running(tmp_path / 'old.conf'):
+        pass
+    assert choose(tmp_path)[0].needs_answer     # a leftover service would open it too
     commit(tmp_path / 'Old.fs')
-    assert chosen(tmp_path)[0] == 'Old.fs'
+    assert not choose(tmp_path)[0].needs_answer
 
 
 def test_instances_with_a_server_each(tmp_path: Path) -> None:

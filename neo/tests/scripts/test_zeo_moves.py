@@ -3,6 +3,7 @@ import os
 import pty
 import re
 import shlex
+import struct
 import subprocess
 from collections.abc import Callable
 from contextlib import closing
@@ -36,6 +37,12 @@ with db.transaction() as connection:
     print(connection.root.text)
     connection.root.edit = True
 db.close()
+'''
+# user::rw- user:1:r-- group::--- mask::r-- other::---, in the kernel's format
+ACL = struct.pack('<I' + 'HHi' * 5, 2, 1, 6, -1, 2, 4, 1, 4, 0, -1, 16, 4, -1, 32, 0, -1)
+TRIAL = '''
+from neo.setup.zope_trial import Account, why_not_switched
+print(why_not_switched(%r, 'main', (Account('nobody'), %r)))
 '''
 
 
@@ -162,7 +169,52 @@ def a_site_that_root_starts() -> None:
     assert set(Path('site/users').read_text().split()) == {'plone'}
 
 
+def unusual_file_systems() -> None:
+    simple_site('site', 8100)
+    etc = 'site/instance/etc'
+    conf = '%s/%s/zope.conf' % (HOME, etc)
+    shell(f'chown nobody {conf} && chmod 777 {etc}')
+    # Without these capabilities, fs.protected_hardlinks refuses a link even to root.
+    write('trial.py', TRIAL % (conf, PYTHON))
+    assert shell('setpriv --bounding-set -fowner,-dac_override python trial.py') == 'None\n'
+
+    # Only the ACL lets another user read the file, who cannot replace it for its owner.
+    os.setxattr(conf, 'system.posix_acl_access', ACL)
+    write('trial.py', (TRIAL % (conf, PYTHON)).replace('nobody', 'daemon'))
+    assert 'cannot write' in shell('python trial.py')
+
+    move = MOVE % 'site' + ' --user nobody'
+    for mounted, option, reason in (conf, 'rw', 'mount point'), (etc, 'ro', 'Read-only'):
+        shell(f'mount --bind -o {option} {mounted} {mounted}')
+        output = shell(move)
+        assert reason in output.partition('has all data')[2]
+        assert os.listdir(etc) == ['zope.conf']
+        shell('umount ' + mounted)
+
+    line, = re.findall('`(%include .*?)`', output)
+    write(conf, re.sub('(?s)<zeoclient>.*</zeoclient>', line, ZOPE_CONF))
+    shell(f'mount --bind -o ro {conf} {conf}')
+    assert start_zope(output, conf, 'nobody') == 'site'
+
+
+def a_site_with_two_files() -> None:
+    """No service shows which is in use, and the abandoned one was opened last."""
+    simple_site('site', 8100)
+    write('site/zeo-old.conf', ZEO_CONF % (8100, HOME / 'site/Old.fs'))
+    database('site/Old.fs', 'abandoned')
+    move = MOVE % 'site' + ' --user nobody'
+    assert 'add -y' in shell(move, 1)
+    assert on_a_terminal(move, 'no\nno')[0] == 1
+    assert not os.path.exists('neo-cluster')
+    status, output = on_a_terminal(move, 'no\nyes')
+    assert status == 0 and 'has all data of %s/site/Data.fs' % HOME in output, output
+
+    database('site/Data.fs', 'in use')
+    assert 'has all data of %s/site/Data.fs' % HOME in shell(move + ' -y')
+
+
 @pytest.mark.release
-@pytest.mark.parametrize('scenario', [a_deployed_site, two_sites, a_site_that_root_starts])
+@pytest.mark.parametrize('scenario', [a_deployed_site, two_sites, a_site_that_root_starts,
+                                      unusual_file_systems, a_site_with_two_files])
 def test_moves(scenario: Callable[[], None], tmp_path: Path) -> None:
     play(scenario, tmp_path)

@@ -206,7 +206,7 @@ def test_a_site_without_zeo(tmp_path: Path) -> None:
     ({}, 'put a link to its zeo.conf'),
     ({'site/zeo.conf': ZEO_CONF.replace('8100', '8200')}, 'put a link to its zeo.conf'),
     ({'site/zeo.conf': ZEO_CONF.replace('$VAR/', '')}, 'write absolute paths'),
-    ({'site/zeo.conf': ZEO_CONF, 'site/zeo-old.conf': ZEO_CONF.replace('Data', 'Old')},
+    ({'site/zeo.conf': ZEO_CONF, 'site/zeo-old.conf': ZEO_CONF.replace('blobs', 'old')},
      'Rename any'),
     ({UNIT: 'ExecStart=runzeo -a 8100 -f ROOT/Data.fs -f ROOT/Old.fs'}, '2 storages'),
     ({'site/zeo.conf': ZEO_CONF, 'site/old/bin/runwsgi': '', 'site/old/bin/python': ''},
