@@ -22,6 +22,27 @@ def files_in(directory: Path) -> list[bytes]:
     return sorted(path.read_bytes() for path in directory.rglob('*.blob'))
 
 
+def write_conf(tmp_path: Path, cluster: Cluster) -> Path:
+    conf = tmp_path / 'neoctl.conf'
+    conf.write_text('[DEFAULT]\ncluster = test\nmasters = %s\n[admin]\nbind = %s\n'
+                    % (cluster.masters, cluster.admin_port))
+    return conf
+
+
+def export_twice(tmp_path: Path, blobs: str) -> None:
+    manual = Manual(lambda name: (DOCS.parent / name).read_text())
+    script = manual.scripts('replace-zeo', 'Return to ZEO')[0]
+    for old, new in {
+            '/srv/plone/var/filestorage': str(tmp_path), '/root/neo-cluster': str(tmp_path),
+            '/srv/plone/var/blobstorage': blobs,
+            'supervisorctl stop instance zeo\n': '', 'plone:': str(os.geteuid()),
+            'neomigrate': sys.executable + ' -m neo.scripts.neomigrate'}.items():
+        assert old in script
+        script = script.replace(old, new)
+    for _ in range(2):
+        subprocess.run(script, shell=True, check=True, cwd=DOCS.parent)
+
+
 @pytest.mark.release
 @pytest.mark.parametrize('kind', ['slash', 'mount point', 'link'])
 def test_the_export_takes_the_place_of_the_old_files(tmp_path: Path, kind: str) -> None:
@@ -41,25 +62,13 @@ def test_the_export_takes_the_place_of_the_old_files(tmp_path: Path, kind: str) 
                 connection.root.file = Blob(b'on ZEO')
         (disk / 'lost+found').mkdir()
         original = data.read_bytes()
-        conf = tmp_path / 'neoctl.conf'
-        conf.write_text('[DEFAULT]\ncluster = test\nmasters = %s\n[admin]\nbind = %s\n'
-                        % (cluster.masters, cluster.admin_port))
+        conf = write_conf(tmp_path, cluster)
         assert not run_command('neomigrate', '-s', data, '--blob-dir', blobs, '-f', conf).returncode
         with closing(ZODB.DB(cluster.client())) as db, db.transaction() as connection:
             with connection.root.file.open('w') as file:
                 file.write(b'on NEO')
 
-        manual = Manual(lambda name: (DOCS.parent / name).read_text())
-        script = manual.scripts('replace-zeo', 'Return to ZEO')[0]
-        for old, new in {
-                '/srv/plone/var/filestorage': str(tmp_path), '/root/neo-cluster': str(tmp_path),
-                '/srv/plone/var/blobstorage': str(blobs) + ('/' if kind == 'slash' else ''),
-                'supervisorctl stop instance zeo\n': '', 'plone:': str(os.geteuid()),
-                'neomigrate': sys.executable + ' -m neo.scripts.neomigrate'}.items():
-            assert old in script
-            script = script.replace(old, new)
-        for _ in range(2):
-            subprocess.run(script, shell=True, check=True, cwd=DOCS.parent)
+        export_twice(tmp_path, str(blobs) + ('/' if kind == 'slash' else ''))
 
         assert Path('%s.before-neo' % data).read_bytes() == original
         assert files_in(disk / '0x00') == [b'on NEO', b'on ZEO']
@@ -69,6 +78,19 @@ def test_the_export_takes_the_place_of_the_old_files(tmp_path: Path, kind: str) 
             with db.transaction() as connection, connection.root.file.open() as file:
                 assert file.read() == b'on NEO'
         assert files_in(disk / '0x00.before-neo') == [b'on ZEO']
+
+
+@pytest.mark.release
+def test_a_site_without_blobs_names_a_new_directory(tmp_path: Path) -> None:
+    data = tmp_path / 'Data.fs'
+    ZODB.DB(str(data)).close()
+    with Cluster(admin=True) as cluster:
+        with closing(ZODB.DB(cluster.client())) as db, db.transaction() as connection:
+            connection.root.text = 'on NEO'
+        write_conf(tmp_path, cluster)
+        export_twice(tmp_path, str(tmp_path / 'blobs'))
+    with closing(ZODB.DB(str(data))) as db, db.transaction() as connection:
+        assert connection.root.text == 'on NEO'
 
 
 def run_without_export(tmp_path: Path, blobs: str, chown: str = 'chown') -> str:
