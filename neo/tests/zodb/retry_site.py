@@ -66,9 +66,9 @@ class Site(ExitStack):
             self.manager.commit()
         self.manager.abort()
 
-    def block(self, ends_leases=False):
-        """Let a vote lock 'a', and return its transaction."""
-        oid = self.root['a']._p_oid
+    def block(self, ends_leases=False, name='a'):
+        """Let a vote lock that object, and return its transaction."""
+        oid = self.root[name]._p_oid
         data, serial = load_current(self.rival, oid)
         metadata = TransactionMetaData()
         self.rival.tpc_begin(metadata)

@@ -1,13 +1,16 @@
 """Who gives way to the retry of a long job, and what that job reserves, with real daemons."""
+import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 import transaction
 from persistent.mapping import PersistentMapping
 from ZODB.POSException import ConflictError
+from ZODB.utils import u64
 
 from ...client.exception import ObjectReserved
-from ...protocol.limits import LONG_ATTEMPT
+from ...protocol.limits import LONG_ATTEMPT, MUCH_LONGER
 from ..daemons import wait_for
 from .retry_site import DataManager, Site, join_data_manager, join_other_database, spend
 
@@ -184,3 +187,53 @@ def test_other_snapshots_follow_the_wait_for_a_long_job(site, catalog):
     site.manager.begin()
     job.result()
     assert catalog.root.title == 'new'
+
+
+@pytest.mark.parametrize('loses_on, reserved', [('plain', ['plain', 'a', 'c']), ('a', ['plain'])])
+def test_a_job_that_others_will_wait_for_reserves_all_at_once(site, loses_on, reserved):
+    def work():
+        for name in 'plain', 'a', 'c':
+            site.root[name]['value'] += 1
+        spend(LONG_ATTEMPT + .1)
+
+    with site.manager:
+        site.root['plain'] = PersistentMapping(value=0)
+    learn_that_pages_refuse(site)
+    site.lose(loses_on, times=1, also=work)
+    site.manager.begin()
+    assert site.reserved() == {u64(site.root[name]._p_oid) for name in reserved}
+
+
+def learn_that_pages_refuse(site):
+    site.lose(times=1)
+    with site.manager:
+        site.root['a']['value'] += 1
+
+
+@pytest.mark.parametrize('waits_for', ['a job', 'a short while', 'a commit'])
+def test_who_has_waited_for_a_job_reserves_what_it_has_lost_on(site, waits_for):
+    def release_later():
+        transactions = site.storage.internals.access.core.transactions
+        wait_for(lambda: any(it.is_ranked for it in list(transactions.values())), 'the vote')
+        if waits_for != 'a short while':
+            spend(MUCH_LONGER * (time.monotonic() - began) + .2)
+        release()
+
+    learn_that_pages_refuse(site)
+    if waits_for == 'a commit':
+        blocker = site.pool.submit(site.block, name='b').result()
+        release = partial(site.rival.tpc_finish, blocker)
+    else:
+        release = start_long_job(site)
+    began = time.monotonic()
+    with pytest.raises(ConflictError), site.manager:
+        site.root['b']['value'] += 100
+        site.root['c']['value'] += 100
+        spend(LONG_ATTEMPT if waits_for == 'a short while' else 0)
+        site.pool.submit(release_later)
+    site.manager.abort()
+    site.manager.begin()
+    if waits_for == 'a job':
+        assert site.reserved() == {u64(site.root['b']._p_oid)}
+    else:
+        assert not site.holds()
