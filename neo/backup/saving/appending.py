@@ -281,7 +281,7 @@ class Copying:
         origin = branch.origin
         # A database restored from an old copy has the same timeline, but lacks its end.
         if (branch.problem or origin is None or origin.history != state.history
-                or not self._has(branch.last, state, origin.pruned)):
+                or not self._has(branch.last, state, _allowed_pruning(branch, state))):
             return None
         return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
                    max([hole.stop for hole in branch.holes], default=0), branch.complete,
@@ -323,7 +323,7 @@ class Copying:
             if not (newest.spans() or newest.is_rejected):
                 self._directory.remove(newest.names)
         number = self._directory.next_number()
-        return Tip(number, number, pruned=state.pruned,
+        return Tip(number, number, pruned=state.pruned_here,
                    diverged=is_marked and not self.makes_default,
                    follows=NEW_SIDE if forks else followed(side))
 
@@ -439,7 +439,7 @@ class Copying:
         may run in another thread, so it must not use the state of the directory."""
         first, last, count, blobs = 0, tip.after, 0, 0
         forgotten = ForgottenBlobs(state.forgotten, writer.contents)
-        left_out = tip.after < tip.pruned
+        left_out = tip.after < state.pruned
         # A branch that forks can get the number of a full backup whose first file was discarded.
         is_own = self._stored[0] == tip.branch == tip.copy
         stored = self._stored[1] if is_own and not tip.complete else None
@@ -447,7 +447,7 @@ class Copying:
                 tip.after + 1, state.last + 1, known.digest, known.is_likely, consent, state.last):
             holes.see(metadata)
             last = metadata.tid
-            if _may_be_left_out(metadata, tip, state, stored):
+            if _may_be_left_out(metadata, state, stored):
                 entries, emptied = _peek(entries)
                 if consent.found and consent.found[-1].tid == last:
                     emptied = False
@@ -558,24 +558,38 @@ def _format(state: State) -> int:
 def _is_valid(tip: Tip, before: State, after: State) -> bool:
     """Return whether a file that was read between these states counts.  After a rollback its
     timeline is unknown, and pruning may have hidden deletions from it."""
-    return after.past == before.past and after.pruned <= max(tip.after, tip.pruned)
+    if after.past != before.past:
+        return False
+    if after.pruned == before.pruned and after.pruned_here == before.pruned_here:
+        return True
+    return after.pruned <= max(tip.after, tip.pruned)
+
+
+def _allowed_pruning(branch: Branch, state: State) -> int:
+    """Return how far the cluster may be pruned without hiding deletions from the rest of the
+    branch.  Pruning that it had only adopted is harmless until one of its own packs follows."""
+    at_start = branch.origin.pruned if branch.origin else 0
+    saved = branch.files[-1].facts if branch.files else None
+    if saved and saved.pruned == state.pruned and at_start == state.pruned_here:
+        return state.pruned
+    return at_start
 
 
 def _overtaken(branch: Branch, state: State) -> str | None:
     """Return why the branch cannot be continued, if pruning is the reason."""
-    if branch.origin is None or state.pruned <= max(branch.last, branch.origin.pruned):
+    if branch.origin is None or state.pruned <= max(branch.last, _allowed_pruning(branch, state)):
         return None
     return ('packs have removed transaction metadata up to %s, and branch %d ends before that, so'
             ' it would miss deletions' % (tid_text(state.pruned), branch.number))
 
 
-def _may_be_left_out(metadata: StoredMetadata, tip: Tip, state: State, stored: Oids | None) -> bool:
+def _may_be_left_out(metadata: StoredMetadata, state: State, stored: Oids | None) -> bool:
     """Return whether a full backup does without this transaction if it has no record left.  Above
     `pruned` it is needed if it may have deleted one of the objects that were `stored` before."""
     tid = metadata.tid
     if tid >= state.last:
         return False
-    if tid <= tip.pruned:
+    if tid <= state.pruned:
         return True
     return (stored is not None and state.prunes and tid <= state.packed
             and not any(oid in stored for oid in metadata.oids))

@@ -71,6 +71,9 @@ class State(NamedTuple):
     outdated: tuple[str, ...] = ()          # the storages with copies that are out of date
     incomplete: Incomplete = Incomplete.NO
     restored_from: RestoredFrom | None = None       # on this timeline
+    # The part of `pruned` that this cluster's own packs have reached.  A standby or a restored
+    # cluster adopts the rest, and keeps the deletions in it until its next pack.
+    pruned_here: int = 0
 
     @property
     def whole_from(self) -> int:
@@ -382,4 +385,5 @@ def _state(core: Client, now: float, last: int, packs: IsPacking.Answer) -> Stat
                  table.packed, collected, table.pruned, table.policies.prunes,
                  live_buckets(blobs), tuple(packs.clean_cuts), forgotten_buckets(blobs),
                  blobs.current, is_finalized(table), tuple(table.out_of_date),
-                 restored_from=packs.restored_from)
+                 restored_from=packs.restored_from,
+                 pruned_here=min(table.pruned, table.last_pack.tid))

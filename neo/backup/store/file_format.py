@@ -146,7 +146,7 @@ class Summary(NamedTuple):
     time: float
     level: int                  # how often it was merged
     facts: Facts | None = None  # of the cluster after the file was read; NEO 2.1 recorded none
-    pruned: int = 0             # how far the cluster was pruned when this branch began
+    pruned: int = 0             # how far the cluster itself had pruned when this branch began
     omitted: Omitted = Omitted()
     losses: tuple[Loss, ...] = ()
     format: int = FORMAT        # from the header: `Writer.finish` ignores it

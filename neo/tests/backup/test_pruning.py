@@ -1,4 +1,5 @@
 """Backups, restores and migrations of a history whose transaction metadata packs remove."""
+import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -16,9 +17,12 @@ from neo.backup.source.source import BackupClient
 from neo.backup.store.entries import TRANSACTION
 from neo.client.commit.undo import id_of
 from neo.client.history.scans import ObjectsChunk
+from neo.cluster.table.facts import Facts
+from neo.cluster.table.partition_table import PartitionTable
 from neo.copying.transfers.following import Following
 from neo.copying.transfers.history import HistoryCopy
 from neo.history.errors import Interrupted
+from neo.history.facts import ClusterFacts
 from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Truncate
 from neo.protocol.types import CHUNKS, MAX_TID
 
@@ -187,6 +191,60 @@ def test_a_pack_that_only_waits_holds_no_full_backup(site: Site) -> None:
         pack.result()
     site.back_up()
     assert site.restored() == site.contents()
+
+
+def test_a_running_pack_holds_a_full_backup(tmp_path: Path) -> None:
+    """A frozen storage keeps the pack running, until the backup says that it waits."""
+    def last_pack() -> int:
+        return int(PartitionTable.unpack(cluster.describe().table).last_pack.tid)
+
+    def thaw(text: str) -> None:
+        site.said.append(text)
+        cluster.storages[2].signal(signal.SIGCONT)
+
+    with Cluster(storages=3, admin=True, mysql=()) as cluster, ThreadPoolExecutor() as pool:
+        site = Site(cluster, tmp_path)
+        site.commit({0: b'root 1 2', 1: b'deleted', 2: b'deleted'})
+        site.commit({0: b'root', 1: None, 2: None})
+        last = site.commit({0: b'root'})
+        with site.open().writing() as folder:
+            copying = Copying(folder, BackupClient('test', cluster.client()), thaw, lambda: False)
+            cluster.storages[2].signal(signal.SIGSTOP)
+            pack = pool.submit(site.storage.internals.access.run,
+                               lambda core: core.order_pack(last))
+            try:
+                wait_for(last_pack, 'the pack has begun')
+                copying.catch_up()
+            finally:
+                cluster.storages[2].signal(signal.SIGCONT)
+        pack.result()
+        assert site.said == ['the full backup starts once the running pack has finished']
+        assert site.restored() == site.contents() and backed_up(site) == [last]
+
+
+@pytest.mark.parametrize('packs', ['never', 'between two files', 'within a file'])
+def test_a_full_backup_notices_the_pack_that_follows_adopted_pruning(site: Site,
+                                                                     packs: str) -> None:
+    """A standby after a gap is in this state: its deletions count as pruned, and are still there.
+    """
+    def pack() -> None:
+        site.storage.internals.access.run(lambda core: core.order_pack(last))
+        assert deletion not in tids(site)
+
+    site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
+    site.commit({0: b'root 1 2'})
+    deletion = site.commit({0: b'root 2', 1: None})
+    last = site.commit({0: b'root 2'})
+    ClusterFacts(site.storage).adopt_pack(Facts(packed=last, pruned=last))
+    answers = iter([False, True, True])
+    with pytest.raises(Interrupted):
+        site.back_up_with(lambda: next(answers))
+    assert len(backed_up(site)) == 1 and deletion in tids(site)
+    if packs == 'between two files':
+        pack()
+    site.back_up_with(at_call(0, pack) if packs == 'within a file' else lambda: False)
+    assert site.restored() == site.contents()
+    assert copies(site) == {'0001' if packs == 'never' else '0002'}
 
 
 def test_a_record_whose_metadata_was_pruned_is_copied(single: Site) -> None:

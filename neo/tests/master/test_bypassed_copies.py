@@ -489,12 +489,12 @@ def test_a_waiting_pack_holds_a_full_backup_only_while_an_earlier_one_runs() -> 
     assert site.table.last_pack.tid == site.first and not holds_backup(site)
 
 
-def test_a_waiting_pack_holds_a_full_backup_if_its_deletions_count_as_pruned_already() -> None:
+def test_a_waiting_pack_holds_no_full_backup_after_a_gap() -> None:
     site = standby_bypassed_after_first()
     site.ask(site.client, site.upstream_pack(Pack(site.last, 0, 0)))
     pruned = packets.SetUpstream(PARIS, site.last, None, NO_PACK, '', pruned=site.last)
     site.ask(site.client, pruned)
-    assert holds_backup(site)
+    assert not holds_backup(site)
 
 
 def test_the_pack_of_a_standby_does_not_wait_for_a_storage_that_is_only_absent() -> None:

@@ -137,7 +137,7 @@ class MemoryCopying(Copying):
             holes.see(metadata_of(tid))
             if tid < state.packed:
                 holes.removed(0)
-        if tip.after < tip.pruned:
+        if tip.after < state.pruned:
             holes.left_out(state)
         summary = Summary(
             Name(tip.copy, tip.branch, tip.after, state.last), self.source.name, state.cluster_id,

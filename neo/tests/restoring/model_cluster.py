@@ -110,7 +110,8 @@ class Cluster:
     # -- what a backup reads ----------------------------------------------------------------------
     def state(self, clock_of_backup: float) -> State:
         return State(clock_of_backup, self.id, self.history, None, self.last, self.cuts,
-                     self.packed, 0, self.pruned, restored_from=self.restored_from)
+                     self.packed, 0, self.pruned, restored_from=self.restored_from,
+                     pruned_here=self.pruned)
 
     def idle(self, now: float, is_asked_by_2_7: bool) -> DescribeIdle.Answer:
         restores = self.restores

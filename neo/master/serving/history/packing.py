@@ -63,7 +63,8 @@ class Packing:
         self._other_work, self._pruning = other_work, pruning
         table = tables.in_force
         # Whether a table with a pack is to follow.  A standby also runs one that it has adopted.
-        self._due = table.packed > _begun_up_to(table)
+        self._due = table.packed > (
+            table.last_pack.tid if table.follows else packed_so_far(table.last_pack))
         self.awaited = ''               # what keeps that table back, for the operator
         self._packed = table.packed     # according to the committed table
         self._since = table.key         # the first table of this term with that value
@@ -278,11 +279,8 @@ class Packing:
         return not self._due and self._are_storages_idle()
 
     def only_waits(self) -> bool:
-        """Return whether a full backup may begin although a pack is due.  The backup notices a pack
-        that erases deletions only by the rise of `pruned`, which a standby may have raised before.
-        """
-        table = self._tables.in_force
-        return self._due and self._are_storages_idle() and table.pruned <= _begun_up_to(table)
+        """Return whether a full backup may begin although a pack is due."""
+        return self._due and self._are_storages_idle()
 
     def _are_storages_idle(self) -> bool:
         table = self._tables.in_force
@@ -354,13 +352,6 @@ class Packing:
     def _tell(self, packet: PackAdvanced) -> None:
         for client in {client: None for client, _ in self._orders}:
             self._node.send(client, packet)
-
-
-def _begun_up_to(table: PartitionTable) -> int:
-    """Return the tid up to which no further pack has to be started."""
-    if table.follows:
-        return table.last_pack.tid
-    return packed_so_far(table.last_pack)
 
 
 def _removed(progress: tuple[Progress, ...]) -> int:
