@@ -8,10 +8,9 @@ from typing import Any, NamedTuple
 from BTrees.OIBTree import OIBTree
 from ZODB.Connection import Connection
 from ZODB.POSException import POSKeyError
-from ZODB.utils import p64
 
 from .past import Past, open_past
-from .transactions import RepairError, commit, find, number_of, opened
+from .transactions import RepairError, check_committed, commit, find, number_of
 from .trees import inconsistency, rebuild
 
 # The annotations of plone.folder's default ordering, and the attribute of its partial one.
@@ -48,9 +47,7 @@ def rebuild_folder(connection: Connection, oid: int | bytes,
 
     with open_past(connection, past) as earlier:
         result = commit(connection, 'rebuild folder %#x' % number, change)
-    with opened(connection.db()) as fresh:
-        if problem := _inconsistency(fresh.get(p64(number))):
-            raise RepairError('folder %#x is inconsistent after the commit: %s' % (number, problem))
+    check_committed(connection, 'folder', number, _inconsistency)
     return result
 
 

@@ -49,6 +49,14 @@ def commit(connection: Connection, note: str, change: Callable[[Connection], Res
                     raise
 
 
+def check_committed(connection: Connection, kind: str, oid: int,
+                    inconsistency: Callable[[Any], str | None]) -> None:
+    """Raise RepairError if the object is inconsistent as other connections load it."""
+    with opened(connection.db()) as fresh:
+        if problem := inconsistency(fresh.get(p64(oid))):
+            raise RepairError('%s %#x is inconsistent after the commit: %s' % (kind, oid, problem))
+
+
 def number_of(oid: int | bytes) -> int:
     """Accept an oid as `neoctl inspect` shows it, or as `_p_oid` has it."""
     return oid if isinstance(oid, int) else int(u64(oid))

@@ -12,7 +12,7 @@ from ..exception import BrokenData
 from .gaps import Recovered, recover
 from .past import Past, check_same_database, last_serial, open_past, transfer
 from .survey import ABSENT, Gap, Survey, base_of, check_end, entries_of, get, put
-from .transactions import RepairError, commit, find, number_of, opened
+from .transactions import RepairError, check_committed, commit, find, number_of
 
 ONLY_A_PART = ('%#x may be only a part of a BTree, because its last bucket has a successor. If'
                ' `neoctl inspect --dangling` names this oid as the BTree, add is_root=True')
@@ -46,9 +46,7 @@ def rebuild_btree(connection: Connection, oid: int | bytes, past: Past | None = 
 
     with open_past(connection, past) as earlier:
         result = commit(connection, 'rebuild BTree %#x' % number, change)
-    with opened(connection.db()) as fresh:
-        if problem := inconsistency(fresh.get(p64(number))):
-            raise RepairError('BTree %#x is inconsistent after the commit: %s' % (number, problem))
+    check_committed(connection, 'BTree', number, inconsistency)
     return result
 
 
