@@ -37,7 +37,8 @@ PROBED = 1000                   # transactions, to recognize a pruned database
 BLOB_CLASS = 'ZODB.blob.Blob'
 ALREADY_LOST = 'the cluster had no file to back up. An older backup or --branch may have it'
 BREAKS_TREE = ('nothing was restored, because that could damage BTree %#x: %s. To take its lost'
-               ' entries from this backup, see "Rebuild a BTree" in docs/investigate.md')
+               ' entries from this backup, see "Rebuild a BTree" in docs/investigate.md. For'
+               ' entries that the application has deleted, see "Recover a deleted folder" there')
 ROOTS = '''
     WITH RECURSIVE above (oid) AS (VALUES (?) UNION SELECT parent FROM part JOIN above USING (oid))
     SELECT oid FROM above WHERE oid NOT IN (SELECT oid FROM part)'''
@@ -70,6 +71,7 @@ class ObjectRestore:
         self._cluster = cluster
         self._storage = cluster.storage
         self._spool = spool
+        self._index_path = os.path.join(spool, 'index')
         self._update = update
         self._has_transaction = cache(lambda tid: cluster.metadata(tid) is not None)
         self._last = 0                  # the last transaction up to the point
@@ -79,13 +81,14 @@ class ObjectRestore:
         self._referenced: list[int] = []        # objects that the cluster still has
         self.detached: dict[int, int] = {}
         self._trees: dict[int, set[int]] = {}   # the wanted parts of BTrees, by root
-        self._records: dict[int, bytes] = {}    # of those parts, and the trees' interior nodes
+        self._records: dict[int, bytes] = {}    # of those trees, as far as their check needs them
 
     def plan(self, oid: int) -> None:
         """Find the objects to restore.  This reads the whole backup to index the references."""
         try:
-            with closing(sqlite3.connect(os.path.join(self._spool, 'index'))) as index:
+            with closing(sqlite3.connect(self._index_path)) as index:
                 index.execute('PRAGMA journal_mode = OFF')
+                index.execute('PRAGMA synchronous = OFF')
                 index.execute('CREATE TABLE object (oid INTEGER PRIMARY KEY, tid, class, refs,'
                               ' created, node)')
                 index.executemany(
@@ -96,6 +99,7 @@ class ObjectRestore:
                 self._check_cluster(index)
                 self._walk(index, oid)
                 self._find_trees(index)
+                index.commit()          # the check of trees may need it again
         except sqlite3.OperationalError as error:
             raise BackupError('%s: %s. Set TMPDIR to a directory with enough space'
                               % (self._spool, error))
@@ -229,11 +233,28 @@ class ObjectRestore:
 
         for root, parts in self._trees.items():
             check = TreeCheck(root, self.wanted, self._records.get, live)
-            if problem := check.problem(parts):
+            problem = check.problem(parts)
+            if check.undecided:
+                self._read_buckets({*check.undecided, *check.undecided.values()})
+                problem = TreeCheck(root, self.wanted, self._records.get, live).problem(parts)
+            if problem:
                 raise BackupError(BREAKS_TREE % (root, problem))
             if self._present(root)[1]:
                 self.detached.update(dict.fromkeys(check.absent(parts), root))
         return {oid: serial for oid, serial in serials.items() if oid not in self.wanted}
+
+    def _read_buckets(self, oids: set[int | None]) -> None:
+        """Keep these buckets too, if the backup has them."""
+        with closing(sqlite3.connect(self._index_path)) as index:
+            revisions: dict[int, int] = {}
+            for oid in oids.difference(self._records):
+                revisions.update(index.execute(
+                    'SELECT oid, tid FROM object WHERE oid = ? AND tid NOT NULL', (oid,)))
+        if not revisions:
+            return
+        for entry in self._entries(revisions):
+            if entry[0] == STORED:
+                self._records[entry[1]] = decompress(entry[2], entry[4])
 
     def _check_identity(self, oid: int, created: int, name: str) -> None:
         """Check that the cluster means the same object by this oid as the backup, in which
@@ -324,14 +345,19 @@ class ObjectRestore:
 
     def _wanted_entries(self) -> Iterator[Entry]:
         """Yield the stored entries of the wanted revisions, so that no other blob is read."""
+        revisions = {oid: wanted.tid for oid, wanted in self.wanted.items()}
+        return self._blobs.available(self._entries(revisions))
+
+    def _entries(self, revisions: dict[int, int]) -> Iterator[Entry]:
+        """Yield the stored entries of these revisions, which are tids by oid."""
         oids = defaultdict(set)         # by tid
-        for oid, wanted in self.wanted.items():
-            oids[wanted.tid].add(oid)
+        for oid, tid in revisions.items():
+            oids[tid].add(oid)
         tids = sorted(oids)
         chain = [(file, last) for file, last in self._branch.chain
                  if bisect_right(tids, file.name.after) < bisect_right(tids, last)]
         entries = self._directory.stored_entries(chain, tids[-1])
-        return self._blobs.available(selected(entries, lambda tid: oids.get(tid, set())))
+        return selected(entries, lambda tid: oids.get(tid, set()))
 
 
 def _references(data: bytes) -> bytes | None:

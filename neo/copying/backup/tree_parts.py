@@ -3,22 +3,25 @@
 Only what the restore writes is judged.  Other damage of the tree is no reason to refuse, so that
 several lost buckets can be restored one after another.
 """
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
-from ...inspection.btrees import Bucket, Place, Read, bucket_of, is_same_key, places
+from ...inspection.btrees import Place, Read, bucket_of, is_same_key, places
 
 CHAIN = 'its buckets have been split, added or removed since'
 BOUNDS = 'the keys of bucket %#x no longer fit its place'
-UNKNOWN_ORDER = ('the bounds of bucket %#x have changed since, and only the application can compare'
-                 ' its keys')
+UNKNOWN_ORDER = ('only the application can compare the keys of bucket %#x with its bounds, which'
+                 ' have changed since')
 DROPS = 'it would lose intact buckets that were added since'
 HIDDEN = 'an interior node is missing, so the place of %#x is unknown'
 
 
 class TreeCheck:
     """Checks the tree `root` as it would be with the `restored` objects.  `backed_up` reads
-    those and all interior nodes from the backup, and `live` reads from the cluster."""
+    those and all interior nodes from the backup, and `live` reads from the cluster.
+
+    After `problem`, `undecided` has the buckets whose keys may or may not fit, each with the next
+    one.  Another check may decide if `backed_up` reads those too."""
 
     def __init__(self, root: int, restored: Collection[int], backed_up: Read, live: Read) -> None:
         self._root = root
@@ -26,7 +29,8 @@ class TreeCheck:
         self._backed_up = backed_up
         self._live = live
         self._places = list(places(root, self._read))
-        self._origins: dict[bool, dict[int, Place]] = {}
+        self._origins: dict[Read, dict[int, Place]] = {}
+        self.undecided: dict[int, int | None] = {}
 
     def _read(self, oid: int) -> bytes | None:
         if oid in self._restored:
@@ -47,7 +51,11 @@ class TreeCheck:
         for place, successor in zip(self._places, following):
             if problem := self._problem_at(place, successor):
                 return problem
-        return DROPS if self._drops_buckets() else None
+        if self._drops_buckets():
+            return DROPS
+        if self.undecided:
+            return UNKNOWN_ORDER % min(self.undecided)
+        return None
 
     def _drops_buckets(self) -> bool:
         """Return whether the repair of a lost part would cut off intact buckets.  A tree without
@@ -84,33 +92,64 @@ class TreeCheck:
         if not bucket.keys or set(place.first_of.values()) - {place.oid}:
             return CHAIN
         try:
-            if self._is_within_bounds(bucket, place):
+            if self._fits_lower(bucket.keys[0], place) and self._fits_upper(bucket.keys[-1], place):
                 return None
         except (TypeError, RecursionError):
-            return UNKNOWN_ORDER % place.oid
+            self.undecided[place.oid] = bucket.next
+            return None
         return BOUNDS % place.oid
 
-    def _is_within_bounds(self, bucket: Bucket, place: Place) -> bool:
-        """Raise TypeError if that depends on how the application's classes compare."""
-        first = bucket.keys[0]
-        last = bucket.keys[-1]
+    # Keys of the application's classes raise TypeError.  But the backup and the cluster both keep
+    # their keys in order, so either can show that one key precedes another.
+    def _fits_lower(self, first: Any, place: Place) -> bool:
         try:
-            return _is_from(first, place.lower) and _is_below(last, place.upper)
+            return _is_from(first, place.lower)
         except TypeError:
-            # Where this revision of the bucket comes from, its keys were within its bounds.
-            origin = self._origin(place.oid)
-            if origin is None:
-                raise
-        if not is_same_key(place.lower, origin.lower) and not _is_from(first, place.lower):
-            return False
-        return is_same_key(place.upper, origin.upper) or _is_below(last, place.upper)
+            for read in self._backed_up, self._live:
+                if _position(place.lower, self._keys_before(first, place.oid, read)) is not None:
+                    return True
+            raise
 
-    def _origin(self, oid: int) -> Place | None:
-        is_restored = oid in self._restored
-        if is_restored not in self._origins:
-            read = self._backed_up if is_restored else self._live
-            self._origins[is_restored] = {place.oid: place for place in places(self._root, read)}
-        return self._origins[is_restored].get(oid)
+    def _fits_upper(self, last: Any, place: Place) -> bool:
+        try:
+            return _is_below(last, place.upper)
+        except TypeError:
+            for read in self._backed_up, self._live:
+                if _position(place.upper, self._keys_after(last, place.oid, read)) is not None:
+                    return True
+            raise
+
+    def _keys_before(self, key: Any, oid: int, read: Read) -> Iterator[Any]:
+        """Yield keys that are not above this one, if that state has it in this bucket."""
+        bucket = bucket_of(read(oid))
+        if bucket is None or (position := _position(key, bucket.keys)) is None:
+            return
+        yield from bucket.keys[:position]
+        if origin := self._origin(oid, read):
+            yield origin.lower
+
+    def _keys_after(self, key: Any, oid: int, read: Read) -> Iterator[Any]:
+        """Yield keys that are above this one, if that state has it in this bucket."""
+        bucket = bucket_of(read(oid))
+        if bucket is None or (position := _position(key, bucket.keys)) is None:
+            return
+        yield from bucket.keys[position + 1:]
+        if origin := self._origin(oid, read):
+            yield origin.upper
+        if bucket.next is not None and (following := bucket_of(read(bucket.next))):
+            yield from following.keys
+
+    def _origin(self, oid: int, read: Read) -> Place | None:
+        if read not in self._origins:
+            self._origins[read] = {place.oid: place for place in places(self._root, read)}
+        return self._origins[read].get(oid)
+
+
+def _position(key: Any, keys: Iterable[Any]) -> int | None:
+    for position, other in enumerate(keys):
+        if is_same_key(key, other):
+            return position
+    return None
 
 
 def _is_from(key: Any, bound: Any) -> bool:

@@ -8,11 +8,12 @@ from typing import Any
 import pytest
 import ZODB
 from BTrees.OOBTree import OOBTree
+from persistent.mapping import PersistentMapping
 from transaction import TransactionManager
 from ZODB.DemoStorage import DemoStorage
-from ZODB.utils import load_current, u64
+from ZODB.utils import load_current, p64, u64
 
-from neo.client.repairs import rebuild_btree
+from neo.client.repairs import rebuild_btree, recover_item
 from neo.copying.backup.tree_parts import TreeCheck
 
 from ..alarms import before_line
@@ -45,6 +46,44 @@ def test_the_verdict_is_that_of_btrees(seed: int) -> None:
             expected = is_sound(restored.open(TransactionManager()).root.tree)
         problem = TreeCheck(u64(tree._p_oid), {u64(oid)}, then.get, now.get).problem({u64(oid)})
         assert (problem is None) == expected, problem
+
+
+def day(number: int) -> date:
+    """Return a key whose class the check cannot compare."""
+    return date(2020, 1, 1) + timedelta(number)
+
+
+@pytest.mark.parametrize('part, is_lost, removed, added, fits', [
+    ('bucket', True, 20, None, True),       # its upper bound is a later key of the backup
+    ('bucket', True, 10, None, False),      # its first key is below its lower bound
+    ('root', False, 20, None, True),        # the backup has the first key of the next bucket
+    ('root', False, 20, 21, False),         # the bucket has a key above its earlier upper bound
+    ('root', True, None, 17, True),         # its upper bound is the first key of the next bucket
+])
+def test_either_state_shows_the_order_of_unknown_keys(
+        part: str, is_lost: bool, removed: int | None, added: int | None, fits: bool) -> None:
+    db = ZODB.DB(None)
+    connection = db.open(TransactionManager())
+    tree = connection.root.tree = Shallow({day(number): 0 for number in range(0, 40, 5)})
+    connection.transaction_manager.commit()
+    bucket = buckets_of(tree)[1]
+    assert list(bucket) == [day(10), day(15)]
+    oids = [each._p_oid for each in parts_of(tree)]
+    then = records_of(db, oids)
+    if removed:
+        del tree[day(removed)]
+    if added:
+        tree[day(added)] = 0
+    connection.transaction_manager.commit()
+    now = records_of(db, oids)
+    oid = u64({'bucket': bucket, 'root': tree}[part]._p_oid)
+    if is_lost:
+        del now[oid]
+    problem = TreeCheck(u64(tree._p_oid), {oid}, then.get, now.get).problem({oid})
+    assert (problem is None) == fits, problem
+    overwrite(db.storage, {p64(oid): then[oid]})
+    with closing(ZODB.DB(db.storage)) as restored:
+        assert is_sound(restored.open(TransactionManager()).root.tree) == fits
 
 
 class Scene:
@@ -140,14 +179,27 @@ def test_a_removed_bucket_changes_nothing_and_says_so(scene: Scene) -> None:
 
 
 def test_keys_that_only_the_application_can_compare(scene: Scene) -> None:
-    tree = scene.back_up(OOBTree({date(2020, 1, 1) + timedelta(day): 0 for day in range(100)}))
-    same, moved = buckets_of(tree)[1:5:3]
-    del tree[moved.minKey()]
-    expected = as_dict(tree)
-    scene.lose(same)
-    assert 'only the application can compare' in fails(*scene.restore(moved))
-    succeeds(*scene.restore(same))
-    assert scene.entries() == expected
+    tree = scene.back_up(OOBTree({day(number): PersistentMapping() for number in range(0, 400, 2)}))
+    same, _, wider, moved, _, unknown, after = buckets_of(tree)[1:8]
+    deleted = moved.minKey()
+    del tree[deleted]
+    # The new bound is a key that the backup does not have.
+    tree[after.minKey() + timedelta(1)] = PersistentMapping()
+    del tree[after.minKey()]
+    expected = list(tree)
+    scene.lose(same, wider, unknown)
+    for part in same, wider:
+        succeeds(*scene.restore(part))
+    for part in moved, unknown:
+        said = fails(*scene.restore(part))
+        assert 'only the application can compare' in said
+    assert '"Rebuild a BTree"' in said and '"Recover a deleted folder"' in said
+    copy = scene.site.directory / 'Data.fs'
+    succeeds('--restore', scene.site.folder, '--to-filestorage', copy, '--at', scene.at)
+    rebuild_btree(scene.connection, tree._p_oid, copy)
+    scene.connection.sync()
+    recover_item(tree, deleted, copy)
+    assert set(scene.entries()) >= {*expected, deleted}
 
 
 @pytest.mark.parametrize('step', ['commit', 'tpc_begin'])
